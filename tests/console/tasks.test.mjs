@@ -260,6 +260,7 @@ test('an alarm is tried, made and silenced', async () => {
   await button('Save and test').click()
   await shows('The test has arrived.')
   await button('Save').click()
+  await dialog().waitFor({ state: 'detached' })
   await go('alarms?tab=rules')
   await button('New alarm').click()
   await page.getByLabel('Name').first().fill('backlog')
@@ -279,6 +280,55 @@ test('an alarm is tried, made and silenced', async () => {
   await shows('No silences')
   await ask('DELETE', '/v1/alarms/backlog')
   await ask('DELETE', '/v1/notifiers/ops')
+})
+
+test('a dialog that closes while the address changes leaves the new address', async () => {
+  await go('alarms?tab=notifiers')
+  await button('New notifier').click()
+  // The moment in which the address is new, and the browser has not told the page yet.
+  await page.evaluate(() => history.replaceState(null, '', '#/alarms?tab=rules'))
+  await button('Cancel').click()
+  await button('New alarm').waitFor()
+  assert.equal(new URL(page.url()).hash, '#/alarms?tab=rules')
+})
+
+test('an account is made, limited, disabled and deleted', async () => {
+  const path = '/v1/accounts/555555555555'
+  const saved = async (name) => {
+    await dialog().getByRole('button', { name, exact: true }).click()
+    await dialog().waitFor({ state: 'detached' })
+    return ask('GET', path)
+  }
+  await go('access?tab=accounts')
+  await button('New account').click()
+  await dialog().getByLabel('Account').fill('555555555555')
+  await dialog().getByText('Limits', { exact: true }).click()
+  await dialog().getByLabel('Queues').fill('3')
+  await dialog().getByLabel('Connections').fill('20')
+  assert.deepEqual((await saved('Create')).limits, { queues: 3, connections: 20 })
+  await button('555555555555').click()
+  await tab.assertAccessible()
+  await dialog().getByLabel('Queues').fill('')
+  await dialog().getByLabel('Refuse all users').check()
+  const changed = await saved('Save')
+  assert.deepEqual([changed.limits, changed.disabled], [{ connections: 20 }, true])
+  await page.getByText('disabled', { exact: true }).waitFor()
+  await button('555555555555').click()
+  await button('Delete the account').click()
+  await page.getByLabel('Type 555555555555 to confirm').fill('555555555555')
+  await button('Delete').click()
+  await button('555555555555').waitFor({ state: 'detached' })
+  assert.deepEqual((await ask('GET', '/v1/accounts')).items, [])
+})
+
+test('a user keeps the limits when the policies change', async () => {
+  await ask('PUT', '/v1/users/batch', { limits: { requests_per_second: 50 } })
+  await go('access?user=batch')
+  await dialog().getByLabel('viewer').check()
+  await button('Save').click()
+  await dialog().waitFor({ state: 'detached' })
+  const { policies, limits } = await ask('GET', '/v1/users/batch')
+  assert.deepEqual([policies, limits], [['viewer'], { requests_per_second: 50 }])
 })
 
 test('a name or the id of an event is found without the mouse', async () => {
@@ -341,6 +391,7 @@ const PAGES = [
   'access?tab=policies',
   'access?tab=audit',
   'access?tab=accounts',
+  'access?tab=accounts&edit=123456789012',
   `topics/${LONG}`,
   `queues/${LONG}`,
 ]

@@ -29,12 +29,13 @@ class Router {
 
   /** Changes parameters in place, without a step in the history. Empty ones go. */
   set(changes: Record<string, string>) {
-    const query = new URLSearchParams(this.now.query)
+    // Not `now`: the browser changes the address first, and tells of the change later.
+    const { path, query } = read()
     for (const [name, value] of Object.entries(changes)) {
       if (value) query.set(name, value)
       else query.delete(name)
     }
-    history.replaceState(null, '', link(this.now.path, Object.fromEntries(query)))
+    history.replaceState(null, '', link(path, Object.fromEntries(query)))
     this.now = read()
   }
 }

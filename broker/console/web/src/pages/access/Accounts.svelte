@@ -1,15 +1,13 @@
 <script lang="ts">
   import { call, type Schemas } from '../../api/client'
-  import { Deed } from '../../deed.svelte'
   import { SHOWN_MAX } from '../../figures'
   import { language } from '../../language.svelte'
   import { live, SELDOM } from '../../live.svelte'
+  import { router } from '../../route.svelte'
   import { DEFAULT_ACCOUNT, session } from '../../session.svelte'
-  import { told } from '../../told.svelte'
-  import Dialog from '../../ui/Dialog.svelte'
-  import Field from '../../ui/Field.svelte'
   import Icon from '../../ui/Icon.svelte'
   import State from '../../ui/State.svelte'
+  import EditAccount from './EditAccount.svelte'
 
   type Limits = NonNullable<Schemas['Account']['limits']>
 
@@ -18,24 +16,17 @@
   const all = live((signal) => call('get', '/v1/accounts', { query, signal }), SELDOM)
   const me = live((signal) => call('get', '/v1/me', { signal }), SELDOM)
   const present = $derived(session.account || me.data?.account)
-  const deed = new Deed()
   let isNew = $state(false)
-  let number = $state('')
-  let title = $state('')
+  const chosen = $derived(all.data?.items.find((one) => one.name === router.now.query.get('edit')))
 
   const limits = (all: Partial<Limits>) =>
     Object.entries(all)
       .map(([name, most]) => text.most[name as keyof Limits](most))
       .join(', ')
 
-  async function create() {
-    const headers = { 'if-none-match': '*' }
-    const path = { account: number }
-    const body = { display_name: title }
-    if (!(await deed.run(() => call('put', '/v1/accounts/{account}', { path, body, headers }))))
-      return
-    told.say(language.text.settings.saved)
+  function close() {
     isNew = false
+    router.set({ edit: '' })
   }
 </script>
 
@@ -62,7 +53,13 @@
           {#each [{ name: DEFAULT_ACCOUNT, display_name: text.defaultAccount, disabled: false, limits: {} }, ...items] as one (one.name)}
             <tr>
               <td class="number lead">
-                {one.name}
+                {#if one.name === DEFAULT_ACCOUNT}
+                  {one.name}
+                {:else}
+                  <button class="row-link" onclick={() => router.set({ edit: one.name })}>
+                    {one.name}
+                  </button>
+                {/if}
                 <span class="narrow small muted cut">{one.display_name}</span>
               </td>
               <td class="grow cut mid">
@@ -90,31 +87,19 @@
 </State>
 
 {#if isNew}
-  <Dialog
-    title={text.newAccount}
-    submit={language.text.actions.create}
-    {deed}
-    isReady={/^[0-9]{12}$/.test(number)}
-    onclose={() => (isNew = false)}
-    onsubmit={create}
-  >
-    <Field label={text.account} help={text.accountHelp}>
-      <input
-        bind:value={number}
-        required
-        autocomplete="off"
-        inputmode="numeric"
-        placeholder="123456789012"
-      />
-    </Field>
-    <Field label={language.text.queues.name}>
-      <input bind:value={title} autocomplete="off" />
-    </Field>
-  </Dialog>
+  <EditAccount onclose={close} />
+{:else if chosen}
+  <EditAccount account={chosen} onclose={close} />
 {/if}
 
 <style>
   .bar {
     margin-bottom: 12px;
+  }
+
+  /* Above the link that covers its row. */
+  td .button {
+    position: relative;
+    z-index: 1;
   }
 </style>

@@ -12,6 +12,8 @@
   import Field from '../../ui/Field.svelte'
   import Choice from './Choice.svelte'
   import Keys from './Keys.svelte'
+  import { given, REQUEST_LIMITS } from './limits'
+  import Limits from './Limits.svelte'
   import May from './May.svelte'
 
   let { user, onclose }: { user?: Schemas['User']; onclose: () => void } = $props()
@@ -29,11 +31,12 @@
   let name = $state(before?.name ?? '')
   let chosen = $state(before?.policies ?? [])
   let own = $state(before?.teams ?? [])
+  let limits = $state({ ...before?.limits })
   let isDisabled = $state(before?.disabled ?? false)
   let isLeaving = $state(false)
 
   async function save() {
-    const body = { policies: chosen, teams: own, disabled: isDisabled }
+    const body = { policies: chosen, teams: own, disabled: isDisabled, limits: given(limits) }
     const headers: Record<string, string> = before
       ? { 'if-match': `"${before.version}"` }
       : { 'if-none-match': '*' }
@@ -76,6 +79,7 @@
   {#if teams.data?.items.length}
     <Choice title={text.teams} names={names(teams.data)} bind:chosen={own} />
   {/if}
+  <Limits names={REQUEST_LIMITS} bind:limits />
   {#if before}
     <Keys user={before.name} />
     <May user={before.name} />

@@ -1,0 +1,46 @@
+<script lang="ts" generics="Name extends LimitName">
+  // The limits of a user or an account. An empty field is no limit.
+  import { language } from '../../language.svelte'
+  import Field from '../../ui/Field.svelte'
+  import { given, REQUEST_LIMITS, type LimitName } from './limits'
+
+  interface Props {
+    names: readonly Name[]
+    limits: Partial<Record<Name, number>>
+  }
+
+  let { names, limits = $bindable() }: Props = $props()
+
+  const text = $derived(language.text.access)
+  const wasLimited = Object.keys(given(limits)).length > 0
+  const least = (name: LimitName) => (REQUEST_LIMITS.some((one) => one === name) ? 1 : 0)
+</script>
+
+<details open={wasLimited}>
+  <summary class="small">{text.limits}</summary>
+  <p class="small muted">{text.limitsHelp}</p>
+  <div>
+    {#each names as name (name)}
+      <Field label={text.limit[name]}>
+        <input type="number" min={least(name)} bind:value={limits[name]} />
+      </Field>
+    {/each}
+  </div>
+</details>
+
+<style>
+  summary {
+    font-weight: 500;
+    cursor: pointer;
+  }
+
+  p {
+    margin: 6px 0 12px;
+  }
+
+  div {
+    display: grid;
+    grid-template-columns: 1fr 1fr;
+    gap: 12px 16px;
+  }
+</style>
