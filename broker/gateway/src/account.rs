@@ -41,7 +41,7 @@ impl Call {
     /// before its handler.
     ///
     /// # Errors
-    /// `invalid_account`, `rate_limited`.
+    /// `invalid_account`, `rate_limited`, `quota_exceeded`.
     pub(crate) fn enter(&mut self) -> Result<(), Failure> {
         let asked = asked(&self.head.headers)?;
         let named = self.params.take_account(self.head.uri.path());
@@ -49,8 +49,8 @@ impl Call {
             let detail = "the path names another account than the header: leave one of them out";
             return Err(invalid(detail).into());
         }
-        let service = self.gateway.service();
-        self.service = service.enter(self.principal, named.or(asked))?;
+        let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
+        self.service = service.enter(self.principal, named.or(asked), connection)?;
         Ok(())
     }
 }

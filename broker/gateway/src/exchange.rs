@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use millrace_service::LoggedIn;
+use millrace_service::{ClientConnection, LoggedIn};
 use tokio::sync::Notify;
 
 use crate::strangers::Stranger;
@@ -22,6 +22,8 @@ pub(crate) struct Client {
     pub(crate) stranger: Option<Arc<Stranger>>,
     /// Who the client is by its certificate, if it has shown one of a user.
     pub(crate) login: Option<Arc<LoggedIn>>,
+    /// The connection, as the limits of users count it.
+    pub(crate) connection: Arc<ClientConnection>,
 }
 
 impl Client {

@@ -281,8 +281,12 @@ impl Reply {
         if let Some(cors) = self.cors {
             cors.tell(headers);
         }
-        if !recognition::discard(&self.gateway, self.exchange.client(), &self.unread).await {
+        let is_read =
+            recognition::discard(&self.gateway, self.exchange.client(), &self.unread).await;
+        if !is_read {
             self.exchange.leave_unread();
+        }
+        if !is_read || self.exchange.client().connection.is_refused() {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
         }

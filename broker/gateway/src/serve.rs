@@ -93,6 +93,9 @@ fn http2(gateway: &Gateway) -> http2::Builder<TokioExecutor> {
 /// Most requests at one time over one connection of HTTP/2.
 const STREAMS_MAX: u32 = 128;
 
+/// How long a connection of HTTP/2 that is one too many stays open for its refusal.
+const REFUSAL_TIME: Duration = Duration::from_secs(1);
+
 /// What every client is served with.
 struct Clients {
     protocols: Arc<Protocols>,
@@ -115,7 +118,7 @@ impl Clients {
         let mut client = Client {
             address,
             stranger: stranger.clone(),
-            login: None,
+            ..Client::default()
         };
         let (watcher, protocols) = (self.graceful.watcher(), Arc::clone(&self.protocols));
         let task = tokio::spawn(async move {
@@ -196,14 +199,25 @@ impl Protocols {
         client: Client,
         watcher: Watcher,
     ) -> impl Future<Output = hyper::Result<()>> + Send + use<> {
-        let gateway = self.gateway.clone();
+        let (gateway, connection) = (self.gateway.clone(), Arc::clone(&client.connection));
         let service = service_fn(move |request| {
             let exchange = Arc::new(Exchange::with(client.clone()));
             let answer = request::answer(gateway.clone(), exchange, request);
             answer.map(Ok::<_, Infallible>)
         });
         let stream = TokioIo::new(stream);
-        watcher.watch(self.http2.serve_connection(stream, service))
+        let served = watcher.watch(self.http2.serve_connection(stream, service));
+        // HTTP/2 has no header that closes a connection.
+        let dismissed = async move {
+            connection.refused().await;
+            tokio::time::sleep(REFUSAL_TIME).await;
+        };
+        async move {
+            tokio::select! {
+                ended = served => ended,
+                () = dismissed => Ok(()),
+            }
+        }
     }
 }
 

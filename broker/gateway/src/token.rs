@@ -109,8 +109,8 @@ pub(crate) fn asker(
 }
 
 fn unauthenticated() -> Failure {
-    let detail = "the broker wants a token: send `Authorization: Bearer TOKEN`; the commands read \
-                  MILLRACE_TOKEN or --token-file";
+    let detail = "the broker wants a token: send `Authorization: Bearer TOKEN`; for commands, \
+                  run `millrace login` or set MILLRACE_TOKEN";
     challenged(Failure::new("unauthenticated", detail).at(AUTHORIZATION.as_str()))
 }
 

@@ -83,10 +83,13 @@ impl Visit {
     /// Goes into an account: that of a header, or else `named`, or else that of whoever asks.
     ///
     /// # Errors
-    /// `invalid_account`, `rate_limited`.
+    /// `invalid_account`, `rate_limited`, `quota_exceeded`.
     pub fn enter(&mut self, principal: Principal, named: Option<Account>) -> Result<(), Denied> {
         let asked = account::asked(&self.head.headers)?.or(named);
-        self.service = self.gateway.service().enter(principal, asked)?;
+        let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
+        // A request that enters again is in flight once.
+        self.service = service.clone();
+        self.service = service.enter(principal, asked, connection)?;
         Ok(())
     }
 
@@ -183,8 +186,8 @@ impl Visit {
     /// the request.
     ///
     /// # Errors
-    /// `invalid_account`, `rate_limited`, `unauthenticated`, `invalid_credentials`, `request_expired`, `secrets_missing`, or what keeps
-    /// the node from telling.
+    /// Those of [`Visit::enter`], `unauthenticated`, `invalid_credentials`, `request_expired`,
+    /// `secrets_missing`, or what keeps the node from telling.
     pub async fn principal(&mut self, body: &[u8]) -> Result<Principal, Denied> {
         let who = match (&self.signer, self.who) {
             (Some(signer), _) => signed::verify(&self.gateway, signer, &self.head, body)?,
@@ -215,7 +218,7 @@ impl Visit {
     /// The same of somebody whom the door has found out by itself.
     ///
     /// # Errors
-    /// `invalid_account`, `rate_limited`.
+    /// `invalid_account`, `rate_limited`, `quota_exceeded`.
     pub fn recognized(&mut self, who: Who) -> Result<Principal, Denied> {
         recognition::recognize(self.exchange.client(), who);
         self.who = Some(who);

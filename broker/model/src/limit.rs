@@ -145,8 +145,12 @@ pub const ACCOUNTS_MAX: usize = 10_000;
 /// Longest name of an account for people, in bytes.
 pub const DISPLAY_NAME_BYTES_MAX: usize = 256;
 
-/// Largest limit of requests a second.
-pub const REQUESTS_PER_SECOND_MAX: u32 = 1_000_000;
+/// Largest limit of requests a second, of requests in flight, and of connections.
+pub const REQUEST_LIMIT_MAX: u32 = 1_000_000;
+
+/// Largest limit of bytes a second. Rates are kept in whole nanoseconds a byte, which are too
+/// coarse for more.
+pub const BYTES_PER_SECOND_MAX: u32 = 100_000_000;
 
 /// Most users of one broker, most teams and most policies; each request looks into them.
 pub const USERS_MAX: usize = 100_000;

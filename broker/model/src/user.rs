@@ -1,6 +1,7 @@
 //! Users, their teams, and the keys that prove who asks.
 
 mod account;
+mod limits;
 
 use std::fmt;
 
@@ -17,6 +18,7 @@ use crate::problem::Problem;
 use crate::time::Timestamp;
 
 pub use account::{AccountConfig, AccountLimits, CollaboratorConfig};
+pub use limits::RequestLimits;
 
 /// The configuration of a user (`docs/security.md`): a person or a program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -33,6 +35,9 @@ pub struct UserConfig {
     /// Whether the keys of the user are refused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub disabled: bool,
+    /// How much the user may ask of each node.
+    #[serde(skip_serializing_if = "RequestLimits::is_unlimited")]
+    pub limits: RequestLimits,
 }
 
 impl UserConfig {
@@ -41,6 +46,7 @@ impl UserConfig {
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = too_many("/policies", limit::USER_POLICIES_MAX, &self.policies);
         problems.extend(too_many("/teams", limit::USER_TEAMS_MAX, &self.teams));
+        problems.extend(self.limits.problems());
         problems
     }
 }

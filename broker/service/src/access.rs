@@ -139,19 +139,23 @@ impl Service {
 
     /// The account that somebody comes from.
     pub(crate) fn home(&self, principal: Principal) -> Account {
-        let whole = self.whole();
-        if whole.accounts.is_empty() {
+        if self.whole().accounts.is_empty() {
             return Account::DEFAULT;
         }
-        let user = match principal.who {
-            Who::Key(id) => whole.keys.get(&id).map(|key| key.user.clone()),
-            Who::Login(id) => match self.login(id).map(|login| login.identity.clone()) {
-                Some(Identity::User(name)) => Some(name),
-                _ => None,
+        let user = self.user_of(principal);
+        user.and_then(|name| name.account()).unwrap_or_default()
+    }
+
+    /// The full name of the user who asks, if a user of the catalog does.
+    pub(crate) fn user_of(&self, principal: Principal) -> Option<Name> {
+        match principal.who {
+            Who::Key(id) => self.whole().keys.get(&id).map(|key| key.user.clone()),
+            Who::Login(id) => match &self.login(id)?.identity {
+                Identity::User(name) => Some(name.clone()),
+                Identity::Subject(_) => None,
             },
             _ => None,
-        };
-        user.and_then(|name| name.account()).unwrap_or_default()
+        }
     }
 
     /// Refuses what `principal` may not do. Every verb asks this for each thing that a request

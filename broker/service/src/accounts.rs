@@ -9,30 +9,31 @@ use millrace_model::user::{AccountConfig, CollaboratorConfig};
 use millrace_model::{Name, Refusal, Revision};
 
 use crate::access::{Action, Resource};
-use crate::rates::Limited;
-use crate::{Denied, Precondition, Principal, Put, Service, Span};
+use crate::{ClientConnection, Denied, Precondition, Principal, Put, Service, Span, quotas};
 
 impl Service {
     /// The service for a request of `principal`: in the account that the request names, or at home.
+    /// The request counts against the limits of its user until the last copy of the service is
+    /// dropped.
     ///
     /// # Errors
-    /// `rate_limited`.
+    /// `rate_limited`, `quota_exceeded`.
     pub fn enter(
         &self,
         principal: Principal,
         asked: Option<account::Account>,
+        connection: &ClientConnection,
     ) -> Result<Self, Denied> {
-        let (whole, home) = (self.whole(), self.home(principal));
-        // Users take from the limit of their own account, wherever they ask: nobody can use up that
-        // of another one.
-        if let Some(config) = whole.account(home)
-            && principal.who.is_user()
-        {
-            let most = config.limits.requests_per_second;
-            let taken = self.rates().take(Limited::Asked(home), most, 1);
-            taken.map_err(|_| too_many(home, most))?;
+        let Some(user) = self.user_of(principal) else {
+            return Ok(self.within(asked.unwrap_or_default()));
+        };
+        let there = asked.or(user.account()).unwrap_or_default();
+        let limited = quotas::of(&self.whole(), &user, there);
+        if limited.is_empty() {
+            return Ok(self.within(there));
         }
-        Ok(self.within(asked.unwrap_or(home)))
+        let flight = self.quotas().admit(limited, connection)?;
+        Ok(self.during(flight).within(there))
     }
 
     /// Lists accounts by number, one more than [`Span::limit`] if there is one. The default account is
@@ -271,13 +272,6 @@ fn shown(collaborator: &Named<CollaboratorConfig>) -> Arc<Collaborator> {
 
 fn wrong_number(detail: impl Into<String>) -> Denied {
     Denied::problem("account", "invalid_account", detail)
-}
-
-fn too_many(account: account::Account, most: Option<u32>) -> Denied {
-    let most = most.unwrap_or_default();
-    let detail =
-        format!("users of account {account} may ask this node {most} times a second: ask less");
-    Denied::problem("", "rate_limited", detail)
 }
 
 fn version<C>(all: &SharedMap<Name, Arc<Named<C>>>, name: &Name) -> Option<Revision> {

@@ -150,6 +150,11 @@ impl Incoming {
         Self { event, bytes }
     }
 
+    /// The size of the event when it was published, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// The event, if it has what a queue of this kind asks for.
     pub(crate) fn fits(self, kind: QueueKind) -> Result<Self, Refused> {
         match kind {

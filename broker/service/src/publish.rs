@@ -167,6 +167,7 @@ impl Service {
         explain: bool,
         permit: &mut Permit,
     ) -> Result<Published, Denied> {
+        self.take_bytes(events.iter().flatten())?;
         let config = &topic.settings.config;
         // Events that a plugin admits are judged behind it, as late as they are planned.
         let is_judged = config.admission.is_none();

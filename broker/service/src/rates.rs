@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use millrace_model::{Account, Problem, QueueId, TopicId};
+use millrace_model::{Problem, QueueId, TopicId};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{Denied, Pace};
@@ -20,8 +20,6 @@ pub(crate) enum Limited {
     Sent(QueueId),
     /// Messages that consumers receive from a queue.
     Received(QueueId),
-    /// Requests of the users of an account.
-    Asked(Account),
 }
 
 /// How much of each limit is used up.

@@ -26,8 +26,8 @@ const ROOM_WAIT_MAX: Duration = Duration::from_secs(5);
 const ANSWERS_FULL: &str =
     "too many bytes of answers wait for clients that do not read them: try again later";
 
-/// Room for the bytes of answers.
-#[derive(Debug)]
+/// Room for the bytes of answers. Copies share the room.
+#[derive(Clone, Debug)]
 pub struct Room {
     units: Arc<Semaphore>,
     units_max: u32,

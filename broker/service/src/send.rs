@@ -53,6 +53,7 @@ impl Service {
         events: Vec<Result<Incoming, Refused>>,
         options: Options,
     ) -> Result<Published, Denied> {
+        self.take_bytes(events.iter().flatten())?;
         let config = &queue.settings.config;
         let (limited, rate) = (Limited::Sent(queue.id), config.max_sent_per_second);
         self.rates().take(limited, rate, events.len())?;

@@ -14,12 +14,13 @@ use crate::flow::Flow;
 use crate::logins::Logins;
 use crate::lookers::Lookers;
 use crate::plugin_log::FOLLOWERS_MAX;
+use crate::quotas::{Flight, Quotas};
 use crate::rates::Rates;
 use crate::room::{Admission, Permit, Room};
 use crate::schema::Schemas;
 use crate::space::Space;
 use crate::stored::Stored;
-use crate::{Clock, Denied, Entropy, Principal};
+use crate::{Clock, Denied, Entropy, Incoming, Principal};
 
 /// How much a node takes on at one time. The defaults serve; each can be lowered.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +61,8 @@ pub struct Service {
 struct Handle {
     parts: Arc<Parts>,
     answers: Room,
+    /// The request that the service was entered for, if its user has limits.
+    flight: Option<Flight>,
 }
 
 /// The parts of the service. Nothing here is locked on the way of an event.
@@ -77,6 +80,7 @@ struct Parts {
     admission: Admission,
     flow: Flow,
     rates: Rates,
+    quotas: Arc<Quotas>,
     stored: Stored,
     /// What clients of other APIs call the default account.
     default_alias: OnceLock<Account>,
@@ -127,6 +131,7 @@ impl Service {
             admission: Admission::new(limits.requests, limits.request_bytes),
             flow: Flow::new(registry),
             rates: Rates::default(),
+            quotas: Arc::default(),
             stored: Stored::default(),
             default_alias: OnceLock::new(),
             authority: Authority::default(),
@@ -144,6 +149,7 @@ impl Service {
         let handle = Handle {
             parts: Arc::new(parts),
             answers: Room::new(limits.answer_bytes),
+            flight: None,
         };
         Self {
             handle: Arc::new(handle),
@@ -155,13 +161,37 @@ impl Service {
     /// slowly holds up nobody else.
     #[must_use]
     pub fn apart(&self, answer_bytes: usize) -> Self {
+        self.with(Room::new(answer_bytes), None)
+    }
+
+    /// The same service for a request, which is in flight as long as a copy of the service lives.
+    pub(crate) fn during(&self, flight: Flight) -> Self {
+        self.with(self.handle.answers.clone(), Some(flight))
+    }
+
+    fn with(&self, answers: Room, flight: Option<Flight>) -> Self {
         let handle = Handle {
             parts: Arc::clone(&self.handle.parts),
-            answers: Room::new(answer_bytes),
+            answers,
+            flight,
         };
         Self {
             handle: Arc::new(handle),
             space: self.space.clone(),
+        }
+    }
+
+    /// Counts events against the limits of bytes that the user of the request has.
+    ///
+    /// # Errors
+    /// `rate_limited`.
+    pub(crate) fn take_bytes<'e>(
+        &self,
+        events: impl Iterator<Item = &'e Incoming>,
+    ) -> Result<(), Denied> {
+        match &self.handle.flight {
+            Some(flight) => flight.take_bytes(events.map(Incoming::bytes).sum()),
+            None => Ok(()),
         }
     }
 
@@ -347,6 +377,10 @@ impl Service {
 
     pub(crate) fn rates(&self) -> &Rates {
         &self.handle.parts.rates
+    }
+
+    pub(crate) fn quotas(&self) -> &Arc<Quotas> {
+        &self.handle.parts.quotas
     }
 
     pub(crate) fn stored(&self) -> &Stored {

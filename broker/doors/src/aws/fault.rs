@@ -197,7 +197,9 @@ impl From<Denied> for Fault {
             "forbidden" => &Kind::DENIED,
             "unauthenticated" | "invalid_credentials" => &Kind::CLIENT,
             "request_expired" => &Kind::EXPIRED,
-            "overloaded" | "queue_full" | "account_full" | "rate_limited" => &Kind::THROTTLED,
+            "overloaded" | "queue_full" | "account_full" | "rate_limited" | "quota_exceeded" => {
+                &Kind::THROTTLED
+            }
             "schema_violation" | "rejected_by_plugin" | "refused_by_admission" | "invalid_data" => {
                 &Kind::CONTENTS
             }

@@ -220,7 +220,7 @@ impl From<Denied> for Fault {
             "body_too_large" => &Kind::TOTAL,
             "limit_reached" => &Kind::QUEUES,
             "queue_full" | "account_full" => &Kind::FULL,
-            "rate_limited" => &Kind::RATE,
+            "rate_limited" | "quota_exceeded" => &Kind::RATE,
             "overloaded" => &Kind::BUSY,
             "rewind_off" => &Kind::REWIND_OFF,
             "invalid_url" => &Kind::ENDPOINT,

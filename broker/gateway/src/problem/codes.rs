@@ -115,7 +115,7 @@ pub const CODES: &[Code] = &[
     code(401, "request_expired", "The request was signed too long ago, or the clock of the client is wrong.")
         .fix("Set the clocks of client and broker: they may differ by a few minutes."),
     code(401, "unauthenticated", "The broker wants a token, and the request has none.")
-        .fix("Send `Authorization: Bearer TOKEN`. Commands read `MILLRACE_TOKEN` or `--token-file`."),
+        .fix("Send `Authorization: Bearer TOKEN`. For commands, run `millrace login`, or set `MILLRACE_TOKEN` or `--token-file`."),
     code(403, "forbidden", "The policies of the user, or the restriction of the key, do not allow the request.")
         .fix("`detail` names the missing right; an administrator can add it to a policy of yours."),
     code(403, "foreign_page", "A web page of another site asks, or a client calls a broker that serves its own machine alone by another name than `localhost`.")
@@ -300,8 +300,10 @@ pub const CODES: &[Code] = &[
         .fix("Publish more slowly, raise `fuel_per_second` of the subscription, or make the plugin cheaper."),
     code(429, "queue_full", "The queue holds as much as `max_entries` or `max_bytes` allows.")
         .fix("Receive from the queue, empty it with `millrace queue purge NAME`, or raise its limit with `millrace queue update NAME --max-entries N`."),
-    code(429, "rate_limited", "More events came in a second than the topic or queue allows.")
-        .fix("Send more slowly, or raise `max_published_per_second` or `max_sent_per_second`."),
+    code(429, "quota_exceeded", "The user or the account has as many connections, or requests in flight, as its limits allow.")
+        .fix("Close connections and streams that nobody uses, or have the limit raised: `millrace user update NAME --connections N`, and the same for an `account`."),
+    code(429, "rate_limited", "More came in a second than the topic, the queue, the user or the account allows.")
+        .fix("Send more slowly, or raise the limit: `max_published_per_second` of a topic, `max_sent_per_second` of a queue, or the `limits` of a user or account."),
     code(429, "too_many_streams", "The node keeps as many streams open as it may.")
         .fix("Close streams that nobody reads, or connect to another node."),
     code(429, "too_many_wrong_tokens", "Too many wrong tokens came from the address of the client within a minute.")

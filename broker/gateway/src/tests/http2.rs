@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::quotas::limited;
 use super::rig::Door;
 use super::sockets::{LIVE, Server, answer, behind, server};
 use super::strangers::closed;
@@ -153,4 +155,30 @@ async fn whoever_takes_back_all_requests_loses_the_connection() {
     let mut next = server.connect().await;
     next.write_all(LIVE).await.expect("sent");
     assert!(answer(&mut next).await.starts_with("HTTP/1.1 200 "));
+}
+
+#[tokio::test]
+async fn a_connection_past_the_limit_of_its_user_is_told_so_and_closed() {
+    let server = behind(Door::with(closed()));
+    let bearer = limited(&server.door, &json!({"connections": 1})).await;
+    // `authorization`, as a literal with the name 23 of the static table.
+    let header = [0x0f, 0x08, u8::try_from(bearer.len()).expect("short")];
+    let head = [GET, &[6], b"/v1/me", &header, bearer.as_bytes()].concat();
+    let ask = async |connection: &mut TcpStream, stream| {
+        let request = frame(HEADERS, END_HEADERS | END_STREAM, stream, &head);
+        connection.write_all(&request).await.expect("sent");
+        loop {
+            let (answered, body) = next(connection, DATA).await;
+            if answered == stream {
+                return String::from_utf8(body).expect("text");
+            }
+        }
+    };
+    let (mut first, mut second) = (connect(&server).await, connect(&server).await);
+    assert!(ask(&mut first, 1).await.contains("\"ann\""));
+    assert!(ask(&mut second, 1).await.contains("quota_exceeded"));
+    let mut rest = Vec::new();
+    let closed = timeout(Duration::from_secs(10), second.read_to_end(&mut rest));
+    closed.await.expect("closed").expect("not reset");
+    assert!(ask(&mut first, 3).await.contains("\"ann\""));
 }

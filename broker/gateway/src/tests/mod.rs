@@ -30,6 +30,7 @@ mod options;
 mod planner;
 mod plugins;
 mod policies;
+mod quotas;
 mod rig;
 mod room;
 mod schemas;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::UserConfig;
+use super::{RequestLimits, UserConfig};
 use crate::account::Account;
 use crate::limit;
 use crate::problem::Problem;
@@ -55,6 +55,27 @@ pub struct AccountLimits {
     )]
     #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
     pub requests_per_second: Option<u32>,
+    /// Most bytes a second of the events that users publish and send, at one node.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 1, maximum = 100_000_000)]
+    pub bytes_per_second: Option<u32>,
+    /// Most requests of users at one time, at one node. Long polls and streams count.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    pub requests_in_flight: Option<u32>,
+    /// Most open connections of users, at one node.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    pub connections: Option<u32>,
     /// Most bytes of messages in its queues, and of events that its topics keep. Each node counts
     /// once a second, so the events of a second may go past the limit.
     #[serde(
@@ -65,6 +86,19 @@ pub struct AccountLimits {
     pub stored_bytes: Option<u64>,
 }
 
+impl AccountLimits {
+    /// The limits that the requests of all users of the account share.
+    #[must_use]
+    pub fn of_requests(&self) -> RequestLimits {
+        RequestLimits {
+            requests_per_second: self.requests_per_second,
+            bytes_per_second: self.bytes_per_second,
+            requests_in_flight: self.requests_in_flight,
+            connections: self.connections,
+        }
+    }
+}
+
 impl AccountConfig {
     /// What is wrong with the configuration.
     #[must_use]
@@ -73,13 +107,7 @@ impl AccountConfig {
         let detail = format!("must have at most {most} bytes, has {length}");
         let too_long = || Problem::new("/display_name", "out_of_range", detail);
         let mut problems: Vec<_> = (length > most).then(too_long).into_iter().collect();
-        let most = limit::REQUESTS_PER_SECOND_MAX;
-        let rate = self.limits.requests_per_second;
-        if let Some(rate) = rate.filter(|rate| !(1..=most).contains(rate)) {
-            let detail = format!("must be 1 to {most}, got {rate}");
-            let pointer = "/limits/requests_per_second";
-            problems.push(Problem::new(pointer, "out_of_range", detail));
-        }
+        problems.extend(self.limits.of_requests().problems());
         problems
     }
 }

@@ -54,7 +54,7 @@ fn topology(own: PolicyConfig, of_team: PolicyConfig, of_queue: ResourcePolicyCo
     let ann = UserConfig {
         policies: vec![self::name("own")],
         teams: vec![self::name("shop")],
-        disabled: false,
+        ..UserConfig::default()
     };
     topology.users.extend([named("ann", ann)]);
     topology

@@ -1,0 +1,68 @@
+//! How much of a node one user, or all users of an account, may take.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::limit;
+use crate::problem::Problem;
+
+/// How much somebody may ask of one node. An absent limit is no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct RequestLimits {
+    /// Most requests a second.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    pub requests_per_second: Option<u32>,
+    /// Most bytes a second of published and sent events.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 1, maximum = 100_000_000)]
+    pub bytes_per_second: Option<u32>,
+    /// Most requests at one time. Long polls and streams count until they end.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    pub requests_in_flight: Option<u32>,
+    /// Most open connections. A connection counts from its first request on.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    pub connections: Option<u32>,
+}
+
+impl RequestLimits {
+    /// Whether no limit is set.
+    #[must_use]
+    pub fn is_unlimited(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The limits that are out of range, as fields of `/limits`.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        let (requests, bytes) = (limit::REQUEST_LIMIT_MAX, limit::BYTES_PER_SECOND_MAX);
+        let fields = [
+            ("requests_per_second", self.requests_per_second, requests),
+            ("bytes_per_second", self.bytes_per_second, bytes),
+            ("requests_in_flight", self.requests_in_flight, requests),
+            ("connections", self.connections, requests),
+        ];
+        let wrong = fields.into_iter().filter_map(|(field, value, most)| {
+            let value = value.filter(|value| !(1..=most).contains(value))?;
+            let detail = format!("must be 1 to {most}, got {value}");
+            let pointer = format!("/limits/{field}");
+            Some(Problem::new(pointer, "out_of_range", detail))
+        });
+        wrong.collect()
+    }
+}

@@ -1,0 +1,302 @@
+//! How much of this node a user, and all users of an account, may take: requests and bytes a
+//! second, requests at one time, and connections. Only those who have limits are counted.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use millrace_model::user::{CollaboratorConfig, RequestLimits};
+use millrace_model::{Account, Name, Problem, Topology};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::{Denied, Pace};
+
+/// Each time the node counts so many more holders, it forgets the idle ones.
+const SWEEP_EVERY: usize = 1_024;
+
+/// Whose limits a request counts against.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Holder {
+    /// A user, by the full name.
+    User(Name),
+    /// A user who works in this other account.
+    Collaborator(Name, Account),
+    /// All users of an account, wherever they ask: nobody can use up the limits of another account.
+    Account(Account),
+}
+
+impl fmt::Display for Holder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::User(name) => write!(f, "user {name}"),
+            Self::Collaborator(name, there) => write!(f, "collaborator {name} of account {there}"),
+            Self::Account(account) => write!(f, "account {account}"),
+        }
+    }
+}
+
+/// The limits that count for a request, each with its holder.
+pub(crate) type Limited = Vec<(Holder, RequestLimits)>;
+
+/// The limits of a user who asks in the account `there`. Allocates nothing if there are none.
+pub(crate) fn of(catalog: &Topology, user: &Name, there: Account) -> Limited {
+    let home = user.account().unwrap_or_default();
+    let own = catalog.users.get(user).map(|it| it.settings.config.limits);
+    let shared = catalog.account(home).map(|it| it.limits.of_requests());
+    let guest = (there != home).then(|| {
+        let name = CollaboratorConfig::name_of(home, Account::split(user.as_str()).1);
+        let entry = catalog.collaborators.get(&*there.full(&name))?;
+        Some(entry.settings.config.0.limits)
+    });
+    let set = |limits: Option<RequestLimits>| limits.filter(|it| !it.is_unlimited());
+    let own = set(own).map(|it| (Holder::User(user.clone()), it));
+    let guest = set(guest.flatten()).map(|it| (Holder::Collaborator(user.clone(), there), it));
+    let shared = set(shared).map(|it| (Holder::Account(home), it));
+    [own, guest, shared].into_iter().flatten().collect()
+}
+
+/// How much of its limits each holder has used.
+#[derive(Debug, Default)]
+pub(crate) struct Quotas(Mutex<Used>);
+
+#[derive(Debug, Default)]
+struct Used(BTreeMap<Holder, Usage>);
+
+#[derive(Debug, Default)]
+struct Usage {
+    requests: Rate,
+    bytes: Rate,
+    in_flight: u32,
+    connections: u32,
+}
+
+/// A limit a second with its pace, from the first use on.
+#[derive(Debug, Default)]
+struct Rate(Option<(u32, Pace)>);
+
+/// A request that counts as in flight until this value is dropped.
+#[derive(Debug)]
+pub(crate) struct Flight {
+    quotas: Arc<Quotas>,
+    limited: Limited,
+}
+
+/// A connection of a client. It counts for each holder who has asked over it, until it is dropped.
+#[derive(Debug, Default)]
+pub struct ClientConnection {
+    counted: Mutex<Vec<(Arc<Quotas>, Holder)>>,
+    is_refused: AtomicBool,
+    refusal: Notify,
+}
+
+impl Quotas {
+    /// Counts a request against all of its limits, or against none: a user who is past the own
+    /// limit takes nothing from the other users of the account.
+    ///
+    /// # Errors
+    /// `rate_limited`, `quota_exceeded`.
+    pub(crate) fn admit(
+        self: &Arc<Self>,
+        limited: Limited,
+        connection: &ClientConnection,
+    ) -> Result<Flight, Denied> {
+        let mut counted = lock(&connection.counted);
+        let is_new = |holder: &Holder| counted.iter().all(|(_, known)| known != holder);
+        let new: Vec<_> = limited.iter().filter(|it| is_new(&it.0)).collect();
+        let mut used = lock(&self.0);
+        for (holder, limits) in &new {
+            let open = used.of(holder).connections;
+            let room = check_room(holder, "connections", open, limits.connections);
+            room.inspect_err(|_| connection.refuse())?;
+        }
+        for (holder, _) in new {
+            used.of(holder).connections += 1;
+            counted.push((Arc::clone(self), holder.clone()));
+        }
+        used.begin(&limited)?;
+        let quotas = Arc::clone(self);
+        Ok(Flight { quotas, limited })
+    }
+}
+
+impl Used {
+    fn of(&mut self, holder: &Holder) -> &mut Usage {
+        if !self.0.contains_key(holder) && self.0.len().is_multiple_of(SWEEP_EVERY) {
+            self.0.retain(|_, usage| !usage.is_idle());
+        }
+        self.0.entry(holder.clone()).or_default()
+    }
+
+    fn begin(&mut self, limited: &Limited) -> Result<(), Denied> {
+        for (holder, limits) in limited {
+            let usage = self.of(holder);
+            let most = limits.requests_in_flight;
+            check_room(holder, "requests_in_flight", usage.in_flight, most)?;
+            let most = limits.requests_per_second;
+            usage.requests.check(holder, "requests_per_second", most)?;
+        }
+        for (holder, _) in limited {
+            let usage = self.of(holder);
+            usage.in_flight += 1;
+            usage.requests.spend(1);
+        }
+        Ok(())
+    }
+
+    fn release(&mut self, holder: &Holder, count: impl FnOnce(&mut Usage) -> &mut u32) {
+        let count = count(self.of(holder));
+        *count = count.checked_sub(1).expect("counted before, so not idle");
+    }
+}
+
+impl Usage {
+    fn is_idle(&self) -> bool {
+        let waits = self.requests.wait() + self.bytes.wait();
+        self.in_flight == 0 && self.connections == 0 && waits.is_zero()
+    }
+}
+
+impl Rate {
+    fn wait(&self) -> Duration {
+        let next = self.0.as_ref().map(|(_, pace)| pace.next());
+        next.map_or(Duration::ZERO, |it| it.duration_since(Instant::now()))
+    }
+
+    /// Refuses whoever is ahead of the limit. A changed limit counts from now on.
+    fn check(&mut self, holder: &Holder, field: &str, most: Option<u32>) -> Result<(), Denied> {
+        if self.0.as_ref().map(|(known, _)| *known) != most {
+            self.0 = most.map(|most| (most, Pace::of_seconds(most)));
+        }
+        let wait = self.wait();
+        let Some(most) = most.filter(|_| !wait.is_zero()) else {
+            return Ok(());
+        };
+        let detail = format!("`{field}` of {holder} is {most} at each node: send more slowly");
+        let problem = Problem::new("", "rate_limited", detail);
+        Err(Denied::Later(problem, wait))
+    }
+
+    fn spend(&mut self, count: u32) {
+        if let Some((_, pace)) = &mut self.0 {
+            pace.spend(count);
+        }
+    }
+}
+
+fn check_room(holder: &Holder, field: &str, used: u32, most: Option<u32>) -> Result<(), Denied> {
+    let Some(most) = most.filter(|most| used >= *most) else {
+        return Ok(());
+    };
+    let detail = format!("`{field}` of {holder} is {most} at each node, and all are in use");
+    Err(Denied::problem("", "quota_exceeded", detail))
+}
+
+impl Flight {
+    /// Counts the bytes of events. One request may go past a limit; the next ones wait longer.
+    ///
+    /// # Errors
+    /// `rate_limited`.
+    pub(crate) fn take_bytes(&self, bytes: usize) -> Result<(), Denied> {
+        let mut used = lock(&self.quotas.0);
+        for (holder, limits) in &self.limited {
+            let rate = &mut used.of(holder).bytes;
+            rate.check(holder, "bytes_per_second", limits.bytes_per_second)?;
+        }
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        for (holder, _) in &self.limited {
+            used.of(holder).bytes.spend(bytes);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Flight {
+    fn drop(&mut self) {
+        let mut used = lock(&self.quotas.0);
+        for (holder, _) in &self.limited {
+            used.release(holder, |usage| &mut usage.in_flight);
+        }
+    }
+}
+
+impl ClientConnection {
+    /// Whether the connection was one too many. Its protocol closes it behind the refusal.
+    #[must_use]
+    pub fn is_refused(&self) -> bool {
+        self.is_refused.load(Ordering::Relaxed)
+    }
+
+    /// Ready when the connection was one too many. One task may wait for this.
+    pub async fn refused(&self) {
+        self.refusal.notified().await;
+    }
+
+    fn refuse(&self) {
+        self.is_refused.store(true, Ordering::Relaxed);
+        self.refusal.notify_one();
+    }
+}
+
+impl Drop for ClientConnection {
+    fn drop(&mut self) {
+        for (quotas, holder) in lock(&self.counted).drain(..) {
+            lock(&quotas.0).release(&holder, |usage| &mut usage.connections);
+        }
+    }
+}
+
+/// Each count under these locks changes in one step, so a panic leaves nothing half done.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn user(name: &str, limits: RequestLimits) -> (Holder, RequestLimits) {
+        (Holder::User(Name::new(name).expect("a name")), limits)
+    }
+
+    fn rate(requests_per_second: u32) -> RequestLimits {
+        RequestLimits {
+            requests_per_second: Some(requests_per_second),
+            ..RequestLimits::default()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_user_past_the_own_limit_takes_nothing_from_the_account() {
+        let (quotas, connection) = (Arc::<Quotas>::default(), ClientConnection::default());
+        let account = (Holder::Account(Account::DEFAULT), rate(10));
+        let admitted = |limited: Limited| {
+            let is_admitted = |_: &_| quotas.admit(limited.clone(), &connection).is_ok();
+            (0..100).filter(is_admitted).count()
+        };
+        assert_eq!(admitted(vec![user("ann", rate(2)), account.clone()]), 2);
+        assert_eq!(admitted(vec![account]), 8);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_holders_are_forgotten_and_busy_ones_are_not() {
+        let (quotas, connection) = (Arc::<Quotas>::default(), ClientConnection::default());
+        let one = RequestLimits {
+            requests_in_flight: Some(1),
+            ..RequestLimits::default()
+        };
+        let busy = || quotas.admit(vec![user("busy", one)], &connection);
+        let flight = busy().expect("the first request");
+        for number in 0..3 * SWEEP_EVERY {
+            let limited = vec![user(&format!("user-{number}"), one)];
+            let admitted = quotas.admit(limited, &ClientConnection::default());
+            admitted.expect("the first request");
+        }
+        assert!(lock(&quotas.0).0.len() <= SWEEP_EVERY);
+        assert_eq!(busy().expect_err("in use").code(), "quota_exceeded");
+        drop(flight);
+        busy().expect("free again");
+    }
+}
