@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::ClientArgs;
 use crate::client::Endpoint;
 use crate::edit::{self, Fields, ListArgs};
+use crate::limits::RequestLimits;
 
 /// The fields of an account's configuration.
 const FIELDS: [&str; 3] = ["display_name", "disabled", "limits"];
@@ -79,30 +80,25 @@ struct AccountConfig {
     /// Most subscriptions of all topics together
     #[arg(long, value_name = "N")]
     subscriptions: Option<u64>,
-    /// Most requests a second of the account's users, at one node
-    #[arg(long, value_name = "N")]
-    requests_per_second: Option<u32>,
     /// Most bytes in all queues and topics together
     #[arg(long, value_name = "N")]
     stored_bytes: Option<u64>,
+    #[command(flatten)]
+    requests: RequestLimits,
 }
 
 impl AccountConfig {
     /// The fields that are given. Limits that are not stay as `present` has them.
     fn fields(&self, present: &Value) -> Fields {
-        let Fields(given) = Fields::default()
+        let things = Fields::default()
             .with("topics", self.topics)
             .with("queues", self.queues)
             .with("subscriptions", self.subscriptions)
-            .with("requests_per_second", self.requests_per_second)
             .with("stored_bytes", self.stored_bytes);
-        let mut limits = present["limits"].as_object().cloned().unwrap_or_default();
-        let changes = !given.is_empty();
-        limits.extend(given);
         Fields::default()
             .with("display_name", self.display_name.as_ref())
             .with("disabled", self.disabled)
-            .with("limits", changes.then_some(limits))
+            .with("limits", self.requests.over(things, present))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use serde_json::Value;
 
 use crate::ClientArgs;
 use crate::client::Endpoint;
@@ -44,6 +45,9 @@ work with --account, and has no other key for that.")]
         user: String,
         #[command(flatten)]
         config: UserConfig,
+        /// Give a setting its default: policies, teams, disabled or limits; give it again for each
+        #[arg(long, value_name = "SETTING")]
+        unset: Vec<String>,
     },
     /// End what a user of another account may do here
     Delete {
@@ -59,16 +63,21 @@ pub(crate) async fn run(args: CollaboratorArgs) -> Result<()> {
     let endpoint = |user: &str| Endpoint::of(["v1", "collaborators", user]);
     match args.verb {
         CollaboratorVerb::Create { user, config } => {
-            edit::create(client, out, endpoint(&user), &user, config.fields()).await
+            let fields = config.fields(&Value::Null);
+            edit::create(client, out, endpoint(&user), &user, fields).await
         }
         CollaboratorVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "collaborators"]);
             list.run(client, out, endpoint, &LIST_COLUMNS, NOBODY).await
         }
         CollaboratorVerb::Show { user } => out.object(&client.get(endpoint(&user)).await?),
-        CollaboratorVerb::Update { user, config } => {
-            let changes = |_: &_| Ok(config.fields());
-            edit::update(client, out, endpoint(&user), &FIELDS, changes, &[]).await
+        CollaboratorVerb::Update {
+            user,
+            config,
+            unset,
+        } => {
+            let changes = |present: &Value| Ok(config.fields(present));
+            edit::update(client, out, endpoint(&user), &FIELDS, changes, &unset).await
         }
         CollaboratorVerb::Delete { user } => {
             edit::delete(client, out, endpoint(&user), &user).await

@@ -43,15 +43,8 @@ enum DoctorVerb {
 /// Runs a `doctor` command.
 pub(crate) async fn run(args: DoctorArgs) -> Result<()> {
     let (client, out) = args.client.open()?;
-    let mut nodes = Vec::new();
-    for server in &args.node {
-        let server = server.clone();
-        let args = ClientArgs {
-            server,
-            ..args.client.clone()
-        };
-        nodes.push(args.open()?.0);
-    }
+    let nodes = args.node.iter().map(|url| args.client.open_node(url));
+    let nodes = nodes.collect::<Result<_>>()?;
     match args.verb {
         Some(DoctorVerb::Bundle(bundle)) => bundle.write(client, nodes, out).await,
         None => examine(client, nodes, out).await,

@@ -11,6 +11,7 @@ mod alarm;
 mod audit;
 mod choice;
 pub mod client;
+mod client_args;
 mod cluster;
 mod collaborator;
 mod config;
@@ -21,7 +22,9 @@ mod explain;
 pub mod failure;
 mod header;
 mod key;
+mod limits;
 mod log_line;
+mod login;
 mod moving;
 mod notifier;
 pub mod output;
@@ -29,6 +32,7 @@ mod parked;
 mod plugin;
 mod policy;
 pub mod process;
+mod profile;
 mod publish;
 mod queue;
 mod receive;
@@ -42,16 +46,12 @@ mod top;
 mod topic;
 mod user;
 
-use std::path::PathBuf;
-
-use anyhow::{Context as _, Result};
-use clap::{Args, Subcommand};
+use anyhow::Result;
+use clap::Subcommand;
 
 pub use choice::JsonArg;
+pub use client_args::ClientArgs;
 pub use config::ConfigVerb;
-
-use client::Client;
-use output::{Output, OutputForm};
 
 /// A command that speaks to a broker. `plugin` has some that do not: those of a plugin's author.
 #[derive(Debug, Subcommand)]
@@ -92,6 +92,15 @@ pub enum Command {
     Plugin(plugin::PluginArgs),
     /// Events that a plugin failed on, and what to do with them
     Parked(parked::ParkedArgs),
+    /// Save the address of a broker and your token for later commands
+    #[command(after_help = login::EXAMPLES)]
+    Login(login::LoginArgs),
+    /// Forget what `login` has saved
+    ///
+    /// The token stays good: `millrace key delete` ends it.
+    Logout(login::LoginArgs),
+    /// Show which broker the commands ask, and as whom
+    Whoami(login::LoginArgs),
     /// Accounts: each has queues, topics and users of its own
     Account(account::AccountArgs),
     /// Collaborators: users of other accounts who work in this one
@@ -142,6 +151,9 @@ impl Command {
             Self::Top(args) => top::run(args).await,
             Self::Plugin(args) => plugin::run(args).await,
             Self::Parked(args) => parked::run(args).await,
+            Self::Login(args) => login::login(args).await,
+            Self::Logout(args) => login::logout(&args),
+            Self::Whoami(args) => login::whoami(args).await,
             Self::Account(args) => account::run(args).await,
             Self::Collaborator(args) => collaborator::run(args).await,
             Self::User(args) => user::run(args).await,
@@ -162,111 +174,4 @@ impl Command {
 pub fn start<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_all().build()?.block_on(command)
-}
-
-/// The arguments that every command takes that speaks to a broker.
-#[derive(Debug, Clone, Args)]
-pub struct ClientArgs {
-    /// URL of the broker [default: http://127.0.0.1:7440]
-    #[arg(
-        long,
-        global = true,
-        value_name = "URL",
-        env = "MILLRACE_SERVER",
-        default_value = "http://127.0.0.1:7440",
-        hide_default_value = true,
-        hide_env = true,
-        help_heading = CLIENT
-    )]
-    server: String,
-    /// Certificate that the broker is trusted by (PEM) [default: those of the system]
-    #[arg(
-        long,
-        global = true,
-        value_name = "FILE",
-        env = "MILLRACE_CA",
-        hide_env = true,
-        help_heading = CLIENT
-    )]
-    ca: Option<PathBuf>,
-    /// Certificate of yours with its key (PEM), in place of a token
-    #[arg(
-        long,
-        global = true,
-        value_name = "FILE",
-        env = "MILLRACE_CERT",
-        hide_env = true,
-        help_heading = CLIENT
-    )]
-    cert: Option<PathBuf>,
-    /// File with the token of the broker; MILLRACE_TOKEN may have the token itself
-    #[arg(
-        long,
-        global = true,
-        value_name = "FILE",
-        help_heading = CLIENT
-    )]
-    token_file: Option<PathBuf>,
-    /// Account to work in: 12 digits [default: yours]
-    #[arg(
-        long,
-        global = true,
-        value_name = "NUMBER",
-        env = "MILLRACE_ACCOUNT",
-        hide_env = true,
-        help_heading = CLIENT
-    )]
-    account: Option<String>,
-    /// Form of the output: table or json [default: table]
-    #[arg(
-        long,
-        global = true,
-        value_name = "FORM",
-        value_enum,
-        env = "MILLRACE_OUTPUT",
-        default_value = "table",
-        hide_default_value = true,
-        hide_possible_values = true,
-        hide_env = true,
-        help_heading = CLIENT
-    )]
-    output: OutputForm,
-}
-
-/// Heading of the flags that all client commands have.
-const CLIENT: &str =
-    "Broker and output (also MILLRACE_SERVER, _CA, _CERT, _TOKEN_FILE, _ACCOUNT, _OUTPUT)";
-
-impl ClientArgs {
-    /// The client and the output that these arguments ask for.
-    ///
-    /// # Errors
-    /// When the URL is not that of a broker.
-    pub fn open(&self) -> Result<(Client, Output)> {
-        let mut client = Client::trusting(&self.server, self.ca.as_deref())?;
-        if let Some(file) = &self.cert {
-            client = client.with_certificate(file)?;
-        }
-        let client = client.with_token(self.token()?.as_deref());
-        let client = client.within(self.account.as_deref());
-        Ok((client, Output::new(self.output)))
-    }
-
-    /// The token for the broker: that of the flag, of `MILLRACE_TOKEN`, or of the file that
-    /// `MILLRACE_TOKEN_FILE` names.
-    fn token(&self) -> Result<Option<String>> {
-        let own = std::env::var("MILLRACE_TOKEN").ok();
-        if let (None, Some(token)) = (&self.token_file, own) {
-            return Ok(Some(token));
-        }
-        let named = std::env::var_os("MILLRACE_TOKEN_FILE").map(PathBuf::from);
-        let Some(file) = self.token_file.clone().or(named) else {
-            return Ok(None);
-        };
-        let text = std::fs::read_to_string(&file);
-        let text = text.with_context(|| format!("--token-file {}", file.display()))?;
-        let lines = text.lines().map(str::trim);
-        let mut tokens = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-        Ok(tokens.next().map(str::to_owned))
-    }
 }

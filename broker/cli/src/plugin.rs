@@ -26,7 +26,6 @@ use crate::ClientArgs;
 use crate::choice::{PluginVersion, Subscription};
 use crate::client::Endpoint;
 use crate::edit::ListArgs;
-use crate::output::Output;
 use crate::publish::{self, PublishArgs};
 
 #[derive(Debug, Args)]
@@ -110,7 +109,7 @@ pub(crate) async fn run(args: PluginArgs) -> Result<()> {
     match args.verb {
         PluginVerb::New(args) => new::run(&args),
         PluginVerb::Build(build) => project::build(&build),
-        PluginVerb::Test(test) => test.run(Output::new(args.client.output)).await,
+        PluginVerb::Test(test) => test.run(args.client.output()).await,
         PluginVerb::Explain(publish) => publish::explain(publish).await,
         remote => run_remote(&args.client, remote).await,
     }

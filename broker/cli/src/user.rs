@@ -10,10 +10,11 @@ use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
 use crate::edit::{self, Fields, ListArgs};
 use crate::failure::Judged;
+use crate::limits::RequestLimits;
 use crate::output::Output;
 
 /// The fields of a user's configuration.
-pub(crate) const FIELDS: [&str; 3] = ["policies", "teams", "disabled"];
+pub(crate) const FIELDS: [&str; 4] = ["policies", "teams", "disabled", "limits"];
 
 #[derive(Debug, Args)]
 pub struct UserArgs {
@@ -46,7 +47,7 @@ consumer and viewer; `millrace policy create --help` shows how to make others.")
         /// Name of the user
         name: Option<String>,
     },
-    /// Change the policies of a user, or disable the user
+    /// Change the policies or limits of a user, or disable the user
     ///
     /// In a cluster this takes a few seconds: what was taken away counts on no node any more then.
     Update {
@@ -54,6 +55,9 @@ consumer and viewer; `millrace policy create --help` shows how to make others.")
         name: String,
         #[command(flatten)]
         config: UserConfig,
+        /// Give a setting its default: policies, teams, disabled or limits; give it again for each
+        #[arg(long, value_name = "SETTING")]
+        unset: Vec<String>,
     },
     /// Tell whether a user may do something, as in `user can ann queue:receive queue/orders`
     ///
@@ -87,14 +91,18 @@ pub(crate) struct UserConfig {
     /// Refuse the keys of the user
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     disabled: Option<bool>,
+    #[command(flatten)]
+    limits: RequestLimits,
 }
 
 impl UserConfig {
-    pub(crate) fn fields(&self) -> Fields {
+    /// The fields that are given. Limits that are not given stay as `present` has them.
+    pub(crate) fn fields(&self, present: &Value) -> Fields {
         Fields::default()
             .with("policies", self.policies.as_ref())
             .with("teams", self.teams.as_ref())
             .with("disabled", self.disabled)
+            .with("limits", self.limits.over(Fields::default(), present))
     }
 }
 
@@ -105,7 +113,8 @@ pub(crate) async fn run(args: UserArgs) -> Result<()> {
     let endpoint = |name: &str| Endpoint::of(["v1", "users", name]);
     match args.verb {
         UserVerb::Create { name, config } => {
-            edit::create(client, out, endpoint(&name), &name, config.fields()).await
+            let fields = config.fields(&Value::Null);
+            edit::create(client, out, endpoint(&name), &name, fields).await
         }
         UserVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "users"]);
@@ -114,9 +123,13 @@ pub(crate) async fn run(args: UserArgs) -> Result<()> {
         }
         UserVerb::Show { name: Some(name) } => out.object(&client.get(endpoint(&name)).await?),
         UserVerb::Show { name: None } => show_own(client, out).await,
-        UserVerb::Update { name, config } => {
-            let changes = |_: &_| Ok(config.fields());
-            edit::update(client, out, endpoint(&name), &FIELDS, changes, &[]).await
+        UserVerb::Update {
+            name,
+            config,
+            unset,
+        } => {
+            let changes = |present: &Value| Ok(config.fields(present));
+            edit::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
         }
         UserVerb::Can {
             name,

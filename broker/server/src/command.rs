@@ -73,9 +73,6 @@ enum Command {
     #[command(subcommand)]
     Cert(CertCommand),
     /// Explain an error code: what it means, and what to do
-    // Not in the list of commands, which fits a screen: whoever has a code reads of this command
-    // where codes are explained.
-    #[command(hide = true)]
     Error {
         /// The code, as in `queue_full`
         code: String,
@@ -83,8 +80,6 @@ enum Command {
     /// Show in a browser what `doctor bundle` has written
     ///
     /// The console works as beside the broker, but that nothing can be changed.
-    // As with `error`: whoever has a bundle reads of this command where bundles are explained.
-    #[command(hide = true)]
     Console(ConsoleArgs),
     /// Print a completion script for a shell
     Completions {

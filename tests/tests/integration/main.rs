@@ -39,6 +39,7 @@ mod house;
 mod kept;
 mod kinds;
 mod life;
+mod login;
 mod mails;
 mod markdown;
 mod metrics;

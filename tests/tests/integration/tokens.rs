@@ -10,9 +10,9 @@ use millrace_tests::{Broker, millrace, raw};
 use serde_json::Value;
 use tempfile::TempDir;
 
-const TOKEN: &str = "0123456789abcdef0123456789abcdef";
+pub(crate) const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
-fn guarded(tokens: &Path) -> Broker {
+pub(crate) fn guarded(tokens: &Path) -> Broker {
     let tokens = tokens.to_str().expect("text");
     let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
     let mut broker = Broker::idle(&[&local[..], &["--operator-tokens", tokens]].concat());
@@ -20,7 +20,7 @@ fn guarded(tokens: &Path) -> Broker {
     broker
 }
 
-fn file_of_tokens(text: &str) -> (TempDir, std::path::PathBuf) {
+pub(crate) fn file_of_tokens(text: &str) -> (TempDir, std::path::PathBuf) {
     let folder = TempDir::new().expect("a temporary folder");
     let file = folder.path().join("tokens");
     fs::write(&file, text).expect("written");

@@ -8,7 +8,7 @@ use clap::Command;
 use super::mistakes::path;
 
 /// The options that every client command has, each with a value.
-const OPTIONS: [&str; 2] = ["--server", "--output"];
+const OPTIONS: [&str; 3] = ["--server", "--profile", "--output"];
 
 /// The same words, with such options behind the command, where clap looks for them. They are no
 /// options of `millrace` itself, since `serve` would have them then.

@@ -5,49 +5,28 @@ use std::fmt::Write as _;
 use clap::Command;
 use clap::builder::StyledStr;
 
-/// The commands in the order in which a newcomer needs them.
-const GROUPS: [(&str, &[&str]); 3] = [
+/// The commands in the order in which a newcomer needs them: the title of a group, the commands
+/// that are explained, and the rarer ones, which are only named.
+const GROUPS: [(&str, &str, &str); 4] = [
     (
         "Run a broker and set it up",
-        &[
-            "serve",
-            "cluster",
-            "queue",
-            "topic",
-            "subscription",
-            "plugin",
-            "schedule",
-            "alarm",
-            "notifier",
-            "silence",
-            "account",
-            "collaborator",
-            "user",
-            "team",
-            "key",
-            "policy",
-        ],
+        "serve cluster queue topic subscription plugin schedule alarm",
+        "notifier silence",
     ),
     (
         "Events",
-        &[
-            "publish", "send", "receive", "ack", "nack", "reject", "extend", "explain", "parked",
-        ],
+        "publish send receive ack nack explain parked",
+        "reject extend",
+    ),
+    (
+        "Access",
+        "login user key policy account",
+        "logout whoami team collaborator audit cert",
     ),
     (
         "Tools",
-        &[
-            "config",
-            "audit",
-            "top",
-            "doctor",
-            "cert",
-            "backup",
-            "restore",
-            "check",
-            "bench",
-            "completions",
-        ],
+        "top doctor config backup bench",
+        "restore check error console completions",
     ),
 ];
 
@@ -65,12 +44,14 @@ pub(super) fn grouped(command: Command) -> Command {
     let mut template = "{about-with-newline}{usage-heading} {usage}, explained by \
                         `millrace help COMMAND`\n"
         .to_owned();
-    for (group, names) in GROUPS {
+    for (group, explained, named) in GROUPS {
         let _ = write!(template, "\n{header}{group}:{header:#}\n");
-        for name in names {
+        for name in explained.split(' ') {
             let about = about(&command, name);
             let _ = writeln!(template, "  {literal}{name:13}{literal:#} {about}");
         }
+        let named = named.replace(' ', ", ");
+        let _ = writeln!(template, "  also: {literal}{named}{literal:#}");
     }
     let _ = write!(template, "\n{FIRST_STEPS}");
     command.help_template(StyledStr::from(template))
@@ -89,7 +70,7 @@ mod tests {
     use super::super::{Cli, definition};
 
     /// A terminal of the usual size shows that much.
-    const SCREEN: (usize, usize) = (46, 80);
+    const SCREEN: (usize, usize) = (42, 80);
 
     #[test]
     fn the_help_fits_a_screen_and_names_every_command_once() {
@@ -103,10 +84,15 @@ mod tests {
         for line in help.lines() {
             assert!(line.chars().count() <= columns, "{line}");
         }
+        let listed = help.lines().filter_map(|line| line.strip_prefix("  "));
+        let listed = listed.flat_map(|line| match line.strip_prefix("also: ") {
+            Some(names) => names.split(", ").collect(),
+            None => Vec::from_iter(line.split(' ').next()),
+        });
+        let listed: Vec<&str> = listed.collect();
         let command = Cli::command();
         for name in command.get_subcommands().filter(|it| !it.is_hide_set()) {
-            let start = format!("  {:13} ", name.get_name());
-            let named = help.lines().filter(|line| line.starts_with(&start)).count();
+            let named = listed.iter().filter(|it| **it == name.get_name()).count();
             assert_eq!(named, 1, "{}\n{help}", name.get_name());
         }
     }

@@ -258,6 +258,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
         &["delete", "remove"],
         "rm remove destroy drop del unsubscribe leave kick",
     ),
+    (&["login"], "logon signin auth configure profile context"),
     (&["transfer"], "leader failover step-down"),
     (&["move"], "rebalance migrate"),
     (
@@ -275,10 +276,6 @@ const COMMANDS: &[(&[&str], &str)] = &[
 /// Words for which there is no command, and what there is in its place.
 const NO_COMMANDS: &[(&str, &str)] = &[
     ("version", "'millrace --version' tells the version"),
-    (
-        "login logon auth",
-        "give the token: '--token-file FILE', or MILLRACE_TOKEN_FILE in the environment",
-    ),
     (
         "init setup install",
         "'millrace serve' makes its data directory by itself",

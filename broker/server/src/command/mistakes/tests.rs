@@ -82,7 +82,7 @@ fn commands_of_other_brokers_lead_to_ours() {
         ("millrace delete topic t", "'millrace topic delete'"),
         ("millrace list topics", "'millrace topic list'"),
         ("millrace describe queue q", "'millrace queue show'"),
-        ("millrace login", "MILLRACE_TOKEN_FILE"),
+        ("millrace signin", "'millrace login'"),
         ("millrace version", "'millrace --version'"),
         ("millrace init", "'millrace serve'"),
         ("millrace plugin init p", "'millrace plugin new'"),

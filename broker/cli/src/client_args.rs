@@ -1,0 +1,181 @@
+//! Which broker a command asks, and as whom: by its flags, else by the environment, else by a
+//! profile.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+
+use crate::client::Client;
+use crate::failure::Usage;
+use crate::output::{Output, OutputForm};
+use crate::profile::{self, Profile, Profiles};
+
+/// Where `millrace serve` listens by default.
+const LOCAL: &str = "http://127.0.0.1:7440";
+
+/// The arguments that every command takes that speaks to a broker.
+#[derive(Debug, Clone, Args)]
+pub struct ClientArgs {
+    /// URL of the broker [default: the profile's, or http://127.0.0.1:7440]
+    #[arg(
+        long,
+        global = true,
+        value_name = "URL",
+        env = "MILLRACE_SERVER",
+        hide_env = true,
+        help_heading = CLIENT
+    )]
+    server: Option<String>,
+    /// Broker and token that `millrace login` has saved [default: default]
+    #[arg(
+        long,
+        global = true,
+        value_name = "NAME",
+        env = "MILLRACE_PROFILE",
+        hide_env = true,
+        help_heading = CLIENT
+    )]
+    profile: Option<String>,
+    /// Certificate that the broker is trusted by (PEM) [default: those of the system]
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "MILLRACE_CA",
+        hide_env = true,
+        help_heading = CLIENT
+    )]
+    ca: Option<PathBuf>,
+    /// Certificate of yours with its key (PEM), in place of a token
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "MILLRACE_CERT",
+        hide_env = true,
+        help_heading = CLIENT
+    )]
+    cert: Option<PathBuf>,
+    /// File with the token of the broker; MILLRACE_TOKEN may have the token itself
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        help_heading = CLIENT
+    )]
+    token_file: Option<PathBuf>,
+    /// Account to work in: 12 digits [default: yours]
+    #[arg(
+        long,
+        global = true,
+        value_name = "NUMBER",
+        env = "MILLRACE_ACCOUNT",
+        hide_env = true,
+        help_heading = CLIENT
+    )]
+    account: Option<String>,
+    /// Form of the output: table or json [default: table]
+    #[arg(
+        long,
+        global = true,
+        value_name = "FORM",
+        value_enum,
+        env = "MILLRACE_OUTPUT",
+        default_value = "table",
+        hide_default_value = true,
+        hide_possible_values = true,
+        hide_env = true,
+        help_heading = CLIENT
+    )]
+    output: OutputForm,
+}
+
+/// Heading of the flags that all client commands have.
+const CLIENT: &str = "Broker and output (also MILLRACE_SERVER, _PROFILE, _CA, _CERT, _TOKEN_FILE, _ACCOUNT, _OUTPUT)";
+
+impl ClientArgs {
+    /// The client and the output that these arguments ask for.
+    ///
+    /// # Errors
+    /// When the URL is not that of a broker, or the profile cannot be used.
+    pub fn open(&self) -> Result<(Client, Output)> {
+        Ok((self.over(self.saved()?)?.client()?, self.output()))
+    }
+
+    /// A client of another node of the same cluster, with the same credentials.
+    pub(crate) fn open_node(&self, url: &str) -> Result<Client> {
+        let mut profile = self.over(self.saved()?)?;
+        url.clone_into(&mut profile.server);
+        Ok(profile.client()?)
+    }
+
+    pub(crate) fn output(&self) -> Output {
+        Output::new(self.output)
+    }
+
+    pub(crate) fn profile_name(&self) -> &str {
+        self.profile.as_deref().unwrap_or(profile::DEFAULT)
+    }
+
+    /// The saved profile that counts. A profile never counts for another broker than its own:
+    /// that broker would learn the token.
+    pub(crate) fn saved(&self) -> Result<Option<Profile>> {
+        let profiles = Profiles::read()?;
+        let found = profiles.0.get(self.profile_name());
+        let Some(name) = &self.profile else {
+            return Ok(found.filter(|it| self.is_for(it)).cloned());
+        };
+        let found = found.ok_or_else(|| profiles.unknown(name))?;
+        if self.is_for(found) {
+            return Ok(Some(found.clone()));
+        }
+        let own = &found.server;
+        let why = format!("profile {name} is for {own}: leave out --server and MILLRACE_SERVER");
+        Err(Usage::new(why).into())
+    }
+
+    /// Whether these arguments name the broker of the profile, or no broker.
+    pub(crate) fn is_for(&self, profile: &Profile) -> bool {
+        let plain = |url: &str| {
+            url.trim_start_matches("http://")
+                .trim_end_matches('/')
+                .to_owned()
+        };
+        let server = self.server.as_deref();
+        server.is_none_or(|server| plain(server) == plain(&profile.server))
+    }
+
+    /// The profile with these arguments in place of its own values.
+    pub(crate) fn over(&self, saved: Option<Profile>) -> Result<Profile> {
+        let server = saved.as_ref().map_or(LOCAL, |it| &it.server).to_owned();
+        let saved = saved.unwrap_or_default();
+        // A token would count before the certificate that was asked for.
+        let token = saved.token.filter(|_| self.cert.is_none());
+        Ok(Profile {
+            server: self.server.clone().unwrap_or(server),
+            ca: self.ca.clone().or(saved.ca),
+            cert: self.cert.clone().or(saved.cert),
+            token: self.token()?.or(token),
+            account: self.account.clone().or(saved.account),
+        })
+    }
+
+    /// The token for the broker: that of the flag, of `MILLRACE_TOKEN`, or of the file that
+    /// `MILLRACE_TOKEN_FILE` names.
+    fn token(&self) -> Result<Option<String>> {
+        let own = std::env::var("MILLRACE_TOKEN").ok();
+        if let (None, Some(token)) = (&self.token_file, own) {
+            return Ok(Some(token));
+        }
+        let named = std::env::var_os("MILLRACE_TOKEN_FILE").map(PathBuf::from);
+        let Some(file) = self.token_file.clone().or(named) else {
+            return Ok(None);
+        };
+        let text = std::fs::read_to_string(&file);
+        let text = text.with_context(|| format!("--token-file {}", file.display()))?;
+        let lines = text.lines().map(str::trim);
+        let mut tokens = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+        Ok(tokens.next().map(str::to_owned))
+    }
+}

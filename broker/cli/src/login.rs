@@ -1,0 +1,128 @@
+//! `millrace login`, `logout` and `whoami`
+
+use std::io::{IsTerminal as _, stdin};
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use serde_json::{Value, json};
+
+use crate::ClientArgs;
+use crate::client::Endpoint;
+use crate::failure;
+use crate::output::harmless;
+use crate::profile::{self, Profile, Profiles};
+
+/// The help of `login` ends with this text.
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  millrace login --server https://broker.example:7440          # asks for the token
+  millrace login --profile test --server test:7440 --token-file token
+  millrace queue list --profile test
+
+Later commands use the profile `default`, unless --profile names another one.
+The token of a profile is sent to the broker of that profile alone.
+Profiles are in ~/.config/millrace/profiles.json, which only you can read.";
+
+#[derive(Debug, Args)]
+pub struct LoginArgs {
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// Saves a profile, if its broker accepts it.
+pub(crate) async fn login(args: LoginArgs) -> Result<()> {
+    let (args, name) = (&args.client, args.client.profile_name());
+    let mut profiles = Profiles::read()?;
+    // A new token for a known broker needs no other flags.
+    let known = profiles.0.get(name).filter(|it| args.is_for(it));
+    let known = known.cloned().map(|it| Profile { token: None, ..it });
+    let mut profile = args.over(known)?;
+    let me = prove(&mut profile).await?;
+    profile.ca = absolute(profile.ca)?;
+    profile.cert = absolute(profile.cert)?;
+    let (sentence, json) = described(&me, &profile, Some(name));
+    profiles.0.insert(name.to_owned(), profile);
+    let file = profiles.write()?;
+    let sentence = format!("{sentence}; saved in {}", file.display());
+    args.output().done(&sentence, &json)
+}
+
+/// Forgets a profile. Its key stays good at the broker.
+pub(crate) fn logout(args: &LoginArgs) -> Result<()> {
+    let (args, name) = (&args.client, args.client.profile_name());
+    let mut profiles = Profiles::read()?;
+    let removed = profiles.0.remove(name);
+    removed.ok_or_else(|| profiles.unknown(name))?;
+    profiles.write()?;
+    let sentence = format!("profile {name} deleted");
+    args.output().done(&sentence, &json!({ "deleted": name }))
+}
+
+/// Shows which broker the commands ask, and as whom.
+pub(crate) async fn whoami(args: LoginArgs) -> Result<()> {
+    let (args, saved) = (&args.client, args.client.saved()?);
+    let name = saved.is_some().then(|| args.profile_name());
+    let profile = args.over(saved)?;
+    let (sentence, json) = described(&me(&profile).await?, &profile, name);
+    args.output().done(&sentence, &json)
+}
+
+/// Who the broker says we are. A missing token comes from a pipe, or is asked for when the broker
+/// wants one.
+async fn prove(profile: &mut Profile) -> Result<Value> {
+    let shows_nothing = profile.token.is_none() && profile.cert.is_none();
+    let is_typed = stdin().is_terminal();
+    if shows_nothing && !is_typed {
+        profile.token = read_token()?;
+    }
+    match me(profile).await {
+        Err(error) if is_typed && failure::is(&error, "unauthenticated") => {
+            profile.token = ask_for_token(&profile.server)?;
+            me(profile).await
+        }
+        answer => answer,
+    }
+}
+
+async fn me(profile: &Profile) -> Result<Value> {
+    profile.client()?.get(Endpoint::of(["v1", "me"])).await
+}
+
+/// Reads a token from the terminal without showing it.
+fn ask_for_token(server: &str) -> Result<Option<String>> {
+    let shown = tcgetattr(stdin())?;
+    let mut hidden = shown.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+    hidden.local_modes.insert(LocalModes::ECHONL);
+    tcsetattr(stdin(), OptionalActions::Now, &hidden)?;
+    eprint!("Token for {server}: ");
+    let token = read_token();
+    tcsetattr(stdin(), OptionalActions::Now, &shown)?;
+    token
+}
+
+fn read_token() -> Result<Option<String>> {
+    let mut line = String::new();
+    stdin().read_line(&mut line).context("standard input")?;
+    Ok(Some(line.trim().to_owned()).filter(|token| !token.is_empty()))
+}
+
+/// A file as later commands find it, in whatever folder they run.
+fn absolute(file: Option<PathBuf>) -> Result<Option<PathBuf>> {
+    Ok(file.map(std::path::absolute).transpose()?)
+}
+
+/// The answer of `GET /v1/me` with the broker and the profile: as a sentence, and as JSON.
+fn described(me: &Value, profile: &Profile, name: Option<&str>) -> (String, Value) {
+    let who = match (me["user"]["name"].as_str(), me["subject"]["name"].as_str()) {
+        (Some(user), _) => format!("you are user {}", harmless(user)),
+        (_, Some(subject)) => format!("you are {}", harmless(subject)),
+        _ => "you may do everything".to_owned(),
+    };
+    let named = name.filter(|name| *name != profile::DEFAULT);
+    let named = named.map_or_else(String::new, |name| format!(" (profile {name})"));
+    let json = json!({ "server": profile.server, "profile": name, "me": me });
+    (format!("{who} at {}{named}", profile.server), json)
+}
