@@ -57,6 +57,7 @@ mod redos;
 mod redrives;
 mod scene;
 mod schedules;
+mod secrets;
 mod series;
 mod shown;
 mod states;

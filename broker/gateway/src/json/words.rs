@@ -7,7 +7,11 @@ pub(super) fn plain(sentence: &str) -> String {
         .or_else(|| rest("invalid value: "))
         .and_then(|rest| rest.rsplit_once(", expected "));
     if let Some((found, wanted)) = said {
-        return format!("must be {}, not {}", kind(wanted), value(found));
+        let wanted = kind(wanted);
+        // A secret that lacks its brackets must not come back in the refusal.
+        let is_bare = found.starts_with("string ") && ["an array", "an object"].contains(&&*wanted);
+        let found = if is_bare { "a string" } else { value(found) };
+        return format!("must be {wanted}, not {found}");
     }
     let choice = rest("unknown variant ").and_then(|rest| rest.split_once(", expected "));
     if let Some((found, known)) = choice {
@@ -77,7 +81,7 @@ mod tests {
         for (serde, ours) in [
             (
                 r#"invalid type: string "x", expected struct FilterConfig"#,
-                r#"must be an object, not "x""#,
+                "must be an object, not a string",
             ),
             (
                 "invalid type: sequence, expected a string",
@@ -127,7 +131,7 @@ mod tests {
 
     #[test]
     fn commas_in_a_text_belong_to_the_text() {
-        let said = plain(r#"invalid type: string "a, expected b", expected a map"#);
-        assert_eq!(said, r#"must be an object, not "a, expected b""#);
+        let said = plain(r#"invalid type: string "a, expected b", expected a boolean"#);
+        assert_eq!(said, r#"must be true or false, not "a, expected b""#);
     }
 }
