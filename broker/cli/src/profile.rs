@@ -76,7 +76,7 @@ impl Profiles {
             new.as_file().sync_all()?;
             new.persist(&file).map_err(|failed| failed.error)
         };
-        write().with_context(|| file.display().to_string())?;
+        write().with_context(|| format!("{} cannot be written", file.display()))?;
         Ok(file)
     }
 

@@ -27,6 +27,17 @@ fn the_first_pages_do_what_they_say() {
 }
 
 #[test]
+fn three_nodes_with_certificates_and_an_account_start_as_printed() {
+    // The reader has no variables. The nodes end with the shell, also one that waits in vain.
+    let shell = "\n```sh\nunset MILLRACE_SERVER; export XDG_CONFIG_HOME=$PWD\n\
+                 trap 'kill -9 $(jobs -p)' EXIT\n\
+                 sleep() { [ $SECONDS -lt 120 ] && command sleep \"$@\"; }\n```\n";
+    let text = format!("{shell}{}", chapter(&readme(), "Three nodes"));
+    let folder = tempfile::tempdir().expect("a folder");
+    check(&repository().join("README.md"), &text, folder.path());
+}
+
+#[test]
 fn the_metrics_of_the_readme_exist() {
     let broker = Broker::start();
     let served = broker.client().get("/metrics").text();
