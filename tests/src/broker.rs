@@ -100,11 +100,6 @@ impl Broker {
             .insert(variable.to_owned(), value.to_owned());
     }
 
-    /// From the next start on, nothing is set but what the test itself has.
-    pub fn unset_all(&mut self) {
-        self.environment.clear();
-    }
-
     /// Starts the process again on the same data, on another free port, and waits until it is
     /// ready.
     ///
