@@ -244,11 +244,11 @@ test('a schedule is made and switched off', async () => {
   await page.getByLabel('Name').first().fill('report')
   await page.getByLabel('Name').last().fill('orders')
   await button('Save').click()
-  await page.getByLabel('report is on').uncheck()
-  await page.waitForFunction(async () => {
-    const answer = await fetch('/v1/schedules/report')
-    return (await answer.json()).enabled === false
-  })
+  await dialog().waitFor({ state: 'detached' })
+  const saved = page.waitForResponse((answer) => answer.request().method() === 'PUT')
+  await page.getByLabel('report is on').click()
+  await saved
+  assert.equal((await ask('GET', '/v1/schedules/report')).enabled, false)
 })
 
 test('an alarm is tried, made and silenced', async () => {
@@ -410,7 +410,10 @@ async function settled(page) {
 test('every page can be used by everybody, in the light and in the dark', async () => {
   for (const path of [`queues/${LONG}`, `topics/${LONG}`]) await ask('PUT', `/v1/${path}`, {})
   await ask('PUT', `/v1/topics/${LONG}/subscriptions/${LONG}`, { to: { queue: LONG } })
-  await ask('PUT', '/v1/accounts/123456789012', { display_name: 'Shop', limits: { queues: 100 } })
+  const things = { topics: 10, queues: 100, subscriptions: 1_000, stored_bytes: 1e9 }
+  const rates = { requests_per_second: 5_000, bytes_per_second: 1e7 }
+  const limits = { ...things, ...rates, requests_in_flight: 500, connections: 200 }
+  await ask('PUT', '/v1/accounts/123456789012', { display_name: 'Shop', limits })
   for (const hash of PAGES) {
     await page.emulateMedia({ colorScheme: 'light', reducedMotion: 'reduce' })
     await go(hash)

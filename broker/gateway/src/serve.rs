@@ -214,6 +214,7 @@ impl Protocols {
         };
         async move {
             tokio::select! {
+                biased;
                 ended = served => ended,
                 () = dismissed => Ok(()),
             }

@@ -66,7 +66,7 @@
                 {one.display_name}
                 {#if one.disabled}<span class="tag bad">{text.disabled}</span>{/if}
               </td>
-              <td class="small muted mid">
+              <td class="small muted mid limits">
                 {limits(one.limits ?? {})}
               </td>
               <td class="right">
@@ -95,6 +95,12 @@
 <style>
   .bar {
     margin-bottom: 12px;
+  }
+
+  table.list td.limits {
+    min-width: 240px;
+    padding-block: 7px;
+    white-space: normal;
   }
 
   /* Above the link that covers its row. */
