@@ -78,7 +78,16 @@ impl Client {
         let mut groups = vec![GroupId::CATALOG];
         groups.extend(self.cluster.data_groups());
         for group in groups {
-            if let Ok(Answer::Audit(audit)) = self.cluster.query(group, Query::Audit).await {
+            let answer = self.cluster.query(group, Query::Audit).await;
+            // Disks die here, and nodes stop. But no row is ever damaged.
+            if let Err(why) = &answer
+                && why.to_string().contains("damaged or missing")
+            {
+                let node = self.node;
+                let wrong = format!("node {node} cannot audit group {group}: {why}");
+                self.scene.report_wrong(wrong);
+            }
+            if let Ok(Answer::Audit(audit)) = answer {
                 let audited = Audited {
                     applied: audit.applied,
                     digest: audit.digest,

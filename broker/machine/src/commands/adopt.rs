@@ -52,7 +52,7 @@ impl Machine<dyn Tables> {
                 };
                 self.queue_awaited(id, &settings, from, revision);
             }
-            Change::QueueLeaves { id, to, revision } => self.queue_leaves(id, to, revision),
+            Change::QueueLeaves { id, to, revision } => self.queue_leaves(id, to, revision)?,
             Change::QueueStays { id } => self.queue_stays(id),
             Change::QueueLeft { id, revision } => self.queue_left(id, revision),
             Change::QueueDeleted { id } => self.drop_queue(id),

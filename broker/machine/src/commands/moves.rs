@@ -1,7 +1,9 @@
 //! A queue leaves this group, is awaited, or stays: [`crate::moves`] tells the steps of a move.
 
 use millrace_model::command::CarriedTo;
-use millrace_model::{GroupId, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, Timestamp};
+use millrace_model::{
+    Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, Timestamp,
+};
 
 use crate::keys;
 use crate::machine::Machine;
@@ -11,11 +13,16 @@ use crate::queue::{Queue, Settings};
 
 impl Machine<dyn Tables> {
     /// A queue leaves: from here on it is frozen.
-    pub(crate) fn queue_leaves(&mut self, id: QueueId, to: GroupId, revision: Revision) {
+    pub(crate) fn queue_leaves(
+        &mut self,
+        id: QueueId,
+        to: GroupId,
+        revision: Revision,
+    ) -> Result<(), Fault> {
         let Some(mut queue) = self.queues.remove(id) else {
-            return;
+            return Ok(());
         };
-        queue.freeze(&mut self.tables);
+        queue.freeze(&mut self.tables)?;
         // What is still to move is handed over as it is.
         self.redrives.remove(&mut self.tables, id);
         let onward = Onward {
@@ -26,6 +33,7 @@ impl Machine<dyn Tables> {
         let frozen = Some(queue);
         self.moves
             .put(&mut self.tables, id, Away { onward, frozen });
+        Ok(())
     }
 
     /// A queue will be handed over to this group, where it may have been before.

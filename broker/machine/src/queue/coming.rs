@@ -347,15 +347,20 @@ impl Queue {
     }
 
     /// The queue leaves: it is written as it is, and never changes again.
-    pub(crate) fn freeze(&mut self, tables: &mut dyn Tables) {
+    pub(crate) fn freeze(&mut self, tables: &mut dyn Tables) -> Result<(), Fault> {
         assert!(
             self.coming.is_none(),
             "queue {} leaves when it is whole",
             self.id
         );
+        // The end of the batch does not see the queue any more, and earlier commands of the batch
+        // may have taken the entry at its head.
+        self.look_ahead(tables)?;
+        self.note_next(tables)?;
         self.write(tables);
         self.touched = false;
         self.listed = None;
+        Ok(())
     }
 
     /// The sequence of the next entry.

@@ -68,6 +68,12 @@ impl Script {
                 let applied = world.data.apply(world.at, &self.batch.take().unwrap());
                 return Some(show::applied(&world.data, &applied));
             }
+            "adopt" if self.batch.is_some() => {
+                let (have, group) = (world.data.machine.revision(), world.data.id);
+                let news = world.meta.machine.news(have, group).unwrap();
+                let adopt = Proposal::bare(Command::Adopt(news));
+                self.batch.as_mut().unwrap().push(adopt);
+            }
             "adopt" => {
                 let applied = match line.number("after") {
                     Some(after) => world.adopt_after(Revision(after)),
