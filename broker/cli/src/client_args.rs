@@ -92,7 +92,8 @@ pub struct ClientArgs {
 }
 
 /// Heading of the flags that all client commands have.
-const CLIENT: &str = "Broker and output (also MILLRACE_SERVER, _PROFILE, _CA, _CERT, _TOKEN_FILE, _ACCOUNT, _OUTPUT)";
+const CLIENT: &str = "Broker and output (also MILLRACE_SERVER, _PROFILE, _CA, _CERT, \
+                      _TOKEN_FILE, _ACCOUNT, _OUTPUT)";
 
 impl ClientArgs {
     /// The client and the output that these arguments ask for.
