@@ -275,6 +275,9 @@ impl Machine<dyn Tables> {
         let (mut rest, mut decided, mut left) = (places, Vec::new(), None);
         for event in &redo.events {
             let own = take_payloads(&mut rest, event.payloads)?;
+            if !(redo.next..=task.to).contains(&event.sequence) {
+                continue;
+            }
             match self.redo_event((redo, event), own, (&mut task, left.is_some()))? {
                 Ok(Done { decisions, is_left }) => {
                     decided.extend(decisions.map(|it| (event.sequence, it)));

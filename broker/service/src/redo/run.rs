@@ -250,6 +250,8 @@ impl Service {
             _ => None,
         });
         let MadeEvents { mut events, next } = made.await??;
+        // The page reaches past the end of the redo if the topic has dropped its first events.
+        events.retain(|(event, _)| event.sequence <= task.to);
         let mut next = next.min(task.to + 1);
         if cut(&mut events, |(event, _)| event.payload) {
             next = events.last().map_or(next, |(event, _)| event.sequence + 1);
