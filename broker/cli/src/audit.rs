@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
 
-/// Records of one request.
+/// The number of records that `--save` asks for in one request.
 const PAGE: u32 = 1_000;
 
 #[derive(Debug, Args)]
@@ -62,7 +62,8 @@ fn page(limit: Option<u32>, after: Option<impl ToString>) -> Endpoint {
     endpoint.query("limit", limit).query("after", after)
 }
 
-/// Adds what a file lacks to it: how many records that are.
+/// Appends the records that `file` lacks, oldest first, and returns their number. Fails without
+/// writing if the broker does not have the last record of the file, or has a different one.
 async fn save(client: &mut Client, file: &Path) -> Result<usize> {
     let name = file.display();
     let last = last_of(file).with_context(|| format!("{name} has no records of changes"))?;
@@ -92,7 +93,7 @@ async fn save(client: &mut Client, file: &Path) -> Result<usize> {
     Ok(saved)
 }
 
-/// The last record of a file; null without one.
+/// The last record of a file; null if the file is missing or empty.
 fn last_of(file: &Path) -> Result<Value> {
     let text = match fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Value::Null),

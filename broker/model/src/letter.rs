@@ -18,14 +18,14 @@ pub enum Death {
     Expired,
 }
 
-/// What is known of a dead letter from before it came to the dead-letter queue.
+/// The history of a dead letter before it came to the dead-letter queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Letter {
     /// The queue that the entry was in. A redrive moves the entry back there.
     pub queue: QueueId,
     /// The name of that queue, for people.
     pub name: String,
-    /// The sequence of the entry in that queue.
+    /// The sequence number of the entry in that queue.
     pub sequence: u64,
     /// How often it was received there.
     pub receive_count: u32,
@@ -33,7 +33,7 @@ pub struct Letter {
     pub first_received_at: Option<Timestamp>,
     /// When it became a dead letter.
     pub dead_at: Timestamp,
-    /// Why.
+    /// Why the entry became a dead letter.
     pub death: Death,
     /// The reason that the consumer gave when it rejected the message.
     pub reason: Option<String>,

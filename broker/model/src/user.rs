@@ -41,7 +41,7 @@ pub struct UserConfig {
 }
 
 impl UserConfig {
-    /// What is wrong with the configuration.
+    /// The problems of the configuration; empty if it is valid.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = too_many("/policies", limit::USER_POLICIES_MAX, &self.policies);
@@ -61,7 +61,7 @@ pub struct TeamConfig {
 }
 
 impl TeamConfig {
-    /// What is wrong with the configuration.
+    /// The problems of the configuration; empty if it is valid.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         too_many("/policies", limit::USER_POLICIES_MAX, &self.policies)
@@ -75,14 +75,14 @@ fn too_many(pointer: &str, most: usize, names: &[Name]) -> Vec<Problem> {
     problem.into_iter().collect()
 }
 
-/// What a new key is made with.
+/// The settings of a key, given when the key is created.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyConfig {
-    /// When the key ends; never if there is no time.
+    /// When the key expires; `None` for never.
     pub expires_at: Option<Timestamp>,
-    /// Takes away from what the user may do: the key is good for what both allow.
+    /// Narrows the rights of the key: both this policy and the user's rights must allow a request.
     pub restriction: Option<PolicyConfig>,
-    /// What its access key id is made of, if it signs requests. Such a key has no token.
+    /// The random part of the access key id, if the key signs requests. Such a key has no token.
     pub access: Option<AccessSalt>,
 }
 
@@ -90,21 +90,21 @@ pub struct KeyConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessSalt(pub u64);
 
-/// Names a key that signs requests, as the SDKs of AWS and Tencent Cloud want such names: `AKID`
-/// and 32 letters and digits.
+/// The id of a key that signs requests, in a form that the SDKs of AWS and Tencent Cloud accept:
+/// `AKID` and 32 lowercase hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AccessKeyId {
     /// The number of the key.
     pub key: KeyId,
-    /// Tells the key from others that had the number before the broker was set back to a backup.
+    /// Distinguishes keys with the same number: after a restore from a backup, numbers can repeat.
     pub salt: AccessSalt,
 }
 
-/// What access key ids begin with.
+/// The prefix of access key ids.
 const ACCESS_KEY: &str = "AKID";
 
 impl AccessKeyId {
-    /// Reads the text of an id; `None` if it is none of this broker.
+    /// Parses an id; `None` if the text does not have the form that this broker uses.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         let digits = text.strip_prefix(ACCESS_KEY)?;
@@ -131,16 +131,16 @@ json_text::texts!(Key);
 /// A key of a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Key {
-    /// Its number, which is never used again.
+    /// The number of the key. It is never used again, unless the broker is restored from a backup.
     pub id: KeyId,
     /// The user.
     pub user: Name,
-    /// The digest of the token's secret, or of that of the access key. The broker does not keep
-    /// the secret itself.
+    /// The digest of the secret, which belongs to a token or to an access key. The broker does not
+    /// keep the secret itself.
     pub digest: Digest,
     /// When it was made.
     pub created_at: Timestamp,
-    /// When it ends, and what it is good for.
+    /// The expiry, the restriction and the kind of the key.
     pub config: KeyConfig,
 }
 

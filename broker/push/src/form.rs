@@ -17,15 +17,16 @@ pub(crate) use sns::signed;
 /// Most events of one request in the batch form.
 pub(crate) const BATCH_MAX: u32 = 100;
 
-/// What a header cannot have as it stands: with characters past ASCII, which are always encoded.
+/// The ASCII characters that are percent-encoded in the value of a `ce-` header. Characters outside
+/// ASCII are always encoded.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
 
-/// The messages of one request.
+/// One request to an endpoint: its headers, its body, and the messages that it carries.
 #[derive(Debug)]
 pub(crate) struct Parcel {
     /// Its messages: one, or several of a batch.
     pub(crate) messages: Vec<Message>,
-    /// Attributes and media type.
+    /// The media type and, depending on the form, the attributes of the event.
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
@@ -59,7 +60,7 @@ fn structured(message: Message) -> Parcel {
     parcel(vec![message], media_type, body)
 }
 
-/// All of them in one request: at least one.
+/// Puts all messages into one request, as a JSON array. `messages` must not be empty.
 pub(crate) fn batch(messages: Vec<Message>) -> Parcel {
     let bytes = messages.iter().map(|message| message.event.len() + 1);
     let mut body = Vec::with_capacity(bytes.sum::<usize>() + 1);
@@ -72,7 +73,8 @@ pub(crate) fn batch(messages: Vec<Message>) -> Parcel {
     parcel(messages, media_type, body.into())
 }
 
-/// The data as the body. An event that cannot be taken apart travels whole.
+/// The binary form: the data of the event is the body, and its attributes are headers. An event
+/// that cannot be parsed is sent in the structured form.
 fn binary(message: Message) -> Parcel {
     let Ok(event) = Event::from_json(message.event.clone()) else {
         return structured(message);

@@ -1,5 +1,6 @@
-//! Which addresses the broker may send requests to. Whoever may name a URL must not reach by it what
-//! only the broker can reach: the services of its machine, of its network, of its cloud.
+//! The addresses that the broker may send requests to. A user who configures a URL must not reach,
+//! through the broker, the private services of its machine, network or cloud (server-side request
+//! forgery).
 
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -13,7 +14,7 @@ use hyper_util::client::legacy::connect::dns::Name;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use tower_service::Service;
 
-/// What is no public address of IPv4 (RFC 6890).
+/// The IPv4 networks that are not public: special-purpose ranges (RFC 6890), and multicast.
 const CLOSED_4: [Ipv4Net; 14] = [
     net4([0, 0, 0, 0], 8),
     net4([10, 0, 0, 0], 8),
@@ -31,7 +32,8 @@ const CLOSED_4: [Ipv4Net; 14] = [
     net4([224, 0, 0, 0], 3),
 ];
 
-/// What is public of IPv6, and the parts of it that are not: tunnels, documentation.
+/// The global unicast range of IPv6. Its addresses are public, except those in `CLOSED_6`: the
+/// ranges for protocol assignments, tunnels and documentation.
 const OPEN_6: Ipv6Net = net6([0x2000, 0], 3);
 const CLOSED_6: [Ipv6Net; 4] = [
     net6([0x2001, 0], 23),
@@ -49,13 +51,13 @@ const fn net6(first: [u16; 2], length: u8) -> Ipv6Net {
     Ipv6Net::new_assert(Ipv6Addr::new(first[0], first[1], 0, 0, 0, 0, 0, 0), length)
 }
 
-/// Resolves the names of hosts to the addresses that requests may go to. Connections go to these, so
-/// what a name means a moment later does not matter.
+/// A DNS resolver that returns only the addresses that requests may go to. The connection uses
+/// exactly the checked addresses, so a later change of the DNS record cannot bypass the check.
 #[derive(Clone, Debug)]
 pub struct Guard {
     /// Networks that requests may go to although they are not public.
     allowed: Arc<[IpNet]>,
-    /// What allows more of them, for people.
+    /// The name of the setting that allows more networks. Error messages mention it.
     setting: &'static str,
 }
 
@@ -74,18 +76,20 @@ impl fmt::Display for Closed {
 }
 
 impl Guard {
-    /// Lets requests go to public addresses and to these networks; `setting` is what has named them.
+    /// Lets requests go to public addresses and to the networks in `allowed`. `setting` is the name
+    /// of the setting that lists these networks.
     #[must_use]
     pub fn new(allowed: Vec<IpNet>, setting: &'static str) -> Self {
         let allowed = allowed.into();
         Self { allowed, setting }
     }
 
-    /// Refuses a URL whose host is an address that requests may not go to. Such a host is not
-    /// resolved.
+    /// Refuses a URL whose host is an IP address that requests may not go to. Such a host never
+    /// reaches the resolver, so it needs this check. A host name passes here, and is checked when
+    /// it is resolved.
     ///
     /// # Errors
-    /// The address.
+    /// `Closed`, with the refused address.
     pub fn check(&self, url: &Uri) -> Result<(), Closed> {
         let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
         match host.parse() {

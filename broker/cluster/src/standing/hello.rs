@@ -1,8 +1,9 @@
 //! The first frames of a connection: who is there, and whether they may talk.
 //!
-//! The hello begins with bytes that never change (magic and versions), so that a newer or a foreign
-//! peer gets an answer that it can read. What later versions add follows behind what was there
-//! before, and older ones read over it.
+//! The node that connects sends a *hello*, and its peer answers with a *welcome* or a refusal. The
+//! hello begins with a header whose layout never changes (magic and versions), so that a newer or a
+//! foreign peer gets an answer that it can read. Later versions append their new fields, and older
+//! versions ignore these bytes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,10 +18,11 @@ use crate::types::{ClusterId, Incarnation};
 /// Begins every hello.
 const MAGIC: [u8; 8] = *b"MILLRACE";
 
-/// What a connection is for. Each has its own, so that none waits behind another.
+/// The purpose of a connection. Each purpose has its own connection, so that one kind of traffic
+/// never waits behind another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Purpose {
-    /// Heartbeats, votes, transfers: small, and never late.
+    /// Heartbeats, votes and transfers of leadership: small messages that must not be delayed.
     Control,
     /// Entries of the log.
     Entries,
@@ -32,56 +34,56 @@ pub(crate) enum Purpose {
     Greeting,
 }
 
-/// What a node supports, and where it stands: part of hello and welcome.
+/// The format versions that a node supports and uses. Part of the hello and of the welcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Versions {
-    /// The oldest format that it reads and writes.
+    /// The oldest format that the node reads and writes.
     pub(crate) min: FormatVersion,
-    /// The newest.
+    /// The newest format that the node reads and writes.
     pub(crate) max: FormatVersion,
-    /// The newest that its data may hold.
+    /// The newest format that the node's data may hold, as recorded in its identity file.
     pub(crate) recorded: FormatVersion,
     /// The version of the cluster, as the node has applied it.
     pub(crate) cluster: FormatVersion,
 }
 
 impl Versions {
-    /// The oldest that whoever talks to it must understand.
+    /// The oldest format that this node still speaks. A peer must support it or a newer one.
     pub(crate) fn oldest(&self) -> FormatVersion {
         self.min.max(self.cluster)
     }
 
-    /// The oldest that a node to be added must support.
+    /// The format that a new member must support at least.
     pub(crate) fn needed(&self) -> FormatVersion {
         self.oldest().max(self.recorded)
     }
 }
 
-/// Who connects, and to whom it thinks.
+/// The first frame of a connection: the node that connects, and the node that it expects to reach.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
     pub(crate) from: u64,
     pub(crate) incarnation: Incarnation,
     pub(crate) to: u64,
-    /// Which data the other node is known with; `None` when that is not known.
+    /// The incarnation that the sender expects the receiver to have; `None` if it knows none.
     pub(crate) to_incarnation: Option<Incarnation>,
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) purpose: Purpose,
-    /// Before there is a cluster: the first members as this node was told, and how many data
-    /// groups.
+    /// For forming a cluster: the numbers and addresses of the first members, as the sender was
+    /// told them.
     pub(crate) list: BTreeMap<u64, String>,
     pub(crate) data_groups: u32,
-    /// What its broker supports.
+    /// The format versions of the sender.
     pub(crate) versions: Versions,
 }
 
-/// Who answers.
+/// The answer to an accepted hello: it describes the node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Welcome {
     pub(crate) node: u64,
     pub(crate) incarnation: Incarnation,
     pub(crate) cluster: Option<ClusterId>,
-    /// What its broker supports.
+    /// The format versions of the node that answers.
     pub(crate) versions: Versions,
 }
 
@@ -110,10 +112,10 @@ fn encode_hello(hello: &Hello) -> Bytes {
     body.freeze()
 }
 
-/// Reads a hello that came to a node with these versions.
+/// Reads a hello. `own` has the versions of this node, which received it.
 ///
 /// # Errors
-/// [`Refused`] for another protocol, other versions, or nonsense.
+/// [`Refused`] for another protocol, incompatible versions, or a malformed hello.
 pub(crate) fn decode_hello(body: &[u8], own: &Versions) -> Result<Hello, Refused> {
     let speaks = body.strip_prefix(&MAGIC).filter(|rest| rest.len() >= 4);
     let Some(mut rest) = speaks else {
@@ -124,7 +126,7 @@ pub(crate) fn decode_hello(body: &[u8], own: &Versions) -> Result<Hello, Refused
     postcard::from_bytes(rest).map_err(|error| Refused::new(format!("no hello: {error}")))
 }
 
-/// Whether a peer that speaks these versions can talk to a node with those of its own.
+/// Checks that a peer that speaks the formats `oldest` to `newest` can talk to this node.
 fn check_versions(
     oldest: FormatVersion,
     newest: FormatVersion,
@@ -171,7 +173,8 @@ pub(crate) async fn greet(
     Ok((greeted, welcome))
 }
 
-/// The other side checks as well; this is for the one whose address leads elsewhere.
+/// Checks that the welcome comes from the expected node and incarnation, because an address may
+/// lead to another node. The peer also checks the hello.
 fn check_answer(hello: &Hello, welcome: &Welcome) -> Result<(), String> {
     if welcome.node != hello.to {
         return Err(format!(

@@ -14,7 +14,8 @@ use super::fault::{Fault, Kind};
 /// The label that says what the subscriptions of a topic filter by.
 const FILTER_TYPE: &str = "filterType";
 
-/// Longest time that a topic keeps messages, in seconds.
+/// The largest `msgRetentionSeconds` that a request may set. Also reported for a topic that has no
+/// time limit.
 const RETENTION_SECONDS_MAX: u64 = 86_400;
 
 /// What the subscriptions of a topic filter by.
@@ -22,7 +23,7 @@ const RETENTION_SECONDS_MAX: u64 = 86_400;
 pub(super) enum Filtering {
     /// The tags of messages.
     Tags,
-    /// Their routing keys.
+    /// The routing keys of messages.
     Keys,
 }
 
@@ -65,7 +66,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     }
 }
 
-/// Sets what a request names.
+/// Copies the attributes that the request gives into `config`. The others keep their values.
 fn set(call: &Call, config: &mut TopicConfig) -> Result<(), Fault> {
     let given = &call.parameters;
     let size = given.number("maxMsgSize", SIZE_MIN, limit::EVENT_BYTES_MAX as u64)?;
@@ -118,7 +119,7 @@ pub(super) fn of(call: &Call, topic: &Topic) -> Value {
         "createUin": call.owner(),
         "createTime": call.time(settings.created_at),
         "lastModifyTime": call.time(settings.updated_at),
-        // Messages are in the queues at once.
+        // Messages go to their queues at once, so none waits in the topic.
         "msgCount": 0,
         "maxMsgSize": config.event_bytes_max(),
         "msgRetentionSeconds": config.retention_seconds.unwrap_or(RETENTION_SECONDS_MAX),
@@ -129,7 +130,7 @@ pub(super) fn of(call: &Call, topic: &Topic) -> Value {
     })
 }
 
-/// `DeleteTopic`. A topic with subscriptions stays.
+/// `DeleteTopic`. Refused while the topic has subscriptions.
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let name = Name::new(call.parameters.required("topicName")?);
     let name = name.map_err(|error| Fault::new(&Kind::TOPIC_NAME, error.to_string()))?;

@@ -1,40 +1,41 @@
 //! `FilterPolicy`: the policies of SNS as filters of the broker.
 //!
-//! The broker takes more than SNS does: policies are checked here, by the limits and in the words
-//! of SNS.
+//! The filters of the broker allow more than SNS does. So this module checks policies against the
+//! limits of SNS, and refuses them with the error messages of SNS.
 
 use millrace_model::filter::{FilterConfig, Scope};
 use serde_json::{Map, Value, json};
 
-/// The attribute.
+/// The attribute of a subscription that holds the policy.
 pub(super) const NAME: &str = "FilterPolicy";
 
 /// The attribute that says what a policy looks at.
 pub(super) const SCOPE: &str = "FilterPolicyScope";
 
-/// The scope of a policy without one.
+/// The scope of policies that look at the attributes of a message. This is the default.
 pub(super) const ATTRIBUTES: &str = "MessageAttributes";
 
 /// The scope of policies that look at the text of a message, which is JSON.
 pub(super) const BODY: &str = "MessageBody";
 
-/// Why a policy is refused that looks into attributes.
+/// The error for a nested policy in the scope `MessageAttributes`.
 pub(super) const NESTED: &str =
     "Filter policy scope MessageAttributes does not support nested filter policy";
 
-/// Most names of a policy.
+/// Most keys at the top level of a policy.
 const KEYS_MAX: usize = 5;
 
-/// Most combinations of values of a policy; values count more the deeper they stand.
+/// Most combinations of values in a policy: the product, over all arrays, of the length of the
+/// array times its depth. The top level has depth 1.
 const COMBINATIONS_MAX: usize = 150;
 
-/// SNS compares numbers with so many steps between two whole numbers.
+/// SNS compares numbers to five decimal places, which makes this many steps from 0 to 1.
 const STEPS: f64 = 100_000.0;
 
-/// The filter of a policy; none when it takes everything.
+/// Translates a policy into a filter. `None` for the empty policy, which matches every message.
 ///
 /// # Errors
-/// What is wrong with the policy.
+/// A message that says why the policy is invalid.
 pub(super) fn filter(policy: &str, scope: &str) -> Result<Option<FilterConfig>, String> {
     let policy: Value =
         serde_json::from_str(policy).map_err(|error| format!("failed to parse JSON. {error}"))?;
@@ -103,7 +104,7 @@ fn object(
     Ok(own)
 }
 
-/// One condition, as the broker has it.
+/// Checks one condition of a policy, and translates it into the form of the broker.
 fn condition(item: Value, is_body: bool) -> Result<Value, String> {
     match item {
         // Among attributes, null means that the attribute is missing.
@@ -123,7 +124,8 @@ fn condition(item: Value, is_body: bool) -> Result<Value, String> {
     }
 }
 
-/// A number with more digits than SNS looks at: all that begin with those are the same.
+/// The condition for a number with more than five decimal places, of which SNS ignores the rest:
+/// the range of all numbers that are equal to it up to the fifth place.
 fn about(number: f64) -> Value {
     let step = (number * STEPS).trunc();
     let (from, low, to, high) = match number < 0.0 {
@@ -152,7 +154,7 @@ fn check(operation: &Map<String, Value>) -> Result<(), String> {
     }
 }
 
-/// Checks what `anything-but` is to turn round.
+/// Checks the operation that `anything-but` negates.
 fn negated(operation: &Map<String, Value>) -> Result<(), String> {
     let known = ["prefix", "suffix", "wildcard"];
     let other = operation.keys().find(|it| !known.contains(&it.as_str()));

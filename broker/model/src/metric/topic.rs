@@ -1,4 +1,4 @@
-//! The series of topics.
+//! The metrics of topics.
 
 use super::Form::Whole;
 use super::Kind::{State, Total};
@@ -7,20 +7,20 @@ use super::{Figures, Metric};
 use crate::totals::{TopicTotals, numbers, sums};
 
 numbers! {
-    /// How a topic stands.
+    /// How many events a topic has accepted, and how much it retains.
     TopicState {
         /// Events that the topic accepted since it was created.
         published,
-        /// Events that it keeps.
+        /// Events that the topic retains.
         retained,
-        /// Bytes of those.
+        /// Bytes of the retained events.
         retained_bytes,
     }
 }
 
 numbers! {
-    /// What nodes know of the events that come to a topic. Each counts in memory what it sees, and
-    /// adds up what all of them tell: so no log entry is written for an event that is refused.
+    /// Counts of the refused and unmatched events of a topic. Each node counts in memory, and adds
+    /// the counts that the other nodes report. So a refused event needs no log entry.
     ArrivalFigures {
         /// Events for which publishers got an error.
         refused,
@@ -30,21 +30,21 @@ numbers! {
 }
 
 impl ArrivalFigures {
-    /// The figures of two topics, or of one topic at two nodes.
+    /// Adds the figures of two topics, or of one topic at two nodes.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
         sums(self.values(), other.values()).into()
     }
 }
 
-/// What is known of a topic.
+/// All figures of a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicFigures {
-    /// How it stands: every replica knows.
+    /// Accepted and retained events. Part of the replicated state.
     pub state: TopicState,
-    /// Further totals since the topic was created: every replica knows them.
+    /// Further totals since the topic was created. Part of the replicated state.
     pub totals: TopicTotals,
-    /// What became of events that came to it. Nodes tell each other; replicas know nothing of that.
+    /// Refused and unmatched events. Not replicated: the nodes exchange these counts in reports.
     pub arrivals: ArrivalFigures,
 }
 

@@ -1,4 +1,5 @@
-//! What the owner of a group's tables and the flusher share.
+//! The state that two threads share: the *owner* of a group's tables, which applies log entries,
+//! and the *flusher*, which writes the rows to fjall.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,9 +23,9 @@ pub(crate) struct View {
     pub(crate) at: Position,
 }
 
-/// Rows on their way to fjall, with the position that they make together.
+/// Rows on their way to fjall, with the last commit that they include.
 pub(crate) struct Frozen {
-    /// The rows, reference counts and the position itself included.
+    /// The rows, including those for the reference counts and for the applied index.
     pub(crate) rows: Overlay,
     /// Where they are to be written.
     pub(crate) home: Home,
@@ -42,13 +43,13 @@ pub(crate) struct Position {
     pub(crate) applied: u64,
 }
 
-/// How long the flusher leaves an owner to finish its batch.
+/// How long the flusher waits before it tries again to freeze, if the owner is in a batch.
 const OPEN_PAUSE: Duration = Duration::from_millis(10);
 
-/// How often it is looked whether the disk has room again.
+/// The time between two checks whether a full disk has room again.
 pub(crate) const HOLD_PAUSE: Duration = Duration::from_millis(500);
 
-/// What the owner of a group's tables and the flusher share, behind one mutex.
+/// The state that the owner of a group's tables and the flusher share, behind one mutex.
 ///
 /// # Invariants
 /// 1. `synced <= written <= frozen <= committed`, in the numbers of commits; `frozen` is `written`
@@ -63,7 +64,7 @@ pub(crate) struct State {
     pub(crate) open: bool,
     /// Rows that the flusher writes; dropped when fjall has them.
     pub(crate) in_flight: Option<Arc<Frozen>>,
-    /// References of each segment.
+    /// How many references the rows have to payloads in each segment of the log.
     pub(crate) counts: Counts,
     /// The last commit.
     pub(crate) committed: Position,
@@ -73,43 +74,44 @@ pub(crate) struct State {
     pub(crate) written: Position,
     /// The last commit that is synced.
     pub(crate) synced: Position,
-    /// When the first commit after `frozen` was.
+    /// The time of the first commit after `frozen`.
     pub(crate) dirty_since: Option<Instant>,
     /// When the first commit after `synced` came to fjall.
     pub(crate) unsynced_since: Option<Instant>,
     /// Freeze at once, up to this commit.
     pub(crate) freeze_wanted: u64,
-    /// Sync as soon as the pause allows, up to this commit.
+    /// Sync up to this commit, as soon as `TableOptions::sync_pause` allows.
     pub(crate) sync_wanted: u64,
     /// Sync at once, up to this commit: somebody waits.
     pub(crate) sync_urgent: u64,
-    /// Whether what is in flight waits for room on the disk: then the flusher is not at it.
+    /// Whether the rows in flight wait for room on the disk. The flusher is not writing them then.
     pub(crate) held: bool,
     /// How often the disk was found to have no room.
     pub(crate) holds: u64,
-    /// Why nothing goes any more.
+    /// The first fault. Once it is set, `check` fails and no more rows are frozen.
     pub(crate) fault: Option<Fault>,
-    /// Where rows go.
+    /// The keyspaces of fjall that the rows are written to.
     pub(crate) home: Home,
-    /// What lies outside the log.
+    /// The record of the payloads that lie outside the log.
     pub(crate) spilled: Spilled,
-    /// Whether its row differs.
+    /// Whether `spilled` has changed since the last freeze, so that its row must be written again.
     pub(crate) spilled_changed: bool,
-    /// The move out of the log that is under way.
+    /// While payloads are moved out of the log: the changes of references to their segments.
     pub(crate) watch: Option<Watch>,
-    /// How many wait for a view.
+    /// How many callers wait for a view.
     pub(crate) views_wanted: usize,
     /// The newest view, while anybody waits for one.
     pub(crate) view: Option<View>,
-    /// Rows removed from fjall since it was last tidied.
+    /// Rows removed from fjall since the rows were last compacted.
     pub(crate) removed: u64,
     /// Whether a snapshot is being received.
     pub(crate) staging: bool,
-    /// The newest generation of keyspaces that was begun: none is begun twice.
+    /// The newest generation of keyspaces that was begun. Each received snapshot takes the next
+    /// number, so no number is used twice.
     pub(crate) generations: u64,
     /// The owner is gone: nothing new is begun.
     pub(crate) closed: bool,
-    /// Bytes last added to the gauge of all groups.
+    /// This group's share of the gauge `overlay_bytes`, in bytes, as last reported.
     pub(crate) reported: u64,
 }
 
@@ -149,7 +151,8 @@ impl State {
         }
     }
 
-    /// Takes over from `old`, whose rows a snapshot has replaced, at `at`, which is synced.
+    /// Finishes the state for an installed snapshot: keeps the bookkeeping of `old`, the state that
+    /// it replaces, and sets all positions to `at`, which is already synced.
     pub(crate) fn replace(&mut self, old: &Self, at: Position) {
         (self.reported, self.views_wanted) = (old.reported, old.views_wanted);
         (self.staging, self.generations) = (old.staging, old.generations);
@@ -173,8 +176,8 @@ impl State {
         self.fault.get_or_insert(fault);
     }
 
-    /// Moves the active rows to where the flusher finds them, if it is time and possible. Whether
-    /// it did.
+    /// Freezes the active rows, which hands them to the flusher, if that is due and possible.
+    /// Returns whether the rows were frozen.
     pub(crate) fn freeze_if_due(&mut self, now: Instant, options: &TableOptions) -> bool {
         let due = self.active.bytes() >= options.flush_bytes
             || self.freeze_at(now, options).is_some_and(|at| at <= now);
@@ -188,17 +191,17 @@ impl State {
     /// When the flusher should look again at this group by itself.
     pub(crate) fn look_again_at(&self, now: Instant, options: &TableOptions) -> Option<Instant> {
         if self.in_flight.is_some() {
-            // Without a hold the owner has frozen just now, and has said so.
+            // If the rows are not held, the owner has just frozen them and woken the flusher.
             return self.held.then(|| now + HOLD_PAUSE);
         }
         let freeze = self.freeze_at(now, options)?;
-        // In the middle of a batch nothing can be frozen. The owner does it at its commit, unless
-        // it came too early.
+        // In the middle of a batch nothing can be frozen. The owner freezes at its commit, but only
+        // if the freeze is due by then, so the flusher has to look again.
         let soonest = if self.open { now + OPEN_PAUSE } else { now };
         Some(freeze.max(soonest))
     }
 
-    /// When age or a wish asks for a freeze; `None` while nothing is dirty.
+    /// When a freeze is due, by `flush_age` or by `freeze_wanted`; `None` while nothing is dirty.
     fn freeze_at(&self, now: Instant, options: &TableOptions) -> Option<Instant> {
         let since = self.dirty_since?;
         let wanted = self.freeze_wanted > self.frozen.seq;
@@ -226,8 +229,8 @@ impl State {
         self.in_flight = Some(Arc::new(Frozen { rows, home, at }));
     }
 
-    /// Begins a commit that is not of a log entry, and asks for it to be written at once. Its
-    /// number.
+    /// Adds a commit that belongs to no log entry, and asks for it to be written at once. Returns
+    /// the number of the commit.
     pub(crate) fn commit_aside(&mut self, now: Instant) -> u64 {
         self.committed.seq += 1;
         self.dirty_since.get_or_insert(now);
@@ -235,20 +238,21 @@ impl State {
         self.committed.seq
     }
 
-    /// What the newest rows in memory say of `key`; `None` says: look in fjall.
+    /// Looks `key` up in memory. `Some(None)` means that the row was removed. `None` means that the
+    /// caller has to look in fjall.
     pub(crate) fn in_memory(&self, key: &Key) -> Option<Option<&Vec<u8>>> {
         let in_flight = || self.in_flight.as_ref()?.rows.get(key);
         let slot = self.active.get(key).or_else(in_flight)?;
         Some(slot.value())
     }
 
-    /// There is no room for the rows in flight: they stay there.
+    /// Notes that the disk has no room for the rows in flight. They stay in memory.
     pub(crate) fn hold(&mut self) {
         self.held = true;
         self.holds += 1;
     }
 
-    /// The rows in flight are in fjall, with `removals` of what was there.
+    /// Notes that the rows in flight are now in fjall, and that this write removed `removals` rows.
     pub(crate) fn wrote(&mut self, now: Instant, removals: u64) {
         let Some(frozen) = self.in_flight.take() else {
             return;
@@ -274,7 +278,7 @@ impl State {
         }
     }
 
-    /// When a sync is due, pause or not; `None` while there is nothing to sync.
+    /// When a sync is due, ignoring `sync_pause`; `None` while there is nothing to sync.
     pub(crate) fn sync_at(&self, now: Instant, options: &TableOptions) -> Option<Instant> {
         let since = self.unsynced_since?;
         let wanted = self.sync_wanted > self.synced.seq && self.written.seq >= self.sync_wanted;
