@@ -26,10 +26,14 @@ pub(super) const NESTED: &str =
 const KEYS_MAX: usize = 5;
 
 /// Most combinations of values in a policy: the product, over all arrays, of the length of the
-/// array times its depth. The top level has depth 1.
+/// array times its depth. The top level has depth 1. The branches of `$or` add up, at the depth
+/// of the `$or` (SNS Developer Guide, "AND/OR logic").
 const COMBINATIONS_MAX: usize = 150;
 
-/// SNS compares numbers to five decimal places, which makes this many steps from 0 to 1.
+/// SNS compares numbers to this many decimal places.
+const PLACES: usize = 5;
+
+/// The numbers with `PLACES` decimal places make this many steps from 0 to 1.
 const STEPS: f64 = 100_000.0;
 
 /// Translates a policy into a filter. `None` for the empty policy, which matches every message.
@@ -51,8 +55,8 @@ pub(super) fn filter(policy: &str, scope: &str) -> Result<Option<FilterConfig>, 
         ));
     }
     let is_body = scope == BODY;
-    let mut combinations = 1;
-    let policy = object(members, is_body, 1, &mut combinations)?;
+    let combinations = combinations(&members, 1);
+    let policy = translate(members, is_body)?;
     if combinations > COMBINATIONS_MAX {
         return Err("Filter policy is too complex".to_owned());
     }
@@ -70,29 +74,40 @@ pub(super) fn filter(policy: &str, scope: &str) -> Result<Option<FilterConfig>, 
     }
 }
 
-fn object(
-    members: Map<String, Value>,
-    is_body: bool,
-    depth: usize,
-    combinations: &mut usize,
-) -> Result<Map<String, Value>, String> {
+/// Whether a member of a policy is the operator `$or`, and not a key of that name.
+fn is_or(name: &str, items: &[Value]) -> bool {
+    name == "$or" && items.iter().all(Value::is_object)
+}
+
+/// Counts the combinations of values, as `COMBINATIONS_MAX` describes them.
+fn combinations(members: &Map<String, Value>, depth: usize) -> usize {
+    let count = |(name, value): (&String, &Value)| match value {
+        Value::Object(inner) => combinations(inner, depth + 1),
+        Value::Array(items) if is_or(name, items) => {
+            let branches = items.iter().filter_map(Value::as_object);
+            let counts = branches.map(|branch| combinations(branch, depth));
+            counts.fold(0, usize::saturating_add)
+        }
+        Value::Array(items) => items.len() * depth,
+        _ => 1,
+    };
+    members.iter().map(count).fold(1, usize::saturating_mul)
+}
+
+/// Checks the members of a policy, and translates them into the form of the broker.
+fn translate(members: Map<String, Value>, is_body: bool) -> Result<Map<String, Value>, String> {
     let mut own = Map::new();
     for (name, value) in members {
         let value = match value {
-            Value::Object(inner) if is_body => {
-                object(inner, is_body, depth + 1, combinations)?.into()
-            }
+            Value::Object(inner) if is_body => translate(inner, is_body)?.into(),
             Value::Object(_) => return Err(NESTED.to_owned()),
             Value::Array(items) if items.is_empty() => {
                 return Err("Empty arrays are not allowed".to_owned());
             }
             Value::Array(items) => {
-                *combinations = combinations.saturating_mul(items.len() * depth);
-                let is_or = name == "$or" && items.iter().all(Value::is_object);
+                let is_or = is_or(&name, &items);
                 let read = |item| match item {
-                    Value::Object(inner) if is_or => {
-                        object(inner, is_body, depth + 1, combinations).map(Value::from)
-                    }
+                    Value::Object(inner) if is_or => translate(inner, is_body).map(Value::from),
                     item => condition(item, is_body),
                 };
                 items.into_iter().map(read).collect::<Result<_, _>>()?
@@ -110,8 +125,8 @@ fn condition(item: Value, is_body: bool) -> Result<Value, String> {
         // Among attributes, null means that the attribute is missing.
         Value::Null if !is_body => Ok(json!({ "exists": false })),
         Value::Number(number) => {
-            let exact = number.as_f64().filter(|it| (it * STEPS).fract() != 0.0);
-            Ok(exact.map_or(Value::Number(number), about))
+            let range = number.as_f64().and_then(range_around);
+            Ok(range.unwrap_or(Value::Number(number)))
         }
         Value::Object(operation) => {
             check(&operation)?;
@@ -125,14 +140,17 @@ fn condition(item: Value, is_body: bool) -> Result<Value, String> {
 }
 
 /// The condition for a number with more than five decimal places, of which SNS ignores the rest:
-/// the range of all numbers that are equal to it up to the fifth place.
-fn about(number: f64) -> Value {
-    let step = (number * STEPS).trunc();
+/// the range of all numbers that are equal to it up to the fifth place. `None` for other numbers.
+fn range_around(number: f64) -> Option<Value> {
+    // The text decides, because arithmetic is not exact: 19.99 × 100,000 is 1998999.9999999998.
+    let text = number.to_string();
+    let (whole, places) = text.split_once('.').filter(|it| it.1.len() > PLACES)?;
+    let step: f64 = format!("{whole}{}", &places[..PLACES]).parse().ok()?;
     let (from, low, to, high) = match number < 0.0 {
         true => (">", step - 1.0, "<=", step),
         false => (">=", step, "<", step + 1.0),
     };
-    json!({ "numeric": [from, low / STEPS, to, high / STEPS] })
+    Some(json!({ "numeric": [from, low / STEPS, to, high / STEPS] }))
 }
 
 fn check(operation: &Map<String, Value>) -> Result<(), String> {
@@ -291,6 +309,24 @@ mod tests {
         assert!(filter(&deep(&["1", "2", "3"]).to_string(), BODY).is_ok());
         let why = refused(&deep(&["1", "2", "3", "4"]), BODY);
         assert_eq!(why, "Filter policy is too complex");
+    }
+
+    #[test]
+    fn branches_of_or_add_up() {
+        let values = |count: usize| (0..count).collect::<Vec<_>>();
+        let policy = |last| json!({"a": [1, 2], "$or": [{"b": values(70)}, {"c": values(last)}]});
+        // 2 × (70 + 5) = 150.
+        assert!(filter(&policy(5).to_string(), ATTRIBUTES).is_ok());
+        let why = refused(&policy(6), ATTRIBUTES);
+        assert_eq!(why, "Filter policy is too complex");
+    }
+
+    #[test]
+    fn a_price_matches_itself() {
+        for cents in -20_000..20_000 {
+            let price = json!(f64::from(cents) / 100.0);
+            assert_eq!(condition(price.clone(), true), Ok(price));
+        }
     }
 
     #[test]
