@@ -21,13 +21,13 @@ pub struct AuditArgs {
     /// Maximum number of rows
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
-    /// Only older changes than the one with this number
+    /// Only changes older than the one with this number
     #[arg(long, value_name = "N")]
     after: Option<u64>,
-    /// Add the changes that this file lacks to it, the oldest first, one JSON object a line
+    /// Append the missing changes to this file, the oldest first, one JSON object a line
     ///
-    /// The command fails if the broker tells another story than the file. `millrace check FILE` finds
-    /// out whether the file itself was changed.
+    /// The command fails if the last record of the file differs from the record of the broker.
+    /// `millrace check FILE` finds out whether the file itself was changed.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["limit", "after"])]
     save: Option<PathBuf>,
 }
@@ -37,7 +37,7 @@ pub(crate) async fn run(args: AuditArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     if let Some(file) = &args.save {
         let saved = save(&mut client, file).await?;
-        let sentence = format!("{} has more changes: {saved}", file.display());
+        let sentence = format!("changes added to {}: {saved}", file.display());
         return out.done(&sentence, &json!({ "saved": saved }));
     }
     let mut answer = client.get(page(args.limit, args.after)).await?;
@@ -66,7 +66,7 @@ fn page(limit: Option<u32>, after: Option<impl ToString>) -> Endpoint {
 /// writing if the broker does not have the last record of the file, or has a different one.
 async fn save(client: &mut Client, file: &Path) -> Result<usize> {
     let name = file.display();
-    let last = last_of(file).with_context(|| format!("{name} has no records of changes"))?;
+    let last = last_of(file).with_context(|| format!("cannot read the last record of {name}"))?;
     let number = last["sequence"].as_u64().unwrap_or(0);
     let (mut lines, mut next) = (Vec::new(), None);
     let known = loop {

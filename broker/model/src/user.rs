@@ -24,8 +24,8 @@ pub use limits::RequestLimits;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct UserConfig {
-    /// The policies that say what the user may do, beside those of the teams. Without any that is
-    /// nothing.
+    /// The policies that say what the user may do, beside those of the teams. Without any
+    /// policy, the user may do nothing.
     #[schema(max_items = 20)]
     pub policies: Vec<Name>,
     /// The teams that the user belongs to.

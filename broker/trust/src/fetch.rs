@@ -131,7 +131,7 @@ mod tests {
             (&endless, LOCAL, "limit"),
             (moved, LOCAL, "302"),
             ("HTTP/1.1 500 Oh\r\ncontent-length: 0\r\n\r\n", LOCAL, "500"),
-            (&ok(1), &[], "no public address"),
+            (&ok(1), &[], "not a public address"),
         ] {
             let refused = answered(answer, networks).await.expect_err(why);
             assert!(refused.contains(why), "{why}: {refused}");

@@ -71,7 +71,10 @@ pub struct Closed {
 impl fmt::Display for Closed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { address, setting } = self;
-        write!(f, "{address} is no public address: {setting} allows others")
+        write!(
+            f,
+            "{address} is not a public address; allow it with {setting}"
+        )
     }
 }
 
@@ -196,7 +199,7 @@ mod tests {
         let name = || "localhost".parse().expect("a name");
         let refused = Guard::new(Vec::new(), "x").call(name()).await;
         let refused = refused.expect_err("the machine itself").to_string();
-        assert!(refused.contains("no public address"), "{refused}");
+        assert!(refused.contains("not a public address"), "{refused}");
         let all = vec![
             "127.0.0.0/8".parse().expect("a network"),
             "::1/128".parse().expect("a network"),

@@ -334,7 +334,7 @@ fn a_trial_says_what_is_wrong_with_a_notifier() {
         (&*talkative(), Some("answered 500")),
         (hangs.url(), Some("no answer within 15 s")),
         ("http://169.254.169.254/latest", Some("--push-allow")),
-        ("http://10.0.0.1/", Some("no public address")),
+        ("http://10.0.0.1/", Some("not a public address")),
     ] {
         let hook = json!({"webhook": {"url": url}});
         client

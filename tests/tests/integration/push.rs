@@ -193,7 +193,7 @@ fn only_allowed_networks_are_pushed_to() {
         });
         let letter = &receive(&client, "dead", 1)[0]["dead_letter"];
         let detail = letter["detail"].as_str().expect("a reason");
-        assert!(detail.contains("no public address"), "{letter}");
+        assert!(detail.contains("not a public address"), "{letter}");
     }
     assert!(endpoint.posted().is_empty());
 }

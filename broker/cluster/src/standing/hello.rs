@@ -123,7 +123,7 @@ pub(crate) fn decode_hello(body: &[u8], own: &Versions) -> Result<Hello, Refused
     };
     let (oldest, newest) = (rest.get_u16_le(), rest.get_u16_le());
     check_versions(FormatVersion(oldest), FormatVersion(newest), own)?;
-    postcard::from_bytes(rest).map_err(|error| Refused::new(format!("no hello: {error}")))
+    postcard::from_bytes(rest).map_err(|error| Refused::new(format!("malformed hello: {error}")))
 }
 
 /// Checks that a peer that speaks the formats `oldest` to `newest` can talk to this node.
@@ -166,8 +166,12 @@ pub(crate) async fn greet(
 ) -> Result<(Greeted, Welcome), NoConnection> {
     let text = encode_hello(hello);
     let greeted = millrace_transport::greet(address, hello.to, text, encryption).await?;
-    let nonsense =
-        |error| io::Error::new(io::ErrorKind::InvalidData, format!("no answer: {error}"));
+    let nonsense = |error| {
+        io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("malformed welcome: {error}"),
+        )
+    };
     let welcome = postcard::from_bytes(&greeted.welcome).map_err(nonsense)?;
     check_answer(hello, &welcome).map_err(NoConnection::Refused)?;
     Ok((greeted, welcome))
