@@ -203,7 +203,7 @@ impl BenchArgs {
         max.unwrap_or(RECEIVE_MAX.max(self.batch())).min(most)
     }
 
-    /// The same for half of the time.
+    /// The same arguments with half the duration.
     pub(crate) fn half(&self) -> Self {
         Self {
             seconds: (self.seconds / 2).max(1),

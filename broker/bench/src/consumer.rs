@@ -123,8 +123,8 @@ pub(crate) struct Consumer {
 }
 
 impl Consumer {
-    /// A receiver of the queue at this path, for up to so many events at a time, which waits so many
-    /// seconds for the first.
+    /// A receiver of the queue at this path. `wanted` is the most events of one receive, and the
+    /// seconds to wait for the first.
     pub(crate) fn new(api: Api, authority: &str, queue_path: &str, wanted: (usize, u64)) -> Self {
         Self {
             receive: receive(api, authority, queue_path, wanted),
@@ -174,8 +174,7 @@ impl Consumer {
         }
         self.ack_body.extend_from_slice(behind.as_bytes());
         self.stamps.extend(answer::stamps(reply.body));
-        // An answer without events is no work done: a poll that waited is not to make the rate of
-        // requests look better.
+        // An empty answer is not counted, so that idle polls do not raise the request rate.
         tally.requests += u64::from(count > 0);
         Ok(count)
     }

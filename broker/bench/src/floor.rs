@@ -49,8 +49,8 @@ pub(crate) async fn half(args: &BenchArgs) -> Result<Report> {
     run(&args.half()).await
 }
 
-/// Puts the mean of two halves of the floor beside the figures of the scenario that ran between
-/// them: what can be had at most, or of a paced one how long it takes at least.
+/// Adds the mean of the floor's two halves to the report of the scenario that ran between them: the
+/// highest possible rate or, with `--rate`, the lowest possible latency.
 pub(crate) fn put_beside(args: &BenchArgs, report: &mut Report, halves: &[Report; 2]) {
     if args.rate.is_some() {
         put_latency(report, halves);

@@ -42,8 +42,7 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     let spent = meter.stop(&target.probe).await?;
     let mut tally = wake(args, target, &stage, &mut wakes).await?;
     drop(polls);
-    // A rate of a few single events would say nothing, and their share of the waiting's CPU
-    // neither.
+    // Neither the rate of a few single events nor the CPU time per event would mean anything.
     tally.events = 0;
     tally.requests = 0;
     let mut report = Report::new(args, &tally, &spent);

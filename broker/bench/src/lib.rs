@@ -1,10 +1,10 @@
 //! `millrace bench`: a load generator that speaks the public contract, and measures the physical
 //! floor beside it.
 //!
-//! It shares the machine with the broker it measures, so that what it spends, the broker lacks:
-//! requests are built once, answers are searched rather than parsed, and each connection is one
-//! task over a bare socket. The floor (a hyper echo in a process like the broker's) is loaded by
-//! the very same code, which makes the ratio of the two a fair figure.
+//! It shares the machine with the broker that it measures, so it must use little CPU: requests are
+//! built once, answers are searched rather than parsed, and each connection is one task over a bare
+//! socket. The floor (a hyper echo in a process like the broker's) is loaded by the very same code,
+//! which makes the ratio of the two a fair figure.
 //!
 //! It is no test: it counts what was answered, and believes the answers.
 

@@ -16,7 +16,7 @@ use crate::wire::Wire;
 /// Longest time before a measurement that connections get to warm up.
 const WARM_UP_MAX: Duration = Duration::from_secs(1);
 
-/// The time that counts: what began before it is warming up.
+/// The measured period. Requests that begin before it are warm-up.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Window {
     pub(crate) from: Instant,
@@ -195,7 +195,7 @@ async fn use_up(
     Ok(tally)
 }
 
-/// One request, counted if it has a beginning; whether the connection can be used on.
+/// Sends one request, and counts it if `began` is set. Returns whether the connection still works.
 async fn once(
     wire: &mut Wire,
     bytes: &[u8],

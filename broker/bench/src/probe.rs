@@ -48,8 +48,8 @@ impl Probe {
     }
 }
 
-/// How long the calls of a plugin took for each event on average, in microseconds; `None` before the
-/// first one. `label` is one that no other plugin has.
+/// The mean time of a plugin's calls per event, in microseconds; `None` before the first event.
+/// `label` must occur in the metrics of this plugin only.
 pub(crate) fn call_us_per_event(metrics: &str, label: &str) -> Option<f64> {
     let value = |name: &str| {
         let mut lines = metrics.lines();

@@ -10,7 +10,7 @@ use crate::tally::Tally;
 use millrace_cli::output::Output;
 
 const MIB: f64 = 1024.0 * 1024.0;
-/// A processor that is slow for longer decides the 99th percentile.
+/// If the processor is slow for a larger share of the time, that decides the 99th percentile.
 const SLOW_PERCENT_MAX: f64 = 1.0;
 
 /// The object of the contract, and what a scenario adds to it. Figures that could not be had are
@@ -23,8 +23,7 @@ pub(crate) struct Report {
     connections: usize,
     batch: usize,
     bytes: usize,
-    /// As long as it took, which for scenarios that end with their work is not as long as was
-    /// asked.
+    /// The actual duration. It differs from `--seconds` in scenarios that end with their work.
     seconds: f64,
     /// Published in `publish` and `floor`, else received and acknowledged.
     pub(crate) events_per_second: f64,

@@ -29,8 +29,7 @@ pub(crate) struct Watch {
     thread: Option<JoinHandle<Vec<Piece>>>,
 }
 
-/// One piece of work: how long it took, in seconds of the thread, and how long it speaks for, in
-/// seconds of the day.
+/// One piece of work: its CPU time, and the wall-clock time since the piece before, in seconds.
 #[derive(Debug, Clone, Copy)]
 struct Piece {
     took: f64,

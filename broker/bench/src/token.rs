@@ -11,7 +11,7 @@ use millrace_cli::client::Client;
 use millrace_cli::failure::Usage;
 use millrace_trust::{ClientTls, sigv4};
 
-/// The broker, and what it is shown.
+/// The address of the broker, and the credentials for it.
 struct Entrance {
     /// `host:port`.
     authority: String,
@@ -74,8 +74,8 @@ pub(crate) fn sign() -> Result<(), Usage> {
     Ok(())
 }
 
-/// The lines of the head of a `POST` that show who sends it. `content_type` may have further headers
-/// behind it, a line each.
+/// The header lines that authenticate a `POST`. `content_type` may be followed by further headers,
+/// one on each line.
 pub(crate) fn lines(
     authority: &str,
     path: &str,

@@ -88,7 +88,7 @@ struct AccountConfig {
 }
 
 impl AccountConfig {
-    /// The fields that are given. Limits that are not stay as `present` has them.
+    /// The fields that are given. Limits that are not given stay as `present` has them.
     fn fields(&self, present: &Value) -> Fields {
         let things = Fields::default()
             .with("topics", self.topics)

@@ -117,7 +117,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// The endpoint for the chosen events.
+    /// The endpoint `thing` below the subscription, as in `parked`.
     pub(crate) fn endpoint(&self, thing: &str) -> Endpoint {
         Endpoint::of([
             "v1",

@@ -28,7 +28,7 @@ pub use payload::Payload;
 
 use crate::failure::{Problem, Usage};
 
-/// How long a connection may take to stand.
+/// The timeout for opening a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
 /// How long an answer may take: the longest long poll is 30 seconds, a large component compiles for
@@ -59,7 +59,7 @@ impl Client {
         Self::trusting(server, None)
     }
 
-    /// The same, which shows the certificate of a PEM file that has its key, too.
+    /// Makes the client present a certificate. The PEM `file` holds the certificate and its key.
     ///
     /// # Errors
     /// [`Usage`] when the file cannot be used, or nothing is encrypted.
@@ -73,14 +73,14 @@ impl Client {
         Ok(self)
     }
 
-    /// The same, which shows this token.
+    /// Makes the client send this bearer token.
     #[must_use]
     pub fn with_token(mut self, token: Option<&str>) -> Self {
         self.authorization = token.map(|token| format!("Bearer {token}"));
         self
     }
 
-    /// The same, which works in this account.
+    /// Makes the client work in this account.
     #[must_use]
     pub fn within(mut self, account: Option<&str>) -> Self {
         self.account = account.map(str::to_owned);
@@ -210,7 +210,7 @@ impl Client {
             .await
     }
 
-    /// Any request; the answer is one of the 2xx.
+    /// Sends any request. A status other than 2xx is an error.
     ///
     /// # Errors
     /// As [`Client::get`].
@@ -305,7 +305,7 @@ impl Client {
             .map_err(|error| Usage::new(format!("a header cannot be sent: {error}")).into())
     }
 
-    /// The connection that stands, or a new one: an idle one may have been closed by the broker.
+    /// The open connection, or a new one: the broker may have closed an idle one.
     async fn connected(&mut self) -> Result<SendRequest<Payload>> {
         if let Some(mut connection) = self.connection.take()
             && connection.ready().await.is_ok()

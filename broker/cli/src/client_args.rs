@@ -119,7 +119,7 @@ impl ClientArgs {
         self.profile.as_deref().unwrap_or(profile::DEFAULT)
     }
 
-    /// The saved profile that counts. A profile never counts for another broker than its own:
+    /// The saved profile that applies. A profile is never used with another broker than its own:
     /// that broker would learn the token.
     pub(crate) fn saved(&self) -> Result<Option<Profile>> {
         let profiles = Profiles::read()?;
@@ -151,7 +151,7 @@ impl ClientArgs {
     pub(crate) fn over(&self, saved: Option<Profile>) -> Result<Profile> {
         let server = saved.as_ref().map_or(LOCAL, |it| &it.server).to_owned();
         let saved = saved.unwrap_or_default();
-        // A token would count before the certificate that was asked for.
+        // Drop the saved token: it would take precedence over the certificate of `--cert`.
         let token = saved.token.filter(|_| self.cert.is_none());
         Ok(Profile {
             server: self.server.clone().unwrap_or(server),

@@ -146,7 +146,7 @@ async fn add(client: &mut Client, member: (u64, String), wait: u64) -> Result<()
     }
 }
 
-/// Makes a node that waits a member, which catches up from then on.
+/// Adds a waiting node as a member. The node then begins to catch up.
 async fn take_in(client: &mut Client, (node, address): &(u64, String)) -> Result<()> {
     let body = json!({ "node": node, "address": address });
     post(client, Endpoint::of(["v1", "cluster", "members"]), &body).await

@@ -13,7 +13,7 @@ use crate::failure::{self, Problem, Usage};
 use crate::output::{self, Output};
 use crate::{ClientArgs, start};
 
-/// What the document can have, in the order in which things need each other, with the path of each.
+/// The kinds of things in the document, each with its API path, in the order of their dependencies.
 const KINDS: [(&str, &str); 11] = [
     ("accounts", "accounts"),
     ("policies", "policies"),
@@ -28,14 +28,14 @@ const KINDS: [(&str, &str); 11] = [
     ("silences", "silences"),
 ];
 
-/// Subscriptions stand by topic and name, as `orders/billing`.
+/// Subscriptions are keyed by topic and name, as in `orders/billing`.
 const SUBSCRIPTIONS: &str = "subscriptions";
 
-/// Policies of queues and topics, with what has them.
+/// The kinds of resource policies, each with the kind of its owners.
 const RESOURCE_POLICIES: [(&str, &str); 2] =
     [("queue_policies", "queues"), ("topic_policies", "topics")];
 
-/// What the broker adds to a configuration.
+/// The read-only fields that the broker adds to a configuration.
 const ADDED: [&str; 9] = [
     "name",
     "version",
@@ -129,13 +129,13 @@ pub(crate) async fn all(client: &mut Client) -> Result<Things> {
     let mut things = Things::new();
     for (kind, path) in KINDS {
         let own = match list(client, &Endpoint::of(["v1", path])).await {
-            // The default account alone has others.
+            // Only the default account may list accounts.
             Err(error) if kind == "accounts" && is_forbidden(&error) => BTreeMap::new(),
             own => own?,
         };
         things.insert(kind.to_owned(), own);
     }
-    // Every broker has these already.
+    // Leave out the built-in policies and alarms (version 0).
     for kind in ["policies", "alarms"] {
         let things = things.entry(kind.to_owned()).or_default();
         things.retain(|_, thing| thing["version"] != 0);
@@ -296,8 +296,8 @@ fn names_all(wanted: &Value, present: &Value) -> bool {
     fields.all(|field| wanted.get(field).is_some())
 }
 
-/// Does it. What needs another thing that is not there yet is tried again after the others. What
-/// the broker refuses keeps nothing else from being done, and is told at the end.
+/// Applies the changes. A change that depends on another one is tried again after the others. A
+/// refused change does not stop the rest, and is reported at the end.
 async fn carry_out(client: &mut Client, changes: &[Change]) -> Result<()> {
     let mut left: Vec<_> = changes.iter().collect();
     let mut refused = Vec::new();

@@ -89,7 +89,8 @@ pub(crate) async fn create(
     )
 }
 
-/// Whether a value has all that is wanted of it; what the broker adds to an object does not matter.
+/// Whether `present` contains `wanted`. Objects in `present` may have extra fields, at any depth,
+/// since the broker adds some.
 pub(crate) fn has(present: &Value, wanted: &Value) -> bool {
     match wanted {
         Value::Object(fields) => {
@@ -142,7 +143,7 @@ pub(crate) fn configuration(shown: &Value, known: &[&str]) -> Map<String, Value>
     fields.collect()
 }
 
-/// Deletes it.
+/// Deletes the thing at `endpoint`.
 pub(crate) async fn delete(
     client: &mut Client,
     out: Output,

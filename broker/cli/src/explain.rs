@@ -52,8 +52,8 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     output::write(output::harmless(&text).as_bytes())
 }
 
-/// The sequence of the newest event with an id. The broker looks for a while only, and says how far
-/// it came.
+/// The sequence of the newest event with an id. The search is limited in each request; `next` says
+/// where to go on.
 async fn find(client: &mut Client, topic: &str, id: &str) -> Result<u64> {
     let mut after = None;
     loop {
@@ -72,8 +72,8 @@ async fn find(client: &mut Client, topic: &str, id: &str) -> Result<u64> {
     }
 }
 
-/// The subscriptions of an answer as rows, with their places in words. The name of a subscription of
-/// another topic begins with that topic.
+/// The subscriptions of an answer as rows, with their destinations in words. A subscription of
+/// another topic is named `TOPIC/NAME`.
 fn rows(answer: &Value) -> Value {
     let subscriptions = answer["subscriptions"].as_array().into_iter().flatten();
     let rows = subscriptions.map(|subscription| {

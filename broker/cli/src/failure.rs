@@ -47,7 +47,7 @@ pub struct Problem {
     pub pointer: Option<String>,
     /// Each single cause, when there are several.
     pub errors: Vec<Cause>,
-    /// What the user can do, where that depends on the command and not on the code alone.
+    /// Advice for the user that depends on the command, and not only on the error code.
     #[serde(skip)]
     pub advice: Option<&'static str>,
 }
@@ -63,7 +63,7 @@ pub struct Cause {
 }
 
 impl Problem {
-    /// What a command found out by itself, without a broker.
+    /// A problem that a command found by itself, without a broker.
     pub fn found(code: &str, detail: impl Into<String>) -> Self {
         Self {
             code: code.to_owned(),
@@ -72,8 +72,8 @@ impl Problem {
         }
     }
 
-    /// Reads a problem from an answer's body; a body that is none (a proxy's page, say) is quoted
-    /// instead.
+    /// Reads a problem from an answer's body. Any other body, such as a proxy's error page, is
+    /// quoted instead.
     pub fn read(status: u16, body: &[u8]) -> Self {
         let mut problem: Self = serde_json::from_slice(body).unwrap_or_default();
         problem.status = status;
@@ -120,12 +120,12 @@ impl std::fmt::Display for Problem {
     }
 }
 
-/// The same error; with this advice, when a thing is not deleted because others use it.
+/// Adds `advice` to the error if it says that a thing is in use and cannot be deleted.
 pub(crate) fn in_use(error: anyhow::Error, advice: &'static str) -> anyhow::Error {
     advised(error, "in_use", advice)
 }
 
-/// The same error; with this advice, if it has this code.
+/// Adds `advice` to the error if it is a problem with this `code`.
 pub(crate) fn advised(error: anyhow::Error, code: &str, advice: &'static str) -> anyhow::Error {
     match error.downcast::<Problem>() {
         Ok(mut problem) => {
@@ -136,8 +136,8 @@ pub(crate) fn advised(error: anyhow::Error, code: &str, advice: &'static str) ->
     }
 }
 
-/// Tells the user on standard error, and gives the exit code: 2 for wrong usage, that of a verdict,
-/// else 1. `fix` knows what can be done about a code of the broker.
+/// Prints the error on standard error, and returns the exit code: 2 for wrong usage, the code of a
+/// `Judged`, else 1. `fix` gives the advice for an error code of the broker.
 pub fn report(error: &anyhow::Error, fix: fn(&str) -> Option<&'static str>) -> ExitCode {
     if is_closed_pipe(error) {
         return ExitCode::SUCCESS;
@@ -158,8 +158,8 @@ pub fn report(error: &anyhow::Error, fix: fn(&str) -> Option<&'static str>) -> E
     ExitCode::from(verdict.unwrap_or(if error.is::<Usage>() { 2 } else { 1 }))
 }
 
-/// What to do about a code, without the words that say which field of the answer tells what: a
-/// command shows these fields.
+/// The advice for an error code, without the clauses that refer to fields of the JSON answer: the
+/// command has already printed those fields.
 fn advice(fix: &str) -> String {
     let names_field = |sentence: &str| {
         let fields = ["`pointer` ", "`detail` ", "`errors` "];
@@ -197,7 +197,7 @@ pub(crate) fn may_pass(error: &anyhow::Error) -> bool {
     }
 }
 
-/// Whether the reader of our output went away (`millrace … | head`), which is its right.
+/// Whether the reader of our output went away, as in `millrace … | head`. That is no failure.
 fn is_closed_pipe(error: &anyhow::Error) -> bool {
     let io = error.downcast_ref::<std::io::Error>();
     io.is_some_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)

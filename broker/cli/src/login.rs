@@ -69,8 +69,8 @@ pub(crate) async fn whoami(args: LoginArgs) -> Result<()> {
     args.output().done(&sentence, &json)
 }
 
-/// Who the broker says we are. A missing token comes from a pipe, or is asked for when the broker
-/// wants one.
+/// Checks the credentials with `GET /v1/me`. A missing token is read from a pipe, or is asked for
+/// on the terminal when the broker wants one.
 async fn prove(profile: &mut Profile) -> Result<Value> {
     let shows_nothing = profile.token.is_none() && profile.cert.is_none();
     let is_typed = stdin().is_terminal();
@@ -109,7 +109,7 @@ fn read_token() -> Result<Option<String>> {
     Ok(Some(line.trim().to_owned()).filter(|token| !token.is_empty()))
 }
 
-/// A file as later commands find it, in whatever folder they run.
+/// Makes the path absolute, so that later commands find the file from any folder.
 fn absolute(file: Option<PathBuf>) -> Result<Option<PathBuf>> {
     Ok(file.map(std::path::absolute).transpose()?)
 }

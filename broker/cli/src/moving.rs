@@ -38,8 +38,8 @@ pub(crate) async fn run(
     out.done(&sentence, &answer)
 }
 
-/// Asks for the move again and again until it is over, or `deadline` has come; the last answer.
-/// Once it was begun, a node that cannot answer for a moment does not end the wait.
+/// Repeats the request until the move is over or `deadline` has come, and returns the last answer.
+/// After the first answer, errors are retried until the deadline.
 async fn follow(
     client: &mut Client,
     (queue, group): (&str, u32),

@@ -101,7 +101,7 @@ struct NotifierConfig {
 }
 
 impl NotifierConfig {
-    /// The fields that were given, for a notifier that is `present`, or `null`.
+    /// The fields that were given. `present` is the current configuration; `null` for a new one.
     ///
     /// # Errors
     /// [`Usage`] when it is not said who is told.
@@ -164,7 +164,7 @@ pub(crate) async fn run(args: NotifierArgs) -> Result<()> {
         }
         NotifierVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
         NotifierVerb::Update { name, config } => {
-            // A notifier tells one place: the other one goes.
+            // A notifier has one target, so a new target replaces the old one.
             let others = match config.has_place() || !config.secret.is_empty() {
                 true => PLACES.map(str::to_owned).to_vec(),
                 false => Vec::new(),

@@ -115,8 +115,8 @@ impl Output {
     }
 }
 
-/// The text without characters that steer a terminal: events and plugins may hold any. Ends of lines
-/// and tabs stay.
+/// Replaces control and bidirectional characters, which events and plugins could use to manipulate
+/// a terminal. Newlines and tabs stay.
 pub(crate) fn harmless(text: &str) -> String {
     let steers = |letter: char| {
         let is_control = letter.is_control() && !matches!(letter, '\n' | '\t');
@@ -132,7 +132,7 @@ pub(crate) fn harmless(text: &str) -> String {
         .collect()
 }
 
-/// So many things: `1 event`, `3 deliveries`.
+/// A number with its noun: `1 event`, `3 deliveries`.
 pub(crate) fn count(number: u64, thing: &str) -> String {
     match (number, thing.strip_suffix('y')) {
         (1, _) => format!("1 {thing}"),
@@ -173,7 +173,7 @@ pub fn write(bytes: &[u8]) -> Result<()> {
 
 /// Writes a line to standard error. `eprintln!` would panic when the reader has gone.
 pub fn tell(line: &str) {
-    // What nobody reads need not arrive.
+    // A write error means that nobody reads the line, so it is ignored.
     let _ = writeln!(io::stderr(), "{line}");
 }
 
@@ -193,8 +193,8 @@ pub fn progress(length: u64, unit: &str, verb: &'static str) -> ProgressBar {
         .with_message(verb)
 }
 
-/// Waits for the answer to a request that moves a progress bar. When all of it is sent, the bar says
-/// what is waited for, and for how long.
+/// Waits for the answer to a request that moves a progress bar. Once the body is sent, the bar
+/// becomes a spinner with `verb` and the elapsed time.
 pub async fn answered<T>(
     bar: &ProgressBar,
     verb: &'static str,

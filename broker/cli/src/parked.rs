@@ -1,5 +1,5 @@
-//! `millrace parked …`: the events that a subscription's plugin failed on, or that came while it was
-//! paused.
+//! `millrace parked …`: the events that a subscription's plugin failed on, or that came while the
+//! subscription was paused.
 
 use anyhow::Result;
 use clap::{Args, Subcommand};

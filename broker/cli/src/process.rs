@@ -181,7 +181,7 @@ async fn follow(
     let mut lines = BufReader::new(output).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         if let Some(url) = ready_url(&line) {
-            // Nobody waits any more for a second one.
+            // Only the first URL is awaited, so the receiver may be gone.
             let _ = found.send(url);
         }
         let mut last = last_lines.lock().unwrap_or_else(PoisonError::into_inner);

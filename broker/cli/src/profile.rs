@@ -15,7 +15,7 @@ use crate::failure::Usage;
 /// The profile that counts when none is named.
 pub(crate) const DEFAULT: &str = "default";
 
-/// A broker, and how to be known there. No `Debug`: the token must reach no log.
+/// A broker, and the credentials for it. No `Debug`: the token must reach no log.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Profile {

@@ -158,7 +158,7 @@ pub(crate) async fn send(args: SendArgs) -> Result<()> {
     }
 }
 
-/// Says how many events were known.
+/// Says how many events were duplicates.
 fn note_of_duplicates(out: Output, answer: &Value) {
     let messages = answer["messages"].as_array().into_iter().flatten();
     let count = messages
@@ -171,5 +171,5 @@ fn note_of_duplicates(out: Output, answer: &Value) {
     }
 }
 
-/// Said of an answer without events, which no broker gives.
+/// The text for an answer without events, which no broker gives.
 const NOTHING: &str = "no event was taken";

@@ -215,7 +215,7 @@ struct QueueConfig {
 }
 
 impl QueueConfig {
-    /// The fields that were given, for a queue that is `present`, or `null`.
+    /// The fields that were given. `present` is the current configuration; `null` for a new queue.
     ///
     /// # Errors
     /// [`Usage`] when one of the options for dead letters lacks the other.

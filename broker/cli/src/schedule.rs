@@ -108,7 +108,7 @@ enum Missed {
 }
 
 impl ScheduleConfig {
-    /// The fields that were given, for a schedule that is `present`, or `null`.
+    /// The fields that were given. `present` is the current configuration; `null` for a new one.
     fn fields(&self, present: &Value) -> Fields {
         Fields::default()
             .with("cron", self.cron.as_ref())
@@ -175,7 +175,7 @@ pub(crate) async fn run(args: ScheduleArgs) -> Result<()> {
         }
         ScheduleVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
         ScheduleVerb::Update { name, config } => {
-            // A schedule has one of the two.
+            // A schedule has either `cron` or `every_seconds`: setting one removes the other.
             let other = match (&config.cron, config.every_seconds) {
                 (Some(_), _) => vec!["every_seconds".to_owned()],
                 (_, Some(_)) => vec!["cron".to_owned(), "time_zone".to_owned()],

@@ -133,7 +133,7 @@ pub(crate) async fn run(args: SilenceArgs) -> Result<()> {
     }
 }
 
-/// Deletes the silence of before that is over: whoever deploys twice a day silences twice.
+/// Deletes an expired silence of the same name, so that each deployment can use the name again.
 async fn make_room(client: &mut Client, endpoint: Endpoint) {
     let Ok(present) = client.get(endpoint.clone()).await else {
         return;

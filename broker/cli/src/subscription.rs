@@ -157,7 +157,8 @@ struct SubscriptionConfig {
     /// Deliver nothing until the subscription is updated with --paused false
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     paused: Option<bool>,
-    /// Note on the subscription, as team=billing; repeat it. The broker keeps labels, and follows none
+    /// Note on the subscription, as team=billing; repeat it. The broker keeps labels, and follows
+    /// none
     #[arg(long, value_name = "KEY=TEXT")]
     label: Vec<Pair>,
 }
@@ -227,7 +228,7 @@ enum OnFailure {
 }
 
 impl SubscriptionConfig {
-    /// The fields that were given, for a subscription that is `present`, or `null`.
+    /// The fields that were given. `present` is the current configuration; `null` for a new one.
     ///
     /// # Errors
     /// [`Usage`] when a destination's name is given twice, or an option lacks the one that it
@@ -247,7 +248,7 @@ impl SubscriptionConfig {
             .with("notification", self.notification(&present["notification"])))
     }
 
-    /// The form of notifications; what only SNS sets of it stays as it is `present`.
+    /// The `notification` setting. Fields that only the SNS API sets are kept from `present`.
     fn notification(&self, present: &Value) -> Option<Value> {
         let mut notification = match present {
             Value::Null => json!({}),

@@ -13,27 +13,27 @@ use crate::client::{Client, Endpoint};
 use crate::output::{self, Output};
 use crate::{ClientArgs, failure};
 
-/// Most queues of one answer, and most answers: what is behind them is not looked at.
+/// The page size and the most pages when queues are listed. Further queues are ignored.
 const PAGE: u32 = 1_000;
 const PAGES_MAX: usize = 100;
 
-/// Most things that the broker tells of in one answer.
+/// Most objects in one request to `/v1/live`.
 const TOLD_MAX: usize = 200;
 
-/// So many of the longest queues are looked at closely. One of them may come first a moment later.
+/// How many of the longest queues are watched. Any of them may come first a moment later.
 const LONGEST_MAX: usize = 198;
 
-/// So many are when speeds decide, which nothing else tells of.
+/// How many queues are watched when sorting by a rate: the list of queues has no rates.
 const FASTEST_MAX: usize = 2_000;
 
-/// All queues are listed again after so many times the time that it took: a table of the busiest
-/// should not keep the broker busy.
+/// All queues are listed again after this multiple of the time that the last listing took, so that
+/// `top` does not keep the broker busy.
 const LIST_EVERY: u32 = 10;
 
 /// Most tries to list queues while some of them are being deleted.
 const TRIES_MAX: usize = 5;
 
-/// So much of a name is shown.
+/// Most characters of a name that are shown.
 const NAME_MAX: usize = 40;
 
 /// Clears a terminal, and begins at its top.
@@ -82,7 +82,7 @@ impl Sort {
         }
     }
 
-    /// What tells in the list of all queues which ones may come first.
+    /// The counter in the list of queues by which the watched queues are chosen.
     fn counter(self) -> &'static str {
         match self {
             Self::Ready | Self::In | Self::Out => "ready",
@@ -135,7 +135,7 @@ impl Watched {
         self.found.elapsed() >= self.took * LIST_EVERY
     }
 
-    /// What they look like, and all queues and topics together.
+    /// The live figures of the watched queues, and the totals of all queues and topics.
     async fn look(&self, client: &mut Client) -> Result<Value> {
         let sums = ["queues".to_owned(), "topics".to_owned()].into_iter();
         let queues = self.names.iter().map(|name| format!("queue:{name}"));
@@ -154,7 +154,7 @@ impl Watched {
 }
 
 impl TopArgs {
-    /// What the queues look like that may come first, and all together.
+    /// The live figures of the queues that may come first, and the totals.
     async fn look(&self, client: &mut Client, watched: &mut Option<Watched>) -> Result<Value> {
         let mut tries = 1;
         loop {
@@ -256,7 +256,7 @@ fn rows(now: &Value, before: &Value, seconds: f64) -> BTreeMap<String, Value> {
                 .iter()
                 .sum::<f64>()
         };
-        // What came and is not there has left.
+        // Events out = events in, less the growth of the queue.
         let came = change(now, before, name, "in");
         let grew = entries(figures) - entries(&before["objects"][name]);
         let row = json!({

@@ -132,7 +132,7 @@ enum SchemaMode {
 }
 
 impl TopicConfig {
-    /// The fields that were given, for a topic that is `present`, or `null`.
+    /// The fields that were given. `present` is the current configuration; `null` for a new topic.
     fn fields(&self, present: &Value) -> Result<Fields, Usage> {
         let admission = self.admission(&present["admission"]["plugin"])?;
         let fields = Fields::default()

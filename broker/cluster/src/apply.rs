@@ -26,11 +26,11 @@ use crate::types::{Body, Membership, Outcomes, Position, StoredMembership, TypeC
 use crate::waiters::WaitersByQueue;
 use crate::{codec, platform};
 
-/// How long a thread waits for a sync of the log before it lets others serve requests. Most syncs take
-/// less.
+/// How long a thread waits for a sync of the log before it lets others serve requests. Most syncs
+/// take less.
 const SYNC_MAX: Duration = Duration::from_millis(10);
 
-/// What others see of a group, kept up to date by its applier.
+/// The state of a group that other tasks can read. The group's applier keeps it up to date.
 #[derive(Debug)]
 pub(crate) struct View {
     /// The node's receivers.
@@ -43,7 +43,7 @@ pub(crate) struct View {
     pub(crate) revision: watch::Sender<Revision>,
     /// The group's time, as of the last applied entry, in ms since 1970.
     pub(crate) at: AtomicU64,
-    /// When something falls due; [`Timestamp::MAX`] when nothing ever does.
+    /// The next time at which something is due; [`Timestamp::MAX`] if nothing is.
     pub(crate) due: watch::Sender<Timestamp>,
     /// Index of the last applied entry.
     pub(crate) applied: AtomicU64,
@@ -53,11 +53,11 @@ pub(crate) struct View {
     pub(crate) outboxes: BTreeMap<GroupId, watch::Sender<Outbox>>,
     /// The queues that leave for another group.
     pub(crate) departures: watch::Sender<Vec<Departure>>,
-    /// Entries of queues that this node handed over to other groups, those of every attempt.
+    /// Queue entries that this node handed over to other groups, retries included.
     pub(crate) handed_over: AtomicU64,
-    /// Deliveries that this node carried to other groups, those of every attempt.
+    /// Deliveries that this node carried to other groups, retries included.
     pub(crate) carried: AtomicU64,
-    /// How much was carried here from other groups and found no place any more.
+    /// Deliveries from other groups that were dropped because their destination was deleted.
     pub(crate) dropped: AtomicU64,
     /// Bytes of events that topics keep.
     pub(crate) kept_bytes: AtomicU64,
@@ -83,7 +83,7 @@ impl Timed {
 }
 
 impl View {
-    /// Nothing is applied yet; `others` are the groups that something may have to be carried to.
+    /// A view with nothing applied. `others` are the groups that this group may deliver to.
     pub(crate) fn new(
         waiters: Arc<WaitersByQueue>,
         topology: Arc<ArcSwap<Topology>>,
@@ -110,7 +110,7 @@ impl View {
     }
 }
 
-/// The way to a group's applier: one at a time, in the order of arrival.
+/// Gives access to a group's applier, to one caller at a time.
 ///
 /// Applying is memory work of microseconds, since rows reach the disk later, on the tables' own
 /// thread. So it runs on the thread that has the entries: a thread of its own would cost two
@@ -143,7 +143,7 @@ impl ApplyLane {
         })
     }
 
-    /// The way to the group's tables that needs no turn in the lane.
+    /// A handle to the group's tables that does not need the applier's lock.
     pub(crate) fn tables(&self) -> &TableHandle {
         &self.tables
     }
@@ -161,8 +161,7 @@ impl ApplyLane {
     /// Applies entries in order.
     pub(crate) fn apply(&self, entries: Vec<EntryResponder<TypeConfig>>) -> Result<(), Fault> {
         let apply = || self.call(|applier| applier.apply_unless_failed(entries));
-        // On a full disk it waits for room, for the log or for rows, and that may take as long as
-        // it likes.
+        // On a full disk, applying waits for space for the log or the rows, with no time limit.
         if self.tables.is_short() || self.log.space().full {
             platform::waiting(apply)
         } else {
@@ -178,8 +177,8 @@ impl ApplyLane {
         call(self.lock().as_mut().ok_or_else(stopped)?)
     }
 
-    /// Runs `call`, a question, between two batches. A batch that waits for a disk holds up the
-    /// question, but not the thread.
+    /// Runs `call`, a read, between two batches. If a batch is waiting for the disk, the read waits
+    /// too, but the other tasks of this thread move to another thread.
     pub(crate) fn ask<R>(
         &self,
         call: impl FnOnce(&mut Applier) -> Result<R, Fault>,
@@ -205,7 +204,7 @@ impl ApplyLane {
         drop(self.lock().take());
     }
 
-    /// Holds up whoever applies; `None` in it when the group has stopped.
+    /// Locks the applier, which blocks applying. The guard holds `None` if the group has stopped.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Option<Applier>> {
         // A panic while applying is a bug: what it left behind must never be applied to again.
         self.applier.lock().expect("applying has panicked before")
@@ -225,7 +224,7 @@ pub(crate) struct Applier {
     board: BoardWriter,
     applied: Option<Position>,
     membership: StoredMembership,
-    /// The snapshot built or installed last in this life of the node.
+    /// The last snapshot built or installed since the node started.
     snapshot: Option<SnapshotMeta>,
     /// Set by the first fault: nothing is applied any more.
     fault: Option<Fault>,
@@ -262,21 +261,21 @@ impl Applier {
 
     /// Makes everything applied durable.
     pub(crate) fn flush(&mut self) -> Result<(), Fault> {
-        // What failed within a batch left it half done in memory: the log has it, the tables must
-        // not.
+        // A fault within a batch leaves the batch half applied in memory. That state must not reach
+        // the tables; the log still has the batch.
         if let Some(fault) = &self.fault {
             return Err(fault.clone());
         }
         self.machine.tables_mut().flush()
     }
 
-    /// A snapshot was built of this group, in the time since `began`.
+    /// Records that a snapshot of this group was built. The build started at `began`.
     pub(crate) fn note_snapshot(&mut self, meta: SnapshotMeta, began: Instant) {
         self.view.built.add(began);
         self.snapshot = Some(meta);
     }
 
-    /// Whether a snapshot was built or installed in this life of the node.
+    /// Whether a snapshot was built or installed since the node started.
     pub(crate) fn has_snapshot(&self) -> bool {
         self.snapshot.is_some()
     }
@@ -284,7 +283,7 @@ impl Applier {
     /// Replaces all state by what was received. Quick: the rows are in place already.
     ///
     /// # Errors
-    /// It is not what `meta` says, and nothing was changed; or the disk refused, and nothing is
+    /// The snapshot does not match `meta`: nothing was changed. Or the disk failed: nothing is
     /// applied any more.
     pub(crate) fn install(&mut self, meta: &SnapshotMeta, staging: Staging) -> Result<(), Fault> {
         let began = Instant::now();
@@ -305,7 +304,7 @@ impl Applier {
     }
 
     fn take_over(&mut self, meta: SnapshotMeta, staging: Staging) -> Result<(), Fault> {
-        // Queues that the snapshot does not have are gone: those who wait for them are told.
+        // Queues that the snapshot does not have are gone: their waiting receivers are told.
         let before = self.machine.queues_receivable();
         self.machine.tables_mut().install(staging)?;
         self.machine.reload()?;
@@ -381,7 +380,7 @@ impl Applier {
         if self.log.wait_durable_for(index, SYNC_MAX).map_err(fault)? {
             return Ok(());
         }
-        // The disk is slow, or hangs: this thread has others to serve meanwhile.
+        // The disk is slow or hangs: let another thread run this thread's tasks meanwhile.
         platform::waiting(|| self.log.wait_durable(index)).map_err(fault)
     }
 
@@ -418,7 +417,7 @@ impl Applier {
         tables.health()
     }
 
-    /// Tells everybody where the group stands after entries with `bytes` of bodies.
+    /// Updates the view after entries with `bytes` of bodies were applied.
     fn publish(&mut self, bytes: u64) {
         self.publish_position();
         if bytes > 0 {
@@ -427,7 +426,7 @@ impl Applier {
         }
     }
 
-    /// Tells everybody everything: at the start, and after a snapshot was installed.
+    /// Updates the whole view: at the start, and after a snapshot was installed.
     fn publish_all(&mut self) {
         for (queue, receivable) in self.machine.queues_receivable() {
             self.show_queue(queue);

@@ -1,4 +1,4 @@
-//! Commands that wait for a batch, and how much they are.
+//! Commands that wait for a batch, and their number and size.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -6,7 +6,7 @@ use millrace_model::histogram::Histogram;
 use millrace_model::{Outcome, Proposal, Unavailable, limit};
 use tokio::sync::oneshot;
 
-/// What becomes of a command.
+/// The result of a command.
 pub(crate) type Answered = Result<Outcome, Unavailable>;
 
 /// A command that waits for a batch.
@@ -14,11 +14,11 @@ pub(crate) struct Waiting {
     pub(crate) proposal: Proposal,
     /// Its [`Proposal::bytes`].
     pub(crate) bytes: usize,
-    /// The way to whoever waits for its outcome.
+    /// The channel to the caller that waits for the outcome.
     pub(crate) reply: oneshot::Sender<Answered>,
 }
 
-/// How much waits, and what went through.
+/// The size of the backlog, and totals of the commands proposed so far.
 #[derive(Debug, Default)]
 pub(crate) struct Load {
     commands: AtomicUsize,
@@ -29,12 +29,12 @@ pub(crate) struct Load {
     pub(crate) batches: AtomicU64,
     /// Commands proposed so far.
     pub(crate) proposed: AtomicU64,
-    /// Receives among them that were proposed for those who waited.
+    /// Receives among those commands that were proposed on behalf of sleeping receivers.
     pub(crate) piggybacked: AtomicU64,
 }
 
 impl Load {
-    /// Counts one command in.
+    /// Adds a command of `bytes` to the backlog; refuses it if the backlog is full.
     pub(crate) fn admit(&self, bytes: usize) -> Result<(), Unavailable> {
         let commands = self.commands.fetch_add(1, Ordering::Relaxed);
         let waiting = self.bytes.fetch_add(bytes, Ordering::Relaxed);

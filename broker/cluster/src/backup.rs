@@ -1,14 +1,14 @@
 //! Backups of all groups, taken while they are used, and new clusters made of them.
 //!
 //! A backup is the snapshots of all groups ([`millrace_store::snapshot`]), one right behind the
-//! other: the last data group first, group 0 last. So who reads it knows from the first chunk how
-//! many there are, and from the last one that nothing is missing.
+//! other: the last data group first, group 0 last. So a reader knows from the first chunk how many
+//! there are, and from the last one that nothing is missing.
 //!
 //! # One moment
 //! Groups carry deliveries to each other: the outbox of one and the inbox of the other must fit, or
-//! deliveries would be lost, or come twice. So all views are taken of this node's own replicas while
-//! nothing is applied to any of them, which takes milliseconds. A replica may be behind another one
-//! by some entries; then it is tried again a moment later.
+//! deliveries would be lost, or come twice. So all views are taken of this node's own replicas
+//! while nothing is applied to any of them, which takes milliseconds. A replica may be behind
+//! another one by some entries; then it is tried again a moment later.
 
 mod folder;
 mod restore;
@@ -31,14 +31,14 @@ use crate::{platform, request};
 pub use folder::{BackupError, BackupWriter, GroupBackup, Manifest, verify};
 pub use restore::restore;
 
-/// How long the groups may take to fit together. They do so many times a second, unless the catalog
-/// is changed again and again.
+/// How long to try for a moment at which the groups are consistent with each other. Such moments
+/// come many times a second, unless the catalog keeps changing.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Pause between two tries.
 const RETRY: Duration = Duration::from_millis(5);
 
-/// Chunks that wait for who takes them: 2 MiB.
+/// Most chunks that are buffered for the reader: 2 MiB.
 const CHUNKS_WAITING: usize = 2;
 
 /// Takes a backup: see [`millrace_model::Ledger::backup`].
@@ -67,8 +67,7 @@ pub(crate) async fn take(node: &Arc<Node>) -> Result<Box<dyn Pieces>, Unavailabl
 
 /// Views of all groups as of one moment, group 0 first; `None` when they do not fit together now.
 fn views(groups: &[Arc<Group>]) -> Result<Option<Vec<SnapshotSource>>, Fault> {
-    // What is in memory only goes to the tables first, so that little is left to do while the
-    // groups stand still.
+    // Flush the rows in memory first, so that little is left to do while the groups are locked.
     for group in groups {
         drop(group.applier().tables().snapshot(false)?);
     }

@@ -17,14 +17,14 @@ use crate::leadership::Leader;
 use crate::members;
 use crate::node::Node;
 
-/// How often a node looks whether it leads too much. After this long without a change of leaders
-/// all is quiet.
+/// How often a node checks whether it leads too many groups. It hands one over only if the leaders
+/// are the same as at the previous check.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// How long handing one group over may take.
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 
-/// Spreads leaders for as long as the node lives. One data group has nothing to be spread.
+/// Spreads leaders for as long as the node lives. Does nothing if there is only one data group.
 pub(crate) async fn run(node: Arc<Node>) {
     if node.data().len() < 2 {
         return;

@@ -18,22 +18,21 @@ use crate::state_machine::Raft;
 use crate::types::{Body, Callback, Outcomes, WriteResult};
 use crate::waiters::WaitersByQueue;
 
-/// How often it is looked whether this node still leads, while a batch is not answered.
+/// The time between two checks whether this node still leads, while a batch is unanswered.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// After so many looks in a row at which it does not, the batch is answered. A leader that was
-/// handed the lead has committed what was under way long before.
+/// After this many checks in a row without the leadership, the batch's outcome is reported as
+/// unknown. After a planned handover, the new leader commits the batch long before that.
 const LOOKS_WITHOUT_LEAD: u32 = 7;
 
 /// Collects the commands of one group and proposes them, many to an entry.
 ///
-/// There is no linger: a batch leaves as soon as none is under way, and takes along what has come
-/// meanwhile. So an idle broker answers at once and a busy one makes large batches by itself: of 64
-/// clients 24 commands, where two under way would be 14 each, and four be 8 and cost three times
-/// the syncs.
+/// There is no linger: a batch leaves as soon as no other is in flight, with all commands that have
+/// arrived meanwhile. So an idle broker answers at once, and a busy one makes large batches. With
+/// 64 clients a batch has 24 commands. Two batches in flight would have 14 each; four would have 8
+/// each and need three times the syncs.
 ///
-/// Whatever was handed in is answered: one task watches the batch under way for all who wait, with
-/// one timer.
+/// Every submitted command gets an answer: one task with one timer watches the batch in flight.
 pub(crate) struct Batcher {
     queue: mpsc::UnboundedSender<Waiting>,
     load: Arc<Load>,
@@ -51,10 +50,9 @@ pub(crate) struct Receivers {
 }
 
 impl Batcher {
-    /// Starts the batcher of the group that `raft` agrees on, whose time `clock` shows, whose
-    /// leader `leadership` tells, and for whose `receivers` it proposes what they wait for. The
-    /// outcome of a batch that the log has not answered after `patience` is called unknown. The log
-    /// takes bodies of `body_bytes_max`.
+    /// Starts the batcher of a group. The batcher also proposes receives on behalf of the sleeping
+    /// `receivers`. If the log has not answered a batch after `patience`, the outcome is reported
+    /// as unknown. `body_bytes_max` is the largest entry body that the log takes.
     pub(crate) fn start(
         raft: Raft,
         clock: Arc<Clock>,
@@ -85,8 +83,8 @@ impl Batcher {
         }
     }
 
-    /// Hands `proposal` in; what is returned waits for its outcome. Handed in at once, so that no
-    /// future carries a command: layer over layer would move it again.
+    /// Submits `proposal` and returns a future for its outcome. The proposal is submitted at once,
+    /// so that no future holds the command: each enclosing future would copy it again.
     ///
     /// # Errors
     /// [`Unavailable::TooLarge`] when the log has no room for it, [`Unavailable::Overloaded`] when
@@ -116,12 +114,12 @@ impl Batcher {
         Ok(Awaited::new(answer, self.returns.clone()))
     }
 
-    /// The way back for leases that nobody took.
+    /// Gives back leases whose receiver has left.
     pub(crate) fn returns(&self) -> &Returns {
         &self.returns
     }
 
-    /// What went through.
+    /// The counters of waiting and proposed commands.
     pub(crate) fn load(&self) -> &Load {
         &self.load
     }
@@ -196,7 +194,8 @@ impl Proposer {
         }
     }
 
-    /// Takes what waits, up to the limits of a batch; gives back the one that did not fit.
+    /// Takes waiting commands, up to the limits of a batch. Also returns the command that did not
+    /// fit.
     fn gather(
         &self,
         first: Waiting,
@@ -217,7 +216,7 @@ impl Proposer {
         (batch, None)
     }
 
-    /// Adds the receives of those who wait for what the batch brings.
+    /// Adds the receives of sleeping receivers whose queues get entries from this batch.
     fn piggyback(&self, batch: &mut Vec<Waiting>) {
         let Receivers { group, waiters } = &self.receivers;
         if waiters.waiting() == 0 {
@@ -252,7 +251,7 @@ impl Proposer {
         let (answered, done) = oneshot::channel();
         let hangs = self.leadership.hangs();
         if body.len() > self.body_bytes_max {
-            // The agreement would take the refusal of its log for a broken disk, and end.
+            // Raft would treat the log's refusal as a disk failure, and shut down.
             let refused = too_large(body.len(), self.body_bytes_max);
             tracing::error!(%refused, "a batch is not proposed");
             answer_all(replies.take(), &refused);
@@ -284,8 +283,8 @@ impl Proposer {
         }
     }
 
-    /// Waits until the log has answered the batch; whether it has. When it takes too long, or
-    /// another one leads, nobody here can tell what comes of it, and those who wait are told so.
+    /// Waits until the log has answered the batch, and returns whether it has. After a timeout or a
+    /// loss of the leadership, the callers are told that the outcome is unknown.
     async fn watch(&self, under_way: &mut UnderWay) -> bool {
         let deadline = Instant::now() + self.patience;
         let mut looks = 0;
@@ -294,7 +293,7 @@ impl Proposer {
             let done = tokio::time::timeout_at(look_at, &mut under_way.done).await;
             match done {
                 Ok(_) => return true,
-                // It cannot be applied before this disk goes on, whoever leads.
+                // The batch cannot be applied here while this disk hangs, whoever leads.
                 Err(_) if self.leadership.hangs() != under_way.hangs => break,
                 Err(_) if self.leadership.is_here() => looks = 0,
                 Err(_) => looks += 1,
@@ -304,8 +303,8 @@ impl Proposer {
         false
     }
 
-    /// Refuses whatever comes until the log has answered: it would wait behind what nobody can tell
-    /// the end of.
+    /// Refuses new commands until the log has answered: they would wait behind a batch that may
+    /// never finish.
     async fn refuse_all(
         &self,
         queue: &mut mpsc::UnboundedReceiver<Waiting>,
@@ -323,7 +322,7 @@ impl Proposer {
         }
     }
 
-    /// It was not proposed and never will be: another node may take it.
+    /// Refuses a command that was not proposed and never will be, so another node may take it.
     fn refuse(&self, waiting: Waiting) {
         self.load.leave(1, waiting.bytes);
         let unavailable = match self.leadership.leader() {

@@ -1,8 +1,9 @@
-//! What one data group accepted for another is carried there by the leader of the first.
+//! Deliveries that one data group accepted for another are carried over by the first group's
+//! leader.
 //!
-//! A carrier for each pair of groups sleeps until its outbox holds something. It commits what waits
-//! there in the other group, wherever that is led, and then drops it here. Whatever is not known to
-//! have happened is done again: the other group takes everything in once. So it does not matter
+//! Each pair of groups has a carrier, which sleeps until its outbox has deliveries. It commits them
+//! in the target group, at that group's leader, and then drops them from the outbox. A step with an
+//! unknown outcome is repeated, and the target group ignores duplicates. So it does not matter
 //! which node carries, or that two do for a moment.
 
 use std::sync::Arc;
@@ -27,7 +28,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(5);
 /// How long the other group may take to adopt the catalog before it is asked again.
 const ADOPT_MAX: Duration = Duration::from_secs(1);
 
-/// Carries from `home` to `to` for as long as both live. Nothing to carry costs nothing.
+/// Carries from `home` to `to` for as long as both live. Sleeps while the outbox is empty.
 pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>, to: Arc<Group>) {
     let Some(outbox) = home.view().outboxes.get(&to.id()) else {
         return;
@@ -51,7 +52,8 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>, to: Arc<Group>) {
     }
 }
 
-/// Carries until nothing waits. While one cargo is committed there, the one before is dropped here.
+/// Carries until the outbox is empty. While one cargo is committed in `to`, the previous cargo is
+/// dropped from `home`.
 async fn carry(node: &Node, home: &Group, to: &Group) -> Result<(), Unavailable> {
     let mut taken = outbox(home, to).first - 1;
     loop {
@@ -79,7 +81,7 @@ fn outbox(home: &Group, to: &Group) -> Outbox {
     outbox.map_or_else(Outbox::default, |outbox| *outbox.borrow())
 }
 
-/// Commits a cargo in the other group; the last sequence that it has taken in.
+/// Commits a cargo in `to`. Returns the last sequence that `to` has accepted.
 async fn deliver(node: &Node, home: &Group, to: &Group, cargo: Cargo) -> Result<u64, Unavailable> {
     let (first, last, revision) = (cargo.deliver.first, cargo.last(), cargo.deliver.revision);
     let proposal = Proposal {
@@ -87,7 +89,7 @@ async fn deliver(node: &Node, home: &Group, to: &Group, cargo: Cargo) -> Result<
         command: Command::Deliver(cargo.deliver),
     };
     match commit_once(node, to, proposal).await? {
-        // Less than all when it waits for a queue that is handed over to it.
+        // `to` accepts only a part if it is waiting for a queue that is moving to it.
         Outcome::Carried(taken) if taken + 1 >= first => {
             let rows = taken.min(last) + 1 - first;
             home.view().carried.fetch_add(rows, Ordering::Relaxed);
@@ -108,7 +110,7 @@ async fn deliver(node: &Node, home: &Group, to: &Group, cargo: Cargo) -> Result<
     }
 }
 
-/// Drops here what was taken in there.
+/// Drops the deliveries up to `upto` from the outbox of `home`; `to` has accepted them.
 async fn forget(home: &Group, to: &Group, upto: u64) -> Result<(), Unavailable> {
     if outbox(home, to).first > upto {
         return Ok(());

@@ -3,7 +3,8 @@
 //! A change of the catalog is committed in group 0; the leader of each data group then proposes
 //! what concerns it, with the catalog's revision. Up to that entry the group refuses plans that
 //! follow the change, and from it on plans made against an older revision. So a change is in force
-//! everywhere when the request that made it is answered. The same path closes a gap left by a crash.
+//! everywhere when the request that made it is answered. The same path closes a gap left by a
+//! crash.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,9 +43,9 @@ pub(crate) async fn follow(meta: Arc<Group>, data: Arc<Group>) {
     }
 }
 
-/// The leader of `data` may be another node than that of `meta`: what is told is what is applied
-/// here of both. A new leader first applies all that its predecessors have committed, or it would
-/// tell what was told already.
+/// Proposes the catalog changes that `data` has not adopted. This node need not lead `meta`, so it
+/// uses its local replicas of both groups. A new leader first applies all that its predecessors
+/// have committed, or it would propose the same changes again.
 async fn adopt(meta: &Group, data: &Group, have: Revision) -> Result<(), Unavailable> {
     if data.leader() != Leader::Alone {
         data.linear(Instant::now() + SURE_MAX).await?;

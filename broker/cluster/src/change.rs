@@ -23,8 +23,8 @@ const STATUS_MAX: Duration = Duration::from_secs(1);
 /// How long a change of members of one group may take, at its leader and on the way.
 const CHANGE_MAX: Duration = Duration::from_secs(20);
 
-/// How a group stands, as its leader knows. If the leader does not answer, this node tells whom it
-/// reaches itself: somebody wants to know which nodes are missing.
+/// The status of a group, from its leader. If the leader does not answer, this node reports which
+/// members it reaches itself, so that an operator sees which nodes are missing.
 pub(crate) async fn status(node: &Node, group: &Group) -> GroupStatus {
     if let Leader::At(leader) = group.leader() {
         let request = Request::Status { group: group.id() };
@@ -83,8 +83,8 @@ async fn change_all(
 ) -> Result<(), ChangeError> {
     let (mut done, mut needless, mut refused) = (0, None, None);
     for group in groups {
-        // A group that has the node still may be led by it, and would lose its leader's connections
-        // and keep its heartbeats.
+        // Keep the node in group 0 while another group still has it. The node may lead that group,
+        // whose members would lose their connections to it but still get its heartbeats.
         let removes = matches!(change, GroupChange::Remove(_));
         if removes && group.id() == GroupId::CATALOG && refused.is_some() {
             break;
@@ -115,15 +115,15 @@ async fn change_group(
 ) -> Result<(), GroupChangeError> {
     let deadline = Instant::now() + CHANGE_MAX;
     let mut outcome = change_once(node, group, change.clone(), deadline).await;
-    // A leader that was to be removed has handed over, or another one was elected than was to lead.
+    // Ask the new leader: the one to be removed has handed over, or a transfer elected the wrong
+    // node.
     while outcome == Err(GroupChangeError::LeaderChanged) && Instant::now() < deadline {
         tokio::time::sleep(ASK_AGAIN).await;
         outcome = change_once(node, group, change.clone(), deadline).await;
     }
     if matches!((&change, &outcome), (GroupChange::Transfer(_), Ok(()))) {
-        // Asked of the new leader itself, the same means that it is to stay: `balance` leaves it
-        // alone. That it is not told, since it leads no more or cannot be reached, makes the
-        // transfer no less done.
+        // The same request, sent to the new leader, pins the leadership there: `balance` leaves it
+        // alone. The transfer counts as done even if this second request fails.
         let told = change_once(node, group, change, deadline).await;
         if let Err(error) = told {
             tracing::info!(group = %group.id(), %error, "the new leader may not stay");
@@ -156,7 +156,7 @@ async fn change_once(
     changed.map_err(|error| ChangeError::Unavailable(error.to_string()))?
 }
 
-/// Looks whether the node to be added waits at its address, and which data it has.
+/// Checks that the node to be added answers at its address, and gets its incarnation.
 async fn probe(node: &Node, new: u64, address: String) -> Result<Member, ChangeError> {
     let standing = node.standing();
     let hello = standing.hello(new, None, Purpose::Greeting);

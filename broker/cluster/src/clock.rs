@@ -27,7 +27,7 @@ pub(crate) struct Clock {
     view: Arc<View>,
 }
 
-/// What a clock shows, and when it was looked at.
+/// The last reading of a clock, and when it was taken.
 #[derive(Debug)]
 struct Hand {
     /// Nanoseconds since 1970.

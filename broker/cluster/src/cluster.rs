@@ -41,8 +41,8 @@ use crate::{
 /// Longest time that a leader that stops takes to hand over one group.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
-/// The agreement of this node: its log, its tables, its groups and its peers. The [`Ledger`] of the
-/// node.
+/// The Raft layer of this node: its log, its tables, its groups and its peers. The [`Ledger`] of
+/// the node.
 ///
 /// Its futures are boxed, so that their code is compiled here, once, and not again in each crate
 /// that awaits them.
@@ -103,7 +103,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Whether the list names nobody else.
+    /// Whether the list of first members names no other node.
     fn is_first_alone(&self) -> bool {
         let mut list = self.standing.founding.list.keys();
         list.all(|node| *node == self.standing.own.node)
@@ -211,7 +211,7 @@ impl Cluster {
             if !voters.iter().eq([&self.standing.own.node]) {
                 continue;
             }
-            // Nobody else would, and it need not wait for anybody.
+            // The only voter need not wait for an election timeout.
             let elected = group.raft().trigger().elect(false).await;
             elected.map_err(|error| Fault::new("recover", error))?;
             let recovered = group.raft().wait_for_recovery(Some(PATIENCE)).await;
@@ -225,7 +225,8 @@ impl Cluster {
         self.warn_of_list().await
     }
 
-    /// The list counts at the first start only; later it may be outdated.
+    /// Warns if `--cluster` differs from the actual members. The list counts at the first start
+    /// only.
     async fn warn_of_list(&self) -> Result<(), Fault> {
         let (members, _) = self.node.meta().members().await?;
         let list = &self.standing.founding.list;

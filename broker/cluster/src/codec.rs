@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{Body, Entry, Member, Membership, Position, StoredMembership, Vote, position};
 
-/// What the body of a record is.
+/// The tags that tell the kind of a record's body.
 const TAG_BLANK: u8 = 0;
 const TAG_BATCH: u8 = 1;
 const TAG_MEMBERSHIP: u8 = 2;

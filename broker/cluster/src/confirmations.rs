@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use millrace_model::Unavailable;
 use tokio::sync::Mutex;
 
-/// A round to a majority serves everybody who had asked when it began: however many ask, one is
-/// under way.
+/// Shares rounds of heartbeats among callers. One round serves all callers that had asked when it
+/// began, and at most one round is in flight.
 #[derive(Debug, Default)]
 pub(crate) struct Confirmations {
     /// How many have asked.
     asked: AtomicU64,
-    /// The round that began last, and the right to begin one.
+    /// The last finished round. Only the holder of the lock may begin a new one.
     last: Mutex<Round>,
 }
 
@@ -34,8 +34,8 @@ impl Default for Round {
 }
 
 impl Confirmations {
-    /// The result of a round that began after the call: of another's, or of `round`. Whoever gives
-    /// up while it waits leaves the round to the next.
+    /// The result of a round that began after this call: another caller's round, or else `round`.
+    /// If a caller is cancelled during its round, the next caller begins a new one.
     pub(crate) async fn sure<F>(&self, round: impl FnOnce() -> F) -> Result<u64, Unavailable>
     where
         F: Future<Output = Result<u64, Unavailable>>,

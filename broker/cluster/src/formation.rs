@@ -72,7 +72,7 @@ async fn greet(standing: &Standing, node: u64, address: &str) {
             // while both are there.
             let _ = standing.hear(node, welcome.incarnation);
         }
-        // It is in a cluster that knows this node, and will take it in.
+        // The other node is in a cluster that knows this node, and will take this node in.
         Ok(_) => {}
         Err(NoConnection::Io(error)) => tracing::trace!(node, %error, "not heard yet"),
         Err(error) => standing.object(node, &error.to_string()),

@@ -1,10 +1,10 @@
 //! Requests that go to another node because it leads the group: at most one hop. `peer_port`
 //! answers them.
 //!
-//! Whoever is asked and does not lead says so, and the asker looks again for a leader. What was not
-//! sent, or was refused before it reached the log, is tried again; what was sent and not answered
-//! has an unknown outcome, unless it changes nothing. A lost receive counts as one that changes
-//! nothing: what it may have leased comes back when the lease ends.
+//! A node that does not lead says so, and the sender looks for the leader again. A request that was
+//! not sent, or was refused before it reached the log, is retried. A request that was sent and not
+//! answered has an unknown outcome, unless it changes nothing. A lost receive counts as changing
+//! nothing: its entries come back when their leases end.
 
 use std::io;
 
@@ -101,11 +101,11 @@ pub(crate) enum Reply {
     Unavailable(UnavailableForm),
     /// The version is written down. Since version 2.
     Prepared,
-    /// So many bytes are missing until there is room for a while.
+    /// Bytes that must be freed before the disk has enough room again.
     Room { lacking: u64 },
     /// Lines of the log of the node's plugins.
     PluginLog(NodeLog),
-    /// How they did.
+    /// The score of a deployment on the node.
     Score(Score),
     /// The report of the node that was asked.
     Report(Box<Report>),
@@ -113,7 +113,7 @@ pub(crate) enum Reply {
     Backtests(Vec<u8>),
 }
 
-/// An answer that travels; the catalog and audits do not.
+/// The wire form of an answer. The catalog and audits are never sent.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum AnswerForm {
     Refused(Refusal),
@@ -138,7 +138,7 @@ pub(crate) enum AnswerForm {
     Made(MadeEvents),
 }
 
-/// Why something could not be done, as it travels.
+/// The wire form of `Unavailable`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum UnavailableForm {
     /// The node does not lead, or cannot be sure: nothing was done.
@@ -183,7 +183,7 @@ impl From<UnavailableForm> for Unavailable {
 }
 
 impl AnswerForm {
-    /// The answer, if it travels.
+    /// The wire form of `answer`; `None` for answers that are never sent.
     pub(crate) fn of(answer: Answer) -> Option<Self> {
         Some(match answer {
             Answer::Refused(refusal) => Self::Refused(refusal),
@@ -270,7 +270,7 @@ pub(crate) async fn ask_change(
     }
 }
 
-/// Asks node `leader` for what changes nothing: whatever goes wrong, nothing was done.
+/// Sends node `leader` a request that changes nothing, so a retry is safe after any error.
 ///
 /// # Errors
 /// [`Unavailable`].
@@ -299,7 +299,7 @@ async fn exchange(
     let links = peers.member(leader).ok_or(NoAnswer::Unsent)?;
     let mut parts = vec![message::head(request)];
     parts.extend(follows);
-    // Whoever is not waited for any more need not wait either: a long poll ends at the leader too.
+    // If the caller stops waiting, the long poll is cancelled at the leader too.
     let cancels = matches!(request, Request::Receive { .. });
     let mut sent = links
         .requests

@@ -37,7 +37,8 @@ use crate::types::{Member, TypeConfig};
 /// How long a read waits for a majority to answer a heartbeat.
 const HEARTBEAT_MAX: Duration = Duration::from_millis(500);
 
-/// How long a read waits to be sure at all: a node whose disk hangs sends no heartbeat.
+/// How long a read waits in total for the leadership to be confirmed: a node whose disk hangs sends
+/// no heartbeat.
 pub(crate) const SURE_MAX: Duration = Duration::from_secs(1);
 
 /// How long balancing leaves a leader alone that an operator has chosen.
@@ -56,7 +57,7 @@ pub(crate) struct Group {
     receiving: Receiving,
     confirmations: Confirmations,
     damage: OnceLock<Fault>,
-    /// Since when, and in which term, this node leads as somebody asked for by hand.
+    /// The term and the time at which an operator chose this node as the leader.
     wished: Mutex<Option<(u64, Instant)>>,
 }
 
@@ -116,12 +117,12 @@ impl Group {
         self.id
     }
 
-    /// Its agreement.
+    /// Its Raft instance.
     pub(crate) fn raft(&self) -> &Raft {
         &self.raft
     }
 
-    /// The way to its machine and tables.
+    /// Gives access to its state machine and tables.
     pub(crate) fn applier(&self) -> &ApplyLane {
         &self.applier
     }
@@ -161,16 +162,16 @@ impl Group {
         self.batcher.load()
     }
 
-    /// The way back for leases that nobody took.
+    /// Gives back leases whose receiver has left.
     pub(crate) fn returns(&self) -> &Returns {
         self.batcher.returns()
     }
 
-    /// Writes down the first members. Every one of them does, all the same; whoever is elected
-    /// leads.
+    /// Writes down the first members. Every founder does so, with the same list; an election
+    /// follows.
     ///
     /// # Errors
-    /// A [`Fault`] when the log takes it not.
+    /// A [`Fault`] when the log refuses the entry.
     pub(crate) async fn found(&self, founders: &BTreeMap<u64, Member>) -> Result<(), Fault> {
         let fault = |error: &dyn std::fmt::Display| Fault::new("found the group", error);
         let begun = self.raft.is_initialized().await;
@@ -205,8 +206,8 @@ impl Group {
         self.leadership.leader()
     }
 
-    /// Ready when this node surely leads, and has applied everything that anybody was told before:
-    /// a majority has answered what was sent after the call.
+    /// Confirms that this node leads, and waits until it has applied all committed entries. A
+    /// majority must answer a heartbeat that was sent after the call.
     ///
     /// # Errors
     /// [`Unavailable::NoQuorum`] when it does not lead, or cannot be sure of it before `deadline`,
@@ -251,7 +252,7 @@ impl Group {
         let _ = tokio::time::timeout(patience, there).await;
     }
 
-    /// Asks what is applied here.
+    /// Answers a query from the local replica, without confirming the leadership.
     pub(crate) async fn query(&self, query: Query) -> Result<Answer, Unavailable> {
         let applied = Arc::clone(&self.view);
         let answer = self.applier.ask(move |applier| {
@@ -269,15 +270,14 @@ impl Group {
         self.leadership.is_here()
     }
 
-    /// Somebody asked by hand that this node leads, as it does.
+    /// Records that an operator chose this node, which already leads, as the leader.
     pub(crate) fn wish(&self) {
         let term = self.raft.metrics().borrow_watched().current_term;
         let mut wished = self.wished.lock().unwrap_or_else(PoisonError::into_inner);
         *wished = Some((term, Instant::now()));
     }
 
-    /// Whether this node leads since somebody asked for it by hand, not long ago. Once another one
-    /// has led, that is over.
+    /// Whether an operator recently chose this node as the leader. A new term ends the choice.
     pub(crate) fn is_wished(&self) -> bool {
         let wished = *self.wished.lock().unwrap_or_else(PoisonError::into_inner);
         let term = self.raft.metrics().borrow_watched().current_term;
@@ -317,8 +317,8 @@ impl Group {
             },
             reachable: heard(&metrics, node),
         };
-        // What this node serves by follows the metrics a moment later: the leader of the term before
-        // must not be told as the one of this term.
+        // `self.leader()` lags a moment behind the metrics. Do not report the leader of the
+        // previous term as the leader of this term.
         let leader = self.leader().node(metrics.id);
         GroupStatus {
             id: self.id,
@@ -329,7 +329,7 @@ impl Group {
         }
     }
 
-    /// Notes that this node cannot serve what it should: it stops soon.
+    /// Records that data of this group is damaged. The node stops soon.
     pub(crate) fn damaged(&self, fault: &Fault) {
         self.damage.get_or_init(|| fault.clone());
     }
@@ -449,8 +449,8 @@ fn lost(group: GroupId, reason: &str) -> Fault {
 /// Timers are slower than openraft's defaults, which flap under stalls of the disk (25 to 110 ms
 /// here). They make the time of a fail-over: a follower waits for the lease, which is the longest
 /// election timeout, **and then** for its own timeout, so it stands for election 1.5 to 1.8 s after
-/// the last heartbeat of a leader that died; P9 allows 3 s. Sizes are ours: the log and the batcher
-/// count bytes, where openraft counts entries.
+/// the last heartbeat of a leader that died; the target is 3 s. Sizes are ours: the log and the
+/// batcher count bytes, where openraft counts entries.
 fn config(id: GroupId) -> Config {
     Config {
         cluster_name: format!("millrace-{id}"),
@@ -464,7 +464,7 @@ fn config(id: GroupId) -> Config {
         enable_leader_restore: Some(false),
         max_payload_entries: 64,
         snapshot_policy: SnapshotPolicy::Never,
-        // Nothing by itself: `purge` counts bytes.
+        // Openraft purges nothing by itself: `purge` decides, by bytes.
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()
     }

@@ -117,7 +117,7 @@ impl IdentityFile {
         file.write(identity)
     }
 
-    /// Takes over another number of data groups while that is still open.
+    /// Changes the number of data groups, unless the node is already in a cluster.
     fn ask_groups(&mut self, groups: Option<u32>) -> Result<(), Fault> {
         let present = self.identity.data_groups;
         match groups {
@@ -210,7 +210,8 @@ impl IdentityFile {
         })
     }
 
-    /// Writes beside, syncs, renames, syncs the directory: a crash leaves the old or the new file.
+    /// Writes a temporary file, syncs it, renames it, and syncs the directory: a crash leaves the
+    /// old or the new file.
     fn write(&mut self, identity: Identity) -> Result<(), Fault> {
         let json = serde_json::to_string(&identity).map_err(|error| fault(&self.path, error))?;
         let text = format!("{json}\n{:08x}\n", crc32c::crc32c(json.as_bytes()));
@@ -262,7 +263,7 @@ fn read(path: &Path, max: FormatVersion) -> Result<Option<Identity>, Fault> {
     Ok(Some(identity))
 }
 
-/// What every form of the file holds.
+/// The field that every version of the file has.
 #[derive(Deserialize)]
 struct Format {
     format: u32,

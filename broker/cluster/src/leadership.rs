@@ -20,7 +20,7 @@ pub(crate) enum Leader {
     Here,
     /// Another one.
     At(u64),
-    /// Nobody is known to.
+    /// No leader is known.
     Unknown,
 }
 
@@ -126,8 +126,8 @@ impl Leadership {
         Leader::of(self.now.load(Ordering::Acquire))
     }
 
-    /// How often this node's disk was seen to hang while it led. What was under way when that
-    /// changed is not answered before the disk goes on.
+    /// How often this node's disk was seen to hang while it led. A batch that was in flight when
+    /// this count rose gets no answer until the disk recovers.
     pub(crate) fn hangs(&self) -> u64 {
         self.hangs.load(Ordering::Relaxed)
     }
@@ -137,7 +137,7 @@ impl Leadership {
         self.hangs.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Takes over what is new; whether it is.
+    /// Sets the leader. Returns whether it changed.
     pub(crate) fn set(&self, leader: Leader) -> bool {
         self.now.store(leader.number(), Ordering::Release);
         self.watched.send_if_modified(|before| {

@@ -120,7 +120,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<Position>) -> Result<(), io::Error> {
         let last = last.map(|last| last.index);
-        // Nothing lies behind the end; the log would call it a mistake to cut there.
+        // There is nothing to truncate, and the log would refuse a cut at or past its end.
         if last.is_some_and(|last| self.0.last().is_none_or(|end| end.index <= last)) {
             return Ok(());
         }

@@ -25,7 +25,7 @@ const TRANSFER_MAX: Duration = Duration::from_secs(5);
 /// How long one step of a change of members may take.
 const STEP_MAX: Duration = Duration::from_secs(10);
 
-/// How often it is looked how far others are.
+/// The time between two checks of the members' progress.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// A change of one group.
@@ -158,8 +158,8 @@ pub(crate) fn take_over(group: &Arc<Group>) {
     }
 }
 
-/// Tells the others where this node is reached, when its own list says something else than they
-/// know: it was alone before, or has moved.
+/// Updates this node's address in the membership if it differs from the one in `--cluster`: the
+/// node was alone before, or has moved.
 pub(crate) fn correct_address(group: &Arc<Group>, address: Option<&String>) {
     if let Some(address) = address {
         tokio::spawn(correct(Arc::clone(group), address.clone()));
@@ -314,7 +314,7 @@ pub(crate) async fn transfer(
         return Err(GroupChangeError::NothingToDo(ChangeError::NotFound(to)));
     }
     if to == group_node(group) {
-        // Only who asks by hand asks the leader itself.
+        // Only an operator's request names the current leader as the target.
         group.wish();
         return Ok(());
     }
@@ -337,8 +337,8 @@ pub(crate) async fn transfer(
     while Instant::now() < deadline {
         match group.leader() {
             Leader::At(leader) if leader == to => return Ok(()),
-            // The one that was to lead was not fast enough. Openraft's leader leads no more once it
-            // has begun to hand over, so another one was elected, who can hand over in turn.
+            // The target was too slow, and another node was elected: openraft's leader steps down
+            // as soon as it begins a transfer. The new leader can hand over in turn.
             Leader::At(_) => return Err(GroupChangeError::LeaderChanged),
             now => group.leadership().change(now, deadline).await,
         }
@@ -347,10 +347,10 @@ pub(crate) async fn transfer(
     Err(ChangeError::Unavailable(reason).into())
 }
 
-/// A change of voters takes two steps, so it goes on by itself when whoever asked for it goes away.
-/// One that fails in between may leave this node the leader: it was about to hand over, took no
-/// second step meanwhile, and leads on since nobody took over. Then it is finished as after a
-/// change of leaders. Half done, it would stand in the way of every other one until the next.
+/// Proposes a change of the members. A change of voters takes two steps, so it runs in its own task
+/// and outlives the caller. It can fail between the steps while this node stays the leader, after a
+/// transfer that nobody took up. `finish` then completes it, because a half-done change would block
+/// all others until the next election.
 async fn propose(
     group: &Arc<Group>,
     change: ChangeMembers<u64, Member>,

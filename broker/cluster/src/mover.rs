@@ -1,13 +1,13 @@
 //! A queue that leaves a data group is handed over by that group's leader to the group that it
 //! moves to.
 //!
-//! It leaves when the other group says that it is ready, and is served until then: a group without
-//! a majority keeps nobody from a queue that is not there yet.
+//! The queue leaves only when the target group says that it is ready, and is served here until
+//! then. So a target group without a majority does not make the queue unavailable.
 //!
-//! What it hands over stands still there, and what was taken over is known where it goes: so a part
-//! is read, committed in the other group, and its answer says what comes next. Nothing is kept
-//! here: whoever leads next asks again. When the other group has everything, group 0 is told that
-//! the move is over.
+//! The queue no longer changes in the source group, and the target group records how much it has
+//! taken over. So the mover reads a part and commits it in the target group, whose answer says
+//! which part comes next. The mover keeps no state: a new leader asks again. When the target group
+//! has everything, group 0 is told that the move is over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(5);
 /// How long this group may take to adopt the next step of a move before it is looked at again.
 const ADOPT_MAX: Duration = Duration::from_secs(1);
 
-/// Hands over what leaves `home`, for as long as it lives. Nothing that is to leave costs nothing.
+/// Hands over the queues that leave `home`, for as long as the group lives. Sleeps while none does.
 pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
     let mut departures = home.view().departures.subscribe();
     let mut catalog = node.meta().view().revision.subscribe();
@@ -136,7 +136,7 @@ fn waits() -> Unavailable {
     Unavailable::NotReady("left-overs of an earlier stay go first".into())
 }
 
-/// The queues of a beginning, in its order.
+/// The queues that a `Part::Begin` names, in order.
 fn begun(portion: &Portion) -> Vec<QueueId> {
     match &portion.take_over.part {
         Part::Begin(queues) => queues.iter().map(|leaving| leaving.queue).collect(),
@@ -167,7 +167,7 @@ async fn hand_queue_over(
     }
 }
 
-/// Commits a part in the other group: what comes next.
+/// Commits a part in the target group. The answer says which part comes next.
 async fn take_over(
     node: &Node,
     home: &Group,

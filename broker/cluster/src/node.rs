@@ -44,7 +44,7 @@ pub(crate) struct Node {
     started_at: Timestamp,
 }
 
-/// What rows refer to, of all groups.
+/// The payloads that the rows of all groups refer to.
 #[derive(Debug, Default)]
 pub(crate) struct PayloadUse {
     /// In the log: the lengths of payloads, once for each reference.
@@ -135,7 +135,7 @@ impl Node {
         &self.waiters
     }
 
-    /// The way of commands to leaders elsewhere.
+    /// Forwards commands to leaders on other nodes.
     pub(crate) fn relay(&self) -> &Arc<Relay> {
         &self.relay
     }
@@ -216,7 +216,8 @@ impl Node {
         sum
     }
 
-    /// Whether the disk has room for what makes room only: receives, acks, changes of leases.
+    /// Whether the disk is so full that commands with payloads are refused. Receives, acks and
+    /// changes of leases still pass.
     pub(crate) fn is_full(&self) -> bool {
         self.log.space().full || self.tables.is_short()
     }
@@ -241,7 +242,7 @@ impl Node {
             let outcome = proposed?.await?;
             if changes_catalog && !matches!(outcome, Outcome::Refused(_)) {
                 let revision = self.topology.load().revision;
-                // Boxed: events do not pay for it.
+                // Boxed, to keep the future small for commands that do not change the catalog.
                 let adopted = catalog::adopted(&self.data, revision, self.options.commit_timeout);
                 Box::pin(adopted).await?;
             }
@@ -291,9 +292,9 @@ impl Node {
                     }
                     is_sure = group.leader() == Leader::Alone;
                 }
-                // Before it is said that nothing is there, or no queue: is this node still one that
-                // knows, and has it applied all? Who sleeps is woken when another one leads, and
-                // need not ask before.
+                // Before answering "empty" or "no such queue", confirm that this node still leads
+                // and has applied everything. A receiver that goes to sleep skips this: a change of
+                // leader wakes it.
                 _ if !is_sure => {
                     Box::pin(group.linear(self.commit_deadline())).await?;
                     is_sure = true;
@@ -308,7 +309,8 @@ impl Node {
         }
     }
 
-    /// Sleeps until something may be there; what came, if it was received meanwhile.
+    /// Sleeps until entries may be ready. Returns the result if a receive was proposed on the
+    /// sleeper's behalf and got one.
     async fn sleep(
         &self,
         group: &Group,
@@ -328,7 +330,7 @@ impl Node {
         Ok(received)
     }
 
-    /// The end of a receive; `None` when there was nothing for it.
+    /// The result of a receive; `None` if it leased nothing.
     async fn received(
         &self,
         group: &Group,
@@ -395,7 +397,7 @@ impl Node {
         Ok(group)
     }
 
-    /// When whatever begins now must have ended.
+    /// The deadline for a commit that begins now.
     pub(crate) fn commit_deadline(&self) -> Instant {
         Instant::now() + self.options.commit_timeout
     }
@@ -406,9 +408,9 @@ impl Node {
     }
 }
 
-/// The events at `places`. What the disk must be waited for is read off the threads that serve
-/// requests, since others would wait with it. What is in the page cache is read here: in a drain
-/// that costs 6 µs an event, and off these threads 10.
+/// The events at `places`. Reads that must wait for the disk run on a blocking thread, so that they
+/// hold up no other request. Reads from the page cache run inline: when a queue is drained, that
+/// costs 6 µs an event instead of 10.
 async fn read(group: &Group, places: &[PayloadRef]) -> Result<Vec<Bytes>, Unavailable> {
     if let Some(found) = group.payloads().at_hand(places) {
         return Ok(found);
@@ -420,8 +422,8 @@ async fn read(group: &Group, places: &[PayloadRef]) -> Result<Vec<Bytes>, Unavai
         && fault.is_damage()
         && group.leader() != Leader::Alone
     {
-        // The other members have it whole, and one of them serves it once this node is gone. Alone
-        // it is better to serve all the rest.
+        // Stop this node: the other members have intact copies, and one of them takes over. A node
+        // alone had better go on serving its other data.
         group.damaged(fault);
     }
     Ok(read?)
@@ -466,8 +468,8 @@ fn unopened(error: LogError) -> Fault {
     }
 }
 
-/// A log is not made without tables for long, nor tables without a log: but until a group has
-/// written to the log, which needs its tables, there is nothing to lose.
+/// Refuses a directory that has lost its log or its tables. A log without tables is accepted only
+/// while no group has written to it: then there was nothing to lose.
 fn refuse_loss(log: &Log, tables: &TableStore) -> Result<(), Fault> {
     let (lost, kept) = match (log.is_new(), tables.is_new()) {
         (true, false) => ("log", "tables"),

@@ -34,7 +34,7 @@ pub struct ClusterOptions {
     /// two cores is best.
     pub data_groups: Option<u32>,
     /// Bytes of log bodies after which the tables are made durable and the log is purged up to
-    /// there, 128 MiB: as much of a log lies on the disk beside what lives.
+    /// there, 128 MiB. That much log stays on the disk in addition to the live data.
     pub snapshot_bytes: u64,
     /// The newest format that is read and written: lower than [`FormatVersion::MAX`] the node
     /// behaves as an older one would, and the cluster's version is not raised past it.
@@ -92,7 +92,7 @@ impl ClusterOptions {
     /// has allowed it.
     ///
     /// # Errors
-    /// They would: what to do.
+    /// If they would: a message that tells the operator what to do.
     pub fn check_encryption(&self) -> Result<(), String> {
         let Encryption {
             guard,

@@ -155,7 +155,7 @@ impl PeerHandler {
         Some(group.raft().clone())
     }
 
-    /// The agreement of `group`, or a refusal of request `id`.
+    /// The Raft instance of `group`. If there is no such group, fails request `id`.
     fn raft_or_fail(&self, id: u64, group: u32, requests: &mut Requests) -> Option<Raft> {
         let raft = self.raft(group);
         if raft.is_none() {
@@ -165,8 +165,8 @@ impl PeerHandler {
         raft
     }
 
-    /// Refuses entries that this node's log has no room for: the agreement would take the refusal
-    /// of its log for a broken disk, and end.
+    /// Refuses entries that this node's log has no room for: Raft would treat the log's refusal as
+    /// a disk failure, and shut down.
     fn check_sizes(
         &self,
         group: u32,

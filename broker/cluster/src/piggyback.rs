@@ -1,4 +1,5 @@
-//! Receives that are proposed for those who wait, in the batch that brings what they wait for.
+//! Receives that are proposed on behalf of sleeping receivers, in the batch that brings their
+//! events.
 //!
 //! A receiver that is woken by an applied event proposes its receive then, which is a second
 //! agreement and a second sync for each event. At 1,000 events a second that was a fifth of the
@@ -9,9 +10,9 @@ use std::collections::BTreeMap;
 use millrace_model::command::{Carried, CarriedTo, EventOptions, Publish};
 use millrace_model::{Command, Marks, Proposal, QueueId, Timestamp, limit};
 
-/// A batch of more commands brings no receives along. A busy broker has larger answers when
-/// receivers are woken by what was applied: of ten queues with 32 receivers, a batch of any size
-/// that brought them took a tenth off the rate.
+/// A batch of more commands gets no receives added. On a busy broker, receivers get larger answers
+/// if they are woken after the batch is applied: with ten queues and 32 receivers, adding receives
+/// to batches of any size cut the rate by a tenth.
 const COMMANDS_MAX: usize = 4;
 
 /// Most bytes of a receive as it is encoded: four numbers of up to ten bytes, and what kind of
@@ -20,8 +21,8 @@ pub(crate) const RECEIVE_BYTES_MAX: usize = 48;
 
 const _: () = assert!(COMMANDS_MAX < limit::BATCH_COMMANDS_MAX);
 
-/// How many entries the commands of a batch bring to queues that can be received at once, as far as
-/// can be told before they are applied; nothing of a batch that brings no receives along.
+/// Estimates, for each queue, how many entries the batch adds that can be received at once. Empty
+/// for a batch of more than `COMMANDS_MAX` commands.
 pub(crate) fn arrivals<'p>(
     proposals: impl ExactSizeIterator<Item = &'p Proposal>,
 ) -> BTreeMap<QueueId, u64> {
@@ -62,8 +63,8 @@ fn published(publish: &Publish, mut arrive: impl FnMut(QueueId, Option<u64>, Mar
     }
 }
 
-/// The delay of an event, as long as a delay can be when it has a time of its own: the clock of the
-/// log is not known here.
+/// The delay of an event. An event with an absolute delivery time counts as delayed, because the
+/// group's clock is not known here.
 fn delay_ms(options: &EventOptions) -> Option<u64> {
     options.delay_ms_at(Timestamp(0))
 }

@@ -33,8 +33,8 @@ mod real {
         tokio::task::spawn_blocking(work)
     }
 
-    /// Does `work`, which waits for the disk, where it is; what else this thread would run goes to
-    /// another one.
+    /// Runs `work`, which waits for the disk, on this thread. The thread's other tasks move to
+    /// another thread.
     pub(crate) fn waiting<R>(work: impl FnOnce() -> R) -> R {
         let flavor = Handle::try_current().map(|runtime| runtime.runtime_flavor());
         match flavor {
@@ -43,7 +43,7 @@ mod real {
         }
     }
 
-    /// Nothing: who applies waits for the disk where it is.
+    /// Does nothing: outside the simulation, the applier blocks until the log is durable.
     pub(crate) async fn durable(_: &GroupLog, _: Option<u64>) {}
 
     /// Gives the items one by one to whoever takes them, on a thread that may wait for the disk.

@@ -1,4 +1,5 @@
-//! Where the tables of a group stand: rows of their own, which travel with all others.
+//! The applied position and membership of a group. They are system rows of its tables, so snapshots
+//! include them.
 
 use millrace_model::Fault;
 use millrace_store::tables::GroupTables;
@@ -29,7 +30,7 @@ pub(crate) fn read(
     Ok((applied, membership.unwrap_or_default()))
 }
 
-/// The same as openraft wants it of a snapshot.
+/// Position and membership as openraft's snapshot metadata.
 pub(crate) fn snapshot_meta(
     system: impl Fn(&str) -> Result<Option<Vec<u8>>, Fault>,
 ) -> Result<SnapshotMeta, Fault> {

@@ -17,10 +17,10 @@ const KEEP_BYTES: u64 = if cfg!(simulation) {
     64 << 20
 };
 
-/// How long is waited for a snapshot to be built: until the tables are flushed.
+/// How long to wait for a snapshot to be built, which takes a flush of the tables.
 const BUILD_PATIENCE: Duration = Duration::from_secs(60);
 
-/// How often it is looked whether it is.
+/// The time between two checks whether the snapshot is built.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Takes a snapshot and purges the log behind it whenever `bytes` of bodies were applied since the
@@ -54,7 +54,7 @@ async fn snapshot_and_purge(
             tokio::time::sleep(LOOK_EVERY).await;
         }
     };
-    // What is late is purged along with the next one.
+    // If the snapshot is late, the log is purged after the next snapshot.
     let Ok(Some(index)) = tokio::time::timeout(BUILD_PATIENCE, built).await else {
         tracing::warn!(group = %group.id(), "a snapshot is not built yet; the log stays as it is");
         return Ok(());

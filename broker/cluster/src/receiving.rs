@@ -41,7 +41,7 @@ impl Receiving {
     /// # Errors
     /// A [`Fault`] as [`Incoming::begin`].
     pub(crate) async fn begin(&self, arriving: &Arriving, term: u64) -> Result<(), Fault> {
-        // Held to the end, so that of two that begin one waits.
+        // Held to the end, so that two snapshots cannot begin at the same time.
         let mut last = self.last.lock().await;
         if let Some((former, other)) = last.take_if(|(former, _)| *former <= term)
             && let Some(other) = other.upgrade()
@@ -74,7 +74,7 @@ pub(crate) async fn push(arriving: &Arriving, chunk: Bytes) -> Result<(), Fault>
     Ok(())
 }
 
-/// Ends it: the snapshot, durable and not installed.
+/// Ends the transfer. Returns the snapshot, durable but not installed.
 ///
 /// # Errors
 /// A [`Fault`] when it is not whole.

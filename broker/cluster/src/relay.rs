@@ -18,14 +18,14 @@ use crate::peer::peers::Peers;
 /// waits there already.
 const UNDER_WAY_MAX: usize = 2;
 
-/// What becomes of a command: the outcome, and the revision of the catalog after it.
+/// The result of a command: the outcome, and the revision of the catalog after it.
 type Relayed = Result<(Outcome, Revision), Unavailable>;
 
 /// A group and the node that leads it. A former leader that does not answer must not hold up what
 /// goes to the next.
 type Leader = (GroupId, u64);
 
-/// The ways to all leaders elsewhere.
+/// Forwards commands to leaders on other nodes, in batches.
 pub(crate) struct Relay {
     peers: Arc<Peers>,
     ways: Mutex<BTreeMap<Leader, Way>>,
@@ -34,8 +34,9 @@ pub(crate) struct Relay {
 /// The commands on their way to the leader of one group.
 ///
 /// The next message leaves when none is under way, or when as many commands wait as are under way.
-/// Sooner it would have few commands, and each message is a batch in the log of the leader: of 64
-/// clients, 15 commands went together, where 29 do when the clients ask the leader.
+/// Sent sooner, a message would have few commands, and each message is a batch in the leader's log:
+/// with 64 clients such batches had 15 commands, against 29 when the clients ask the leader
+/// directly.
 #[derive(Default)]
 struct Way {
     waiting: VecDeque<Waiting>,
@@ -92,8 +93,8 @@ impl Relay {
         proposal: &Proposal,
         deadline: Instant,
     ) -> Relayed {
-        // A change of the catalog is answered when all groups have adopted it: nobody waits for that
-        // who did not ask for it.
+        // A change of the catalog is answered only when all groups have adopted it. It is sent
+        // alone, so that no other command waits for that.
         let is_alone = matches!(proposal.command, Command::Catalog(_));
         let parcel = Parcel::new(proposal, deadline);
         if is_alone {

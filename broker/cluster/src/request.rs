@@ -34,8 +34,8 @@ const RECEIVE_EXTRA: Duration = Duration::from_secs(10);
 /// Wait before the same leader is asked again that could not be reached, or did not lead.
 pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Does something with the leader of `group`, here (`None`) or elsewhere, again while nothing was
-/// done and a leader may be found.
+/// Calls `attempt` with the leader of `group`: `None` for this node, else the leader's number.
+/// Retries for a short time while the result is `NoQuorum`, which means that nothing was done.
 ///
 /// # Errors
 /// Those of `attempt`; [`Unavailable::NotReady`] when this node is in no cluster.
@@ -114,8 +114,8 @@ pub(crate) fn commit(
     })
 }
 
-/// The same for those who try again by themselves: asks once, and keeps no copy of the command for
-/// another attempt.
+/// Like `commit`, for callers that retry by themselves: asks once, and keeps no copy of the
+/// command.
 ///
 /// # Errors
 /// As [`commit`].
@@ -151,8 +151,8 @@ async fn commit_at(
     Ok(outcome)
 }
 
-/// A plan was stale: waits until the next one need not be. Either this node is behind, or the group
-/// is.
+/// After a stale plan: waits until this node's catalog or the group, whichever is behind, has
+/// caught up.
 async fn await_catalog(node: &Node, group: &Group, revision: Revision) {
     let here = node.topology().revision;
     if here < revision {
@@ -184,7 +184,7 @@ pub(crate) async fn receive(
             Some(leader) => receive_at(node, leader, group.id(), receive, until).await,
         }
     };
-    // Boxed: the node alone pays nothing for the way round.
+    // Boxed, to keep the future small for a node alone.
     Box::pin(with_leader(node, group, deadline, attempt)).await
 }
 
@@ -213,8 +213,8 @@ async fn receive_at(
     }
 }
 
-/// Asks the leader of `group` for what is read there, and no longer than it leads: one whose disk
-/// hangs may not answer at all, and the next one can.
+/// Sends a read to the leader of `group`, and gives up when the leader changes: a leader whose disk
+/// hangs may never answer, and the next one can.
 async fn read_at(
     node: &Node,
     leader: u64,
@@ -244,7 +244,7 @@ pub(crate) async fn query(
             fresh(node, group).await?;
             return group.query(query).await;
         }
-        // A component is named by its digest: what is here is right.
+        // A component is named by its digest, so the local copy cannot be stale.
         Query::Component(_) => match group.query(query.clone()).await? {
             Answer::Refused(_) => {}
             found => return Ok(found),
@@ -327,7 +327,7 @@ pub(crate) async fn fresh(node: &Node, group: &Group) -> Result<(), Unavailable>
     group.applied(index, deadline).await
 }
 
-/// Parts `places` so that the events of each part fit into one answer.
+/// Splits `places` so that the events of each part fit into one answer.
 fn portions(places: &[PayloadRef]) -> Vec<&[PayloadRef]> {
     let mut bytes = 0;
     let together = move |before: &PayloadRef, next: &PayloadRef| {

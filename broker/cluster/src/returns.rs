@@ -1,7 +1,7 @@
 //! Gives leases back whose receiver left before it got them.
 //!
 //! Otherwise the entries would be out of reach until the leases end. It is a nack without a delay,
-//! so the receive counts: what was under way may have been read.
+//! so the receive still counts: the client may have read the messages.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::backlog::{Answered, Load, Waiting};
 
-/// The way back into a batcher's queue, which does not keep the batcher alive.
+/// A sender to a batcher's queue. It does not keep the batcher alive.
 #[derive(Clone)]
 pub(crate) struct Returns(Arc<Way>);
 
@@ -36,7 +36,7 @@ impl Returns {
         Self::new(&mpsc::unbounded_channel().0, &Arc::default())
     }
 
-    /// Nobody was told of an outcome: gives back what it leased.
+    /// Gives back the leases of an outcome that reached no caller.
     pub(crate) fn untold(&self, outcome: &Outcome) {
         if let Outcome::Received(leases) = outcome {
             self.give_back(leases);
@@ -69,7 +69,7 @@ impl Returns {
     }
 }
 
-/// An answer that somebody waits for. Given up, what it leases goes back.
+/// An answer that a caller waits for. If it is dropped unread, its leases are given back.
 pub(crate) struct Awaited {
     answer: oneshot::Receiver<Answered>,
     returns: Returns,
@@ -98,7 +98,7 @@ impl Drop for Awaited {
     }
 }
 
-/// Leases on their way to whoever asked for them: given back when they are dropped there.
+/// Leases on their way to the receiver. They are given back if this value is dropped first.
 pub(crate) struct Unread<'a> {
     returns: &'a Returns,
     leases: Vec<Lease>,
@@ -110,7 +110,7 @@ impl<'a> Unread<'a> {
         Self { returns, leases }
     }
 
-    /// The leases: somebody has them.
+    /// Takes the leases out, so that they are not given back.
     pub(crate) fn taken(mut self) -> Vec<Lease> {
         std::mem::take(&mut self.leases)
     }

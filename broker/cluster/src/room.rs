@@ -22,7 +22,7 @@ const REST: Duration = Duration::from_secs(15);
 /// How long a member may take to tell how much room it has.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// Looks for as long as the group lives. Topics that keep nothing cost nothing.
+/// Checks the disks for as long as the group lives. Skips the check while topics keep no events.
 pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
@@ -69,7 +69,8 @@ async fn lacking(node: &Node, group: &Group) -> Result<u64, Unavailable> {
     Ok(node.log().lacking_bytes()?.max(others.unwrap_or(0)))
 }
 
-/// Lets topics drop so many bytes, in steps; less when subscriptions still have to come to the rest.
+/// Lets topics drop `bytes` of events, in steps. Drops less if subscriptions have yet to process
+/// the remaining events.
 async fn give_way(group: &Group, bytes: u64) -> Result<(), Unavailable> {
     let left = kept(group).saturating_sub(bytes);
     while kept(group) > left {

@@ -20,8 +20,8 @@ const TIDY_SLACK_BYTES: u64 = 32 << 20;
 /// under way.
 pub(crate) type Shared = Arc<Mutex<Spiller>>;
 
-/// Runs rounds until the tables are closed. A round that fails has changed nothing; what it met is
-/// told, and met again by whoever reads the same, so the node is not stopped for it.
+/// Runs rounds until the tables are closed. A round that fails has changed nothing; the fault is
+/// logged. The node goes on, since any reader of the same data meets the fault again.
 pub(crate) async fn run(spiller: Shared, pause: Duration) {
     let mut rest = pause;
     loop {

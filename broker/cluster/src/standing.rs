@@ -1,6 +1,5 @@
-//! Where this node stands among the others, by what there is to know: who it is, who the first
-//! members are to be, who the members are, which formats they support, and what was said against
-//! this node.
+//! This node's knowledge of the cluster: its own identity, the first members, the present members,
+//! the formats that they support, and the reasons for refused connections.
 
 mod admission;
 mod formats;
@@ -36,7 +35,7 @@ pub(crate) struct Standing {
     pub(crate) members: Members,
     /// Which formats they support.
     pub(crate) formats: Formats,
-    /// Whether the others are talked to in secret.
+    /// Whether connections to the other nodes are encrypted.
     pub(crate) encryption: Encryption,
     /// The reasons for which other nodes refused this one.
     objections: Objections,
@@ -74,7 +73,7 @@ impl Standing {
         Ok(())
     }
 
-    /// The greeting to `to`, which is known with the data `known`.
+    /// The hello for node `to`. `known` is the incarnation that `to` is expected to have.
     pub(crate) fn hello(&self, to: u64, known: Option<Incarnation>, purpose: Purpose) -> Hello {
         Hello {
             from: self.own.node,
@@ -89,7 +88,7 @@ impl Standing {
         }
     }
 
-    /// Notes which data a node of the list has.
+    /// Records the incarnation of a node of the list.
     ///
     /// # Errors
     /// [`Refused`] when another one of that number was heard just now.
@@ -102,8 +101,7 @@ impl Standing {
         Err(Refused::new(reason))
     }
 
-    /// Notes what stands between this node and node `peer`, and says it in the log, but not over
-    /// and over.
+    /// Records why this node and node `peer` cannot talk, and logs it at most once a minute.
     pub(crate) fn object(&self, peer: u64, reason: &str) {
         if self.own.cluster_now().is_none() {
             self.objections.note(reason);
@@ -113,7 +111,7 @@ impl Standing {
         }
     }
 
-    /// Whether `sentence` was not said for a while.
+    /// Whether `sentence` was not logged recently.
     pub(crate) fn is_news(&self, sentence: &str) -> bool {
         self.objections.is_news(sentence)
     }

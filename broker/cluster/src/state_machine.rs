@@ -15,7 +15,7 @@ use crate::types::{Position, StoredMembership, TypeConfig};
 /// Most entries that are applied at once.
 const APPLY_ENTRIES_MAX: usize = 64;
 
-/// The agreement of one group.
+/// The Raft instance of one group.
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// The way from openraft to the apply lane.
@@ -71,8 +71,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let lane = self.0.clone();
         blocking("look at a snapshot", move || {
             if lane.call(|applier| Ok(applier.has_snapshot()))? {
-                // A snapshot of now, which is later than the one before. The log that was kept for
-                // that one is free.
+                // Build a fresh snapshot instead of keeping the last one, which would pin old
+                // segments of the log.
                 return Builder::build(&lane, false).map(Some);
             }
             Ok(None)

@@ -17,15 +17,15 @@ use crate::state_machine::Raft;
 use crate::types::Member;
 use crate::waiters::WaitersByQueue;
 
-/// A leader that no majority has answered for so long leads nobody, and refuses at once until one
+/// A leader that no majority has answered for this long refuses requests at once, until a majority
 /// answers again. The others stand for election at about the same time.
 const FORSAKEN_AFTER: Duration = Duration::from_millis(1500);
 
-/// A leader whose own disk has synced nothing of what waits for so long hands over: it could answer
-/// nobody, while the others hear its heartbeats and wait for it.
+/// A leader hands over if its own disk has synced no pending entry for this long. It could answer
+/// no request, yet its heartbeats would keep the others from electing a new leader.
 const DISK_HANGS_AFTER: Duration = Duration::from_secs(1);
 
-/// How often a leader looks whether it is forsaken, or its disk hangs.
+/// How often a leader checks whether it has lost its majority, or its disk hangs.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Keeps the group's leadership up to date, wakes those who wait here when it has gone elsewhere,
@@ -85,8 +85,8 @@ fn is_forsaken(raft: &Raft) -> bool {
     answered.is_some_and(|answered| answered.elapsed() > FORSAKEN_AFTER)
 }
 
-/// What this node's own disk has synced of the group, since when that is so although more waits,
-/// and when the lead was handed over for it.
+/// Detects a hanging disk: the last index of the group that this node has synced, since when that
+/// index has been stuck, and when the last handover was tried.
 struct OwnDisk {
     synced: Option<u64>,
     since: Instant,
@@ -128,7 +128,7 @@ impl OwnDisk {
     }
 }
 
-/// Hands over to whoever is furthest, and does not wait for it.
+/// Starts a transfer to the voter with the longest log, and does not wait for the result.
 async fn flee(group: &Arc<Group>) {
     let Some(to) = members::successor(group) else {
         return;

@@ -1,4 +1,4 @@
-//! What falls due is proposed by the leader, and only then.
+//! The leader proposes a tick when something is due, and only then.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// How long to wait after a tick could not be proposed.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Proposes ticks for as long as the group lives. Nothing due costs nothing.
+/// Proposes ticks for as long as the group lives. Sleeps while nothing is due.
 pub(crate) async fn run(group: Arc<Group>) {
     let mut due = group.view().due.subscribe();
     loop {

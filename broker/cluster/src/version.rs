@@ -27,7 +27,7 @@ use crate::node::Node;
 use crate::standing::hello::{self, Purpose};
 use crate::types::Member;
 
-/// How often it is looked whether the version can be raised.
+/// The time between two checks whether the version can be raised.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// How long a member may take to write a version down.
@@ -125,8 +125,8 @@ async fn prepare(node: &Node, other: u64, version: FormatVersion) -> Result<(), 
     }
 }
 
-/// Changes the members of a group that this node leads. Whoever is added must support what the
-/// members have written down, which stands still meanwhile.
+/// Changes the members of a group that this node leads. A new node must support the format version
+/// that the members have recorded. That version is not raised during the change.
 ///
 /// # Errors
 /// As [`members::change`]; a newcomer that is not there, or too old.
@@ -136,8 +136,8 @@ pub(crate) async fn change_members(
     change: GroupChange,
 ) -> Result<(), GroupChangeError> {
     let _gate = match &change {
-        // A newcomer may lead group 0 by the time that its addition to the other groups is tried
-        // again: it is no newcomer here any more, and nobody greets itself.
+        // When an addition is retried for the other groups, the new node may already lead group 0.
+        // It must not greet itself.
         GroupChange::Add(newcomer, member)
             if group.id() == GroupId::CATALOG && *newcomer != node.standing().own.node =>
         {

@@ -93,7 +93,7 @@ impl Waiters {
         }
     }
 
-    /// Counts a receive that has ended so; a refused one is none.
+    /// Counts a finished receive. A refused receive is not counted.
     pub(crate) fn count(&self, receive: Receive, received: &Result<Vec<Message>, Refusal>) {
         if let Ok(messages) = received {
             self.calls.count(receive.max, messages.is_empty());
@@ -105,10 +105,10 @@ impl Waiters {
         self.gone.load(Ordering::SeqCst)
     }
 
-    /// Sleeps until `deadline` unless entries can be claimed, the queue goes away, or everybody is
-    /// woken; at all only while `stay` holds, which is asked after enlisting. Gives the answer to
-    /// `receive` if that was proposed meanwhile, behind what it waits for; what that leased goes to
-    /// `returns` when it is given up meanwhile.
+    /// Sleeps until `deadline`, until entries can be claimed, until the queue is gone, or until all
+    /// sleepers are woken. Does not sleep if `stay`, which is checked after enlisting, is false. If
+    /// the batcher proposed `receive` on the sleeper's behalf, returns the answer. If the future is
+    /// dropped before that, the leases go to `returns`.
     pub(crate) async fn sleep(
         &self,
         receive: Receive,
@@ -140,12 +140,12 @@ impl Waiters {
         if place.withdraw() {
             return None;
         }
-        // What woke it is for another one: its receive is under way already.
+        // This sleeper's receive is already in flight, so pass the wake-up on to another.
         self.wake();
         Some(place.answered().await)
     }
 
-    /// A receive that was proposed behind what it waited for came back with nothing.
+    /// Records that a receive proposed on a sleeper's behalf leased nothing.
     pub(crate) fn in_vain(&self) {
         self.sleepers.rest();
     }
@@ -230,8 +230,8 @@ impl WaitersByQueue {
             .collect()
     }
 
-    /// The receivers that get what a batch of `group` brings to its queues, at most `most` of them;
-    /// they sleep no longer.
+    /// Takes at most `most` sleepers off their lists, to receive the entries that a batch of
+    /// `group` brings to its queues.
     pub(crate) fn piggyback(
         &self,
         group: GroupId,

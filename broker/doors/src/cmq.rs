@@ -135,8 +135,8 @@ pub(crate) fn may_be(head: &Parts) -> bool {
     head.uri.path() == PATH || head.headers.contains_key("x-tc-action")
 }
 
-/// Whether it may take the body to find out who asks: a signature covers the parameters, or all of
-/// the body.
+/// Whether the body may be needed to authenticate the request: a signature of CMQ covers the
+/// parameters, or the whole body.
 pub(crate) fn may_be_signed_below(head: &Parts) -> bool {
     match head.headers.get(AUTHORIZATION) {
         Some(header) => header

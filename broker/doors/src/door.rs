@@ -97,7 +97,7 @@ struct Found {
     input: Input,
 }
 
-/// Whether a request fetches what notifications are checked with.
+/// Whether a request fetches the certificate that verifies SNS notifications.
 fn is_certificate(head: &Parts) -> bool {
     head.method == Method::GET && sns::is_certificate(head.uri.path())
 }
@@ -154,7 +154,7 @@ async fn answer(settings: Arc<Settings>, mut visit: Visit) -> Answer {
         true => Ok(Principal::new(Who::Nobody, visit.from())),
         false => Err(denied),
     });
-    // A link says itself in which account it counts.
+    // The ARN in a link names the account to act in.
     let principal = match principal {
         Ok(principal) if is_link => {
             let entered = visit.enter(principal, account_of_link(&settings, &input));
@@ -218,7 +218,7 @@ fn find(head: &Parts, body: &Bytes) -> Found {
         },
         Some(Asked::Query(api)) => {
             let actions = actions_of(api);
-            // What is no matter of a single queue is not asked at its URL.
+            // Actions that are not about one existing queue are refused at the URL of a queue.
             let is_elsewhere =
                 NOT_OF_A_QUEUE.contains(&name) && queue_of_path(head.uri.path()).is_some();
             let actions = if is_elsewhere { &[] } else { actions };
@@ -244,8 +244,8 @@ fn actions_of(api: Api) -> &'static [Action] {
     }
 }
 
-/// The service that is asked without a word of its version: by hand, as with `curl`. The URL of a
-/// queue tells, or the action.
+/// The service of a request without `Version`, such as one written by hand for `curl`. A queue URL
+/// means SQS; otherwise the name of the action decides.
 fn api_of(head: &Parts, action: &str) -> Option<Api> {
     if queue_of_path(head.uri.path()).is_some() {
         return Some(Api::Sqs);
@@ -254,7 +254,7 @@ fn api_of(head: &Parts, action: &str) -> Option<Api> {
     [Api::Sqs, Api::Sns, Api::Sts].into_iter().find(has_action)
 }
 
-/// A small body apart from the buffer of its connection, which a long poll would keep in memory.
+/// Copies a small body out of its connection's buffer, which a long poll would keep in memory.
 fn apart(body: &Bytes) -> Bytes {
     match body.len() <= SMALL_BYTES_MAX {
         true => Bytes::copy_from_slice(body),
@@ -295,7 +295,7 @@ fn form_of(head: &Parts) -> Form {
     }
 }
 
-/// The name space of answers, and how they have lists.
+/// The XML namespace of a service's answers, and how they write lists.
 fn style(api: Api) -> (&'static str, Lists) {
     match api {
         Api::Sns => ("http://sns.amazonaws.com/doc/2010-03-31/", Lists::Wrapped),

@@ -31,7 +31,7 @@ const VERSIONS: [(&str, &str, Api); 3] = [
     ("2011-06-15", "sts", Api::Sts),
 ];
 
-/// What links of SNS ask for, which neither are signed nor name a version.
+/// The actions in links of SNS. Such links are not signed and name no version.
 const LINKS: [&str; 2] = ["Action=ConfirmSubscription", "Action=Unsubscribe"];
 
 /// Whether a request with this head may be one of ours.
@@ -81,7 +81,7 @@ fn target(headers: &HeaderMap) -> Option<&str> {
         .strip_prefix(SQS_TARGET)
 }
 
-/// The parts of what the request was signed for: key, day, region, service.
+/// The parts of the credential scope of the signature: key, day, region, service.
 fn scope(head: &Parts) -> impl Iterator<Item = &str> {
     let header = head.headers.get(AUTHORIZATION);
     let header = header.and_then(|it| it.to_str().ok()).unwrap_or("");

@@ -19,7 +19,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The same for clients in an account: the default one alone can have another number.
+    /// The settings for clients of `account`. Only the default account has a configurable number.
     pub(crate) fn within(self: Arc<Self>, account: Account) -> Arc<Self> {
         if account.is_default() {
             return self;

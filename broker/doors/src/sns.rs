@@ -1,8 +1,8 @@
 //! SNS: topics, subscriptions and messages to topics (`broker/docs/sns.md`).
 //!
-//! A subscription of SNS is one of the broker, whose name is the last part of its ARN. What the
-//! broker does not follow of its settings is kept in labels (`settings`). An endpoint of the web
-//! has a queue of its own, which posts (`endpoint`).
+//! An SNS subscription is a subscription of the broker, named by the last part of its ARN. Settings
+//! that the broker does not act on are kept in labels (`settings`). An HTTP endpoint has a push
+//! queue of its own (`endpoint`).
 
 mod arn;
 mod attributes;
@@ -78,6 +78,5 @@ pub(crate) async fn certificate(service: &Service, path: &str) -> Option<String>
     endpoint::certificate(service, endpoint::certificate_id(path)?).await
 }
 
-/// What links ask for. Whoever follows one shows no key: the link has a token that says what may be
-/// done.
+/// The actions that links call. Such a request needs no key: a token in the link authorizes it.
 pub(crate) const LINKS: [&str; 2] = ["sns:ConfirmSubscription", "sns:Unsubscribe"];

@@ -1,8 +1,8 @@
-//! Takes clients in, on a thread of its own.
+//! Accepts connections, on a thread of its own.
 //!
-//! The threads that serve requests come to a new client only when they are through with what is at
-//! hand. In a storm of connections the kernel's queue runs over meanwhile, it drops what comes
-//! then, and the clients try again a second later. One thread that does nothing else keeps the
+//! The threads that serve requests would accept a connection only after finishing their current
+//! work. In a burst of connections the listen backlog would overflow, the kernel drops further
+//! ones, and the clients try again a second later. One thread that does nothing else keeps the
 //! queue short; it sleeps while nobody comes.
 
 use std::io;
@@ -16,8 +16,8 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Longest queue of clients that were not taken in yet. The kernel makes it shorter where
-/// `net.core.somaxconn` is less, which is 4096 by default.
+/// Length of the listen backlog. The kernel makes it shorter where `net.core.somaxconn` is less,
+/// which is 4096 by default.
 const BACKLOG: u32 = 65_535;
 
 /// How long to wait after the operating system refused a connection: it has run out of file
@@ -41,7 +41,7 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// The thread that takes clients in.
+/// The thread that accepts connections.
 pub(crate) struct Acceptor {
     listener: Arc<std::net::TcpListener>,
     room: Arc<Semaphore>,
@@ -88,7 +88,7 @@ impl Acceptor {
     }
 }
 
-/// Takes clients in while there is room, until the room is closed.
+/// Accepts a connection for each permit of `room`, until that semaphore is closed.
 fn accept(
     listener: &std::net::TcpListener,
     room: &Arc<Semaphore>,

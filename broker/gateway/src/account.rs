@@ -36,9 +36,9 @@ fn invalid(detail: impl Into<String>) -> Denied {
 }
 
 impl Call {
-    /// Goes into the account that the request is about: the one in front of the first name of the
-    /// path, or that of the header, or that of whoever asks. Every request of a route comes by here
-    /// before its handler.
+    /// Selects the account of the request: the prefix of the first name in the path, or else the
+    /// header, or else the caller's own account. Every routed request passes here before its
+    /// handler.
     ///
     /// # Errors
     /// `invalid_account`, `rate_limited`, `quota_exceeded`.

@@ -1,5 +1,4 @@
-//! Bodies. Those of requests are read here: bounded in size, in time, and in what all of them
-//! together take.
+//! Reads request bodies, with limits on size, on time, and on the memory of all bodies together.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,22 +22,22 @@ pub(crate) type Body = BoxBody<Bytes, Broken>;
 /// Why a body ended early.
 pub(crate) type Broken = Box<dyn std::error::Error + Send + Sync>;
 
-/// Most bytes of a body that are read although nobody wants them, so that a client that is still
+/// Most bytes of an unwanted body that are read and discarded, so that a client that is still
 /// writing gets to read its answer. Past it the connection is closed.
 const DISCARDED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// Longest time for reading such a body.
 pub(crate) const DISCARDING_MAX: Duration = Duration::from_secs(10);
 
-/// So many bytes are read away between two pauses, if there are any.
+/// Bytes that are discarded between two pauses, when discarding is throttled.
 const STEP_BYTES: u64 = 256 * 1024;
 
-/// Bodies up to so many bytes are read whatever else the node does: acks have such bodies, and
-/// make room.
+/// Bodies up to so many bytes are read even under load: acks have such bodies, and acks free
+/// resources.
 const SMALL_BYTES_MAX: u64 = 16 * 1024;
 
 /// The body of a request until it has been read, shared by the handler, which may read it, and
-/// [`crate::request`], which reads the rest away when the answer is there. Many clients look for an
+/// [`crate::request`], which discards the rest once the answer is ready. Many clients look for an
 /// answer only when all of their request is written, and a connection that is closed with input
 /// unread is reset.
 #[derive(Clone)]
@@ -93,8 +92,8 @@ impl Unread {
         matches!(*self.lock(), Held::Nothing | Held::Whole(_))
     }
 
-    /// Reads away what is left, within limits; whether the connection can go on. There is a `pause`
-    /// after each [`STEP_BYTES`].
+    /// Discards the rest of the body, within limits. Returns whether the connection can be reused.
+    /// There is a `pause` after each [`STEP_BYTES`].
     pub(crate) async fn discard(&self, pause: Duration) -> bool {
         match self.take() {
             Held::Nothing | Held::Whole(_) => true,
@@ -108,7 +107,7 @@ impl Unread {
     }
 
     fn lock(&self) -> MutexGuard<'_, Held> {
-        // Whole between any two statements under the lock.
+        // The value is valid after every statement under the lock, so poisoning is harmless.
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -124,7 +123,7 @@ pub(crate) fn is_small(headers: &HeaderMap) -> bool {
 pub(crate) struct Reading<'a> {
     /// The headers of the request.
     pub(crate) headers: &'a HeaderMap,
-    /// What the request takes of the node's room.
+    /// The request's share of the node's memory budget.
     pub(crate) permit: &'a mut Permit,
     /// How long the body may take to arrive.
     pub(crate) time: Duration,
@@ -154,7 +153,7 @@ pub(crate) async fn read(unread: &Unread, mut reading: Reading<'_>) -> Result<By
 /// The whole of a body as it was sent.
 ///
 /// # Errors
-/// As [`read`], but for what is about encodings.
+/// As [`read`], except the errors about encodings.
 pub(crate) async fn read_encoded(
     unread: &Unread,
     reading: &mut Reading<'_>,
@@ -189,7 +188,8 @@ pub(crate) async fn read_encoded(
     }
 }
 
-/// What comes of `whole` in time. Most bodies came with their heads, and need no timer.
+/// The output of `whole`, or `None` after `time`. Most bodies came with their heads, and need no
+/// timer.
 async fn within<T>(time: Duration, whole: impl Future<Output = T>) -> Option<T> {
     let mut whole = pin!(whole);
     match futures::poll!(&mut whole) {

@@ -22,7 +22,7 @@ pub(crate) struct Call {
     pub(crate) service: Service,
     /// Who asks.
     pub(crate) principal: Principal,
-    /// The parameters that the route has. A reference more is smaller than the list.
+    /// The query parameters of the route. The double reference is half the size of a slice.
     pub(crate) known: &'static &'static [Param],
     pub(crate) head: Parts,
     pub(crate) params: Params,
@@ -30,12 +30,12 @@ pub(crate) struct Call {
     pub(crate) unread: Unread,
     /// What the connection tells of its client.
     pub(crate) exchange: Arc<Exchange>,
-    /// What the request takes of the node's room, given back when it is answered.
+    /// The request's share of the node's memory budget, given back when it is answered.
     pub(crate) permit: Permit,
 }
 
 impl Call {
-    /// What the request is asked of.
+    /// The service, scoped to the account of the request.
     pub(crate) fn service(&self) -> &Service {
         &self.service
     }

@@ -26,7 +26,7 @@ pub(crate) fn log_in(gateway: &Gateway, stream: &Secured) -> Option<Arc<LoggedIn
         certificate: Some(certificate.id.clone()),
     };
     let login = Arc::new(gateway.service().log_in(login));
-    // The lists may have changed since the client began to agree on keys.
+    // The revocation lists may have changed since the TLS handshake began.
     let tls = gateway.config().tls.as_ref();
     let is_revoked = tls.is_some_and(|tls| tls.has_revoked(&certificate.id));
     (!is_revoked).then_some(login)

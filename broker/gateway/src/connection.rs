@@ -1,6 +1,6 @@
-//! A client's connection, in which the answers that hyper gives by itself become ours, small
-//! answers leave in one piece, and a client that sends no whole head in time, or takes its answer
-//! too slowly, is cut.
+//! A client's HTTP/1 connection. It replaces hyper's own error responses with ours, sends small
+//! answers in one write, and disconnects clients that are too slow to send a head or read an
+//! answer.
 //!
 //! hyper answers a head that it cannot read with a status and nothing else, and asks no handler.
 //! Reading heads a second time, or giving hyper room for any number of headers, would cost every
@@ -100,7 +100,7 @@ impl Connection {
         self.instead.is_some()
     }
 
-    /// Writes ours; the `length` bytes of hyper's count as written after that.
+    /// Writes our replacement answer, then reports hyper's `length` bytes as written.
     fn poll_instead(&mut self, cx: &mut Context<'_>, length: usize) -> Poll<io::Result<usize>> {
         let Some(instead) = &mut self.instead else {
             return Poll::Ready(Ok(0));
@@ -213,7 +213,7 @@ impl Read for Connection {
             self.head.bytes();
             return Poll::Ready(read);
         }
-        // The pace of an answer is what a client that reads slowly is held to.
+        // No head timeout while a request is served or answered: `paced` limits slow readers.
         if !self.is_flushed || is_serving {
             return Poll::Pending;
         }

@@ -2,8 +2,8 @@
 //!
 //! The token is encrypted, and counts as if each request had sent it itself. So the broker stores
 //! nothing of a session, all nodes know it, and it ends with its token. One half of the key is a
-//! secret that the nodes share. The other half is with the page, which sends it in a header: pages of
-//! other sites, and other servers of the same host, which get the cookie too, can do nothing.
+//! secret that the nodes share. The other half is with the page, which sends it in a header: pages
+//! of other sites, and other servers of the same host, which get the cookie too, can do nothing.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -15,8 +15,8 @@ use millrace_trust::{open, seal};
 
 use crate::{Gateway, host};
 
-/// The header with the page's half of the key. Only pages of the broker itself can send it: browsers
-/// ask before they send such a header elsewhere.
+/// The header with the page's half of the key. Only pages of the broker itself can send it:
+/// browsers ask before they send such a header elsewhere.
 const SESSION: HeaderName = HeaderName::from_static("millrace-session");
 
 /// How long a session lasts, in seconds.
@@ -25,8 +25,8 @@ pub(crate) const LIFETIME_SECONDS: u64 = 12 * 3_600;
 /// Longest token that fits, in bytes: browsers drop cookies of more than 4,096.
 pub(crate) const TOKEN_BYTES_MAX: usize = 2_900;
 
-/// The cookie that keeps a token until `ends_at`, for whoever knows `session`. `shared` is the secret
-/// of the nodes.
+/// The cookie that keeps a token until `ends_at`, for whoever knows `session`. `shared` is the
+/// secret of the nodes.
 pub(crate) fn keeping(
     head: &Parts,
     token: &[u8],
@@ -62,7 +62,8 @@ pub(crate) fn is_of_page(headers: &HeaderMap) -> bool {
     headers.contains_key(SESSION)
 }
 
-/// Browsers ask for a password when a page reads `Basic`, over the page that asks for a token.
+/// Removes `Basic` from the challenge: browsers would show their password dialog on top of the
+/// console's own token form.
 pub(crate) fn ask_for_no_password(headers: &mut HeaderMap) {
     if let Some(schemes) = headers.get_mut(WWW_AUTHENTICATE) {
         *schemes = HeaderValue::from_static("Bearer");

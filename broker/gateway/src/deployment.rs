@@ -36,8 +36,8 @@ pub(crate) struct DeploymentView<'a> {
     /// When it was made.
     #[schema(format = DateTime)]
     at: String,
-    /// Who made it: a user, somebody whom an identity provider knows, `operator` or `broker`. Absent
-    /// when the request needed no token.
+    /// Who made it: a user, somebody whom an identity provider knows, `operator` or `broker`.
+    /// Absent when the request needed no token.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     by: Option<&'a str>,
@@ -67,8 +67,8 @@ pub(crate) struct DeploymentView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     ended: Option<EndView<'a>>,
-    /// The first event that it held for; absent when the topic does not keep that event any more, or
-    /// the subscription runs from events.
+    /// The first event that it held for; absent when the topic does not keep that event any more,
+    /// or the subscription runs from events.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     from_sequence: Option<u64>,

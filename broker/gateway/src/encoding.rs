@@ -25,15 +25,15 @@ const TAKEN: HeaderValue = HeaderValue::from_static("gzip, zstd");
 /// Bodies are decoded in steps of so many bytes, between which others are served.
 const STEP_BYTES: usize = 64 * 1024;
 
-/// Answers of fewer bytes are not encoded: what that spares the network, it costs the processor.
+/// Answers of fewer bytes are not encoded: the bandwidth saved is not worth the CPU time.
 const ENCODED_BYTES_MIN: usize = 16 * 1024;
 
 /// Answers up to so many bytes are encoded by the thread that serves the request; that takes less
 /// than half a millisecond.
 const ENCODED_HERE_BYTES_MAX: usize = 32 * 1024;
 
-/// Answers that are encoded elsewhere at one time. Others go out as they are: nobody waits for a
-/// smaller answer.
+/// Limits how many answers are compressed on blocking threads at once. Further answers go out
+/// uncompressed instead of waiting.
 static ELSEWHERE: Semaphore = Semaphore::const_new(2);
 
 /// What a body is encoded with.
@@ -68,8 +68,7 @@ pub(crate) fn of(headers: &HeaderMap) -> Result<Option<Coding>, Failure> {
     Ok(found)
 }
 
-/// The words of a header that has them with commas between. One that is no text counts as a word
-/// that nobody knows.
+/// The items of a comma-separated header. A value that is not ASCII counts as an unknown item.
 fn tokens<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'a str> {
     let values = headers.get_all(name).into_iter();
     let words = values.flat_map(|value| value.to_str().unwrap_or("?").split(','));
@@ -81,8 +80,8 @@ fn unsupported() -> Failure {
     Failure::new("unsupported_encoding", detail).with(ACCEPT_ENCODING, TAKEN)
 }
 
-/// The body that `encoded` stands for. What it takes in memory is counted as it grows, and never
-/// passes `limit` by much.
+/// Decompresses `encoded`. The memory is charged to `permit` as the output grows, and never passes
+/// `limit` by much.
 ///
 /// # Errors
 /// 400 `malformed_encoding`, 413 with `code`, or 429 `overloaded`.
@@ -190,7 +189,7 @@ pub(crate) async fn encoded(
     response.map(|_| charge.hold(text).into())
 }
 
-/// The text in gzip, unless all who encode are busy.
+/// The text in gzip, or `None` if all slots for compression are busy.
 async fn gzip(text: &Bytes) -> Option<Vec<u8>> {
     if text.len() <= ENCODED_HERE_BYTES_MAX {
         return Some(gzip_now(text, Compression::fast()));
@@ -217,7 +216,7 @@ fn gzip_now(text: &[u8], compression: Compression) -> Vec<u8> {
     encoded.expect("memory takes every write")
 }
 
-/// An entity tag names the bytes of an answer, unless it is weak.
+/// Makes the `ETag` weak: a strong tag names exact bytes, and compression has changed them.
 fn weaken(headers: &mut HeaderMap) {
     let tag = headers.get(ETAG).and_then(|tag| tag.to_str().ok());
     if let Some(tag) = tag.filter(|tag| tag.starts_with('"')) {

@@ -7,7 +7,7 @@ use millrace_service::{Precondition, Tag};
 
 use crate::problem::Failure;
 
-/// What a change expects of the thing.
+/// The preconditions in the headers of a request.
 ///
 /// # Errors
 /// 400 `invalid_header`.
@@ -45,7 +45,7 @@ fn tag(text: &str) -> Option<Tag> {
     if text == "*" {
         return Some(Tag::Any);
     }
-    // A proxy that compresses makes our tags weak; the version is the same all the same.
+    // A proxy that compresses makes our tags weak; the tag still names the same version.
     let quoted = text.strip_prefix("W/").unwrap_or(text);
     let inner = quoted.strip_prefix('"')?.strip_suffix('"')?;
     let version = inner

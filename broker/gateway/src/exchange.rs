@@ -27,7 +27,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// The same, as long as the client has not shown who it is.
+    /// The limits for strangers, as long as the client has not authenticated.
     pub(crate) fn stranger(&self) -> Option<&Stranger> {
         self.stranger.as_deref().filter(|it| !it.is_known())
     }
@@ -90,7 +90,7 @@ impl Exchange {
     }
 
     /// Ready when the client sends no more. The two cases, a client that is gone and one that still
-    /// reads, look the same, so nothing should be given away any more that only a client can use.
+    /// reads, look the same, so the handler should lease no more messages.
     pub(crate) async fn left(&self) {
         if !self.has_left() {
             self.is_watched.store(true, Ordering::Relaxed);

@@ -16,7 +16,7 @@ use crate::{host, token};
 
 const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// What has an effect, or tells of events, begins so.
+/// The prefix of all paths that change something or show events.
 const GUARDED: &str = "/v1/";
 
 /// Refuses the request of a page that is neither the broker's own nor of an origin that the
@@ -54,7 +54,7 @@ pub(crate) fn check_guest(config: &GatewayConfig, head: &Parts) -> Result<(), Fa
         Some(origin) => origin.split_once("://").is_some_and(|(_, it)| it == host),
         None => site.is_none_or(|site| ["same-origin", "none"].contains(&site)),
     };
-    // A name of somebody else may lead to this machine, and then his page is of the same origin.
+    // DNS rebinding: an attacker's name may resolve to this machine, and its page is same-origin.
     if is_own && (!config.is_local || is_local(host)) {
         return Ok(());
     }
@@ -62,9 +62,9 @@ pub(crate) fn check_guest(config: &GatewayConfig, head: &Parts) -> Result<(), Fa
     Err(Failure::new("foreign_page", detail).at(ORIGIN.as_str()))
 }
 
-/// Refuses to tell anything to a page of a name that leads to this machine. Its browser takes the
-/// broker for the server of the page, and sends neither header with what only reads. A page has no
-/// token, so this matters where nobody needs one.
+/// Guards against DNS rebinding: refuses reads under a foreign host name that resolves to this
+/// machine. The browser treats such reads as same-origin and sends neither header. The page has no
+/// token, so this matters only on nodes that require none.
 fn check_name(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
     let is_read = [Method::GET, Method::HEAD].contains(&head.method);
     let host = host::asked(head);

@@ -1,4 +1,4 @@
-//! What serves HTTP is made of.
+//! The state that all HTTP connections of a node share.
 
 use std::fmt;
 use std::sync::Arc;
@@ -30,7 +30,8 @@ struct Parts {
     /// None where nobody needs a token.
     strangers: Option<Strangers>,
     day_keys: DayKeys,
-    /// Makes the description of all routes: a handler cannot ask for it, being part of it.
+    /// Makes the description of all routes: a handler cannot call that function directly, since the
+    /// route table refers to the handler.
     description: fn() -> Bytes,
 }
 
@@ -76,7 +77,7 @@ impl Gateway {
         }
     }
 
-    /// What requests are asked of.
+    /// The service that handles requests.
     pub(crate) fn service(&self) -> &Service {
         &self.parts.service
     }

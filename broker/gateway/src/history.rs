@@ -1,5 +1,5 @@
-//! `GET /v1/series`, `GET /v1/history` and `GET /v1/queues/{queue}/diagnosis`: what queues, topics and
-//! the like have looked like, and what that means.
+//! `GET /v1/series`, `GET /v1/history` and `GET /v1/queues/{queue}/diagnosis`: what queues, topics
+//! and the like have looked like, and what that means.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::query::{Kind, Param, Query, invalid};
 use crate::response::Response;
 use crate::{json, rfc3339};
 
-/// Longest time between two points, in seconds: what is remembered at all.
+/// Longest time between two points, in seconds: the length of the whole history.
 const STEP_MAX: u64 = 14 * 86_400;
 
 /// The parameters of the past.
@@ -103,8 +103,8 @@ pub(crate) struct HistoryView {
     from: String,
     /// Seconds between two points.
     step_seconds: u64,
-    /// The series of each object. A value is null where the node knows nothing, since it did not run
-    /// or the object did not exist.
+    /// The series of each object. A value is null where the node knows nothing, since it did not
+    /// run or the object did not exist.
     #[schema(value_type = BTreeMap<String, BTreeMap<String, Vec<Option<f64>>>>)]
     objects: BTreeMap<String, BTreeMap<&'static str, Vec<Option<Value>>>>,
 }
@@ -161,7 +161,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         objects: objects.map(|(name, all)| (name, lines(all))).collect(),
     };
     let text = json::text(&view, 0);
-    // Nobody waits for room with all of it in memory.
+    // The answer is in memory already, so fail at once instead of waiting for memory budget.
     let charge = service.answers().try_take(text.len())?;
     Ok(json::charged(charge, text))
 }

@@ -18,8 +18,8 @@ use crate::call::Call;
 use crate::problem::Failure;
 use crate::response::{Body, Charged, JSON, Response};
 
-/// Reads the body of a request: at most [`limit::CONFIG_BYTES_MAX`], JSON if it says what it is. An
-/// empty one counts as `{}`.
+/// Reads the body of a request: at most [`limit::CONFIG_BYTES_MAX`], and JSON if it has a
+/// `Content-Type`. An empty one counts as `{}`.
 ///
 /// # Errors
 /// Those of [`Call::read_body`], and 415 `unsupported_media_type`.
@@ -101,8 +101,7 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Failure
     if first != Some(&b'{') {
         return Err(no_object(text));
     }
-    // The plain reader is faster; the one that knows where it is reads again what the first
-    // refused.
+    // The plain parser is faster. Only after an error is the text parsed again, to find the path.
     serde_json::from_slice(text).map_err(|error| match explain::<T>(text) {
         Some(failure) => failure,
         None => malformed(&error),
@@ -181,7 +180,7 @@ pub(crate) fn text(body: &impl Serialize, bytes: usize) -> Vec<u8> {
     text
 }
 
-/// An answer with JSON text, whose room was taken.
+/// An answer with JSON text, whose memory `charge` has reserved.
 pub(crate) fn charged(charge: Charge, text: impl AsRef<[u8]> + Send + 'static) -> Response {
     let mut response = raw(StatusCode::OK, charge.hold(text));
     response.extensions_mut().insert(Charged);

@@ -17,7 +17,7 @@ pub(crate) async fn is_http2(stream: &TcpStream) -> io::Result<bool> {
         let (length, _) = recv(stream, &mut bytes, RecvFlags::PEEK)?;
         match &bytes[..length] {
             PREFACE => Ok(true),
-            // Another look before there is more would find the same.
+            // Only a part of the preface has arrived: wait for more bytes.
             [_, ..] if PREFACE.starts_with(&bytes[..length]) => Err(ErrorKind::WouldBlock.into()),
             _ => Ok(false),
         }

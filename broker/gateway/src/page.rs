@@ -47,7 +47,7 @@ impl<T: ToSchema> ToSchema for Page<T> {
     }
 }
 
-/// The page of things that the service listed for `limit`, one more than that if there are more. It
+/// Makes a page of up to `limit` items. The service lists one extra item if more follow. The page
 /// ends early where it would pass [`limit::RECEIVE_BYTES_MAX`].
 pub(crate) fn by_name<'a, T, N: ToString, S: Serialize>(
     things: &'a [T],
@@ -72,7 +72,7 @@ pub(crate) fn by_name<'a, T, N: ToString, S: Serialize>(
 /// A stored event as it goes into an answer.
 ///
 /// # Errors
-/// 500: what is stored is JSON text.
+/// 500 if the stored event is not JSON, which is a bug.
 pub(crate) fn stored(event: &[u8]) -> Result<&RawValue, Failure> {
     serde_json::from_slice(event).map_err(|_| Failure::internal("a stored event is not JSON"))
 }

@@ -41,8 +41,8 @@ pub(crate) struct ParkedView<'a> {
     /// The event.
     #[schema(value_type = crate::shape::CloudEvent)]
     event: &'a RawValue,
-    /// What the plugin wrote while it ran for the event, as far as the nodes still have it. Only for
-    /// a single event.
+    /// What the plugin wrote while it ran for the event, as far as the nodes still have it. Only
+    /// for a single event.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     log: Vec<LineView<'a>>,

@@ -20,7 +20,7 @@ use crate::problem::Failure;
 use crate::response::Response;
 use crate::{accept, console, host, json as answers, rfc3339};
 
-/// Whoever asks for a time before this, in milliseconds, gets the coarse past.
+/// A request that reaches further back than this, in milliseconds, gets the history of the day.
 const HOUR_MS: u64 = 3_600_000 + 60_000;
 
 /// What a broker looked like, in place of the broker.
@@ -80,7 +80,7 @@ impl Picture {
     }
 
     async fn answer(&self, head: &Parts) -> Result<Response, Failure> {
-        // A page of elsewhere could have its name lead here, and read the bundle.
+        // Without this check, a foreign page could read the bundle by DNS rebinding.
         if !is_own(host::asked(head)) {
             let detail = "the console of a bundle is for this machine alone";
             return Err(Failure::new("invalid_host", detail));
@@ -160,8 +160,8 @@ impl Picture {
         Some(past)
     }
 
-    /// The figures of the time when the bundle was written; of what was not asked about then, the last
-    /// ones of its past.
+    /// The figures at the time when the bundle was written. An object without saved figures gets
+    /// the last values of its history.
     fn live(&self, watched: &str, now: Timestamp) -> Value {
         let saved = &self.pages["live"]["objects"];
         let past = &self.pages["history"]["hour"]["objects"];

@@ -246,7 +246,7 @@ pub(crate) async fn put_version(mut call: Call) -> Result<Response, Failure> {
     Ok(json::answer(status, &StoredView::new(&put.thing, &sheet)))
 }
 
-/// Refuses a component that nobody has signed whom the broker trusts, if it trusts some alone.
+/// If `plugin_keys` is configured, refuses a component that none of these keys has signed.
 async fn check_signature(call: &Call, component: &Bytes) -> Result<(), Failure> {
     let Some(keys) = call.gateway.config().plugin_keys.clone() else {
         return Ok(());

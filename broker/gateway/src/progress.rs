@@ -29,7 +29,7 @@ pub(crate) trait Followed: PartialEq + Send + Sync + Sized + 'static {
     ) -> impl Future<Output = Result<Option<Self>, Denied>> + Send;
 }
 
-/// Something on its way to whoever follows it.
+/// The state of one progress stream.
 struct Progress<T> {
     service: Service,
     principal: Principal,
@@ -39,7 +39,7 @@ struct Progress<T> {
     serving: Option<Serving>,
     known: T,
     is_over: bool,
-    /// All nodes are asked for each look.
+    /// Counts against the limit of streams, since each update queries all nodes.
     _place: Looking,
 }
 

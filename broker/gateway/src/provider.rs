@@ -1,8 +1,8 @@
 //! Identity providers: others who know who somebody is, and sign tokens that say so.
 //!
-//! The providers are in a file of each node, and not in the catalog. Whoever may name a provider can
-//! be anybody, and makes the broker send requests to a URL: that is for whoever has the machine. The
-//! catalog has the policies that the tokens give.
+//! The providers are in a file of each node, and not in the catalog. Whoever configures a provider
+//! can impersonate anybody and make the broker send requests to any URL, so only the operator of
+//! the machine may do that. The catalog has the policies that the tokens give.
 
 mod config;
 mod keys;
@@ -34,7 +34,7 @@ pub struct Providers {
     used: RwLock<Arc<Used>>,
 }
 
-/// What was read last, and who has logged in by it.
+/// The providers as last read from the file, and the logins that they have verified.
 struct Used {
     providers: Vec<Provider>,
     logins: Logins,
@@ -57,8 +57,8 @@ impl Providers {
         })
     }
 
-    /// Fetches the keys of the providers, and reads the file again whenever it changes. What cannot
-    /// be used changes nothing, and is told to `told`. Never ends.
+    /// Fetches the keys of the providers, and reads the file again whenever it changes. An invalid
+    /// file changes nothing. `told` gets the result of each reload. Never ends.
     pub async fn follow(self: Arc<Self>, told: impl Fn(Result<(), String>)) {
         let changed = Notify::new();
         let files = [&*self.file];

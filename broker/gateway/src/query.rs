@@ -21,7 +21,7 @@ pub(crate) struct Param {
 pub(crate) enum Kind {
     /// `true` or `false`.
     Flag,
-    /// A whole number between two others, which belong to it.
+    /// A whole number between two inclusive bounds.
     Number(u64, u64),
     /// One of these words.
     Word(&'static [&'static str]),
@@ -68,7 +68,7 @@ pub(crate) const COUNTED_PAGE: &[Param] = &[PREFIX, LIMIT, AFTER, USAGE];
 /// The parameters of one thing that can have counters.
 pub(crate) const COUNTED: &[Param] = &[USAGE];
 
-/// Largest sequence that is asked after: what every JSON reader takes for a whole number.
+/// Largest sequence that a request may name: every JSON parser reads it exactly.
 pub(crate) const SEQUENCE_MAX: u64 = (1 << 53) - 1;
 
 /// `?after=` of a list by sequence.
@@ -115,7 +115,7 @@ impl Query {
         found.map(|(_, value)| value.as_str())
     }
 
-    /// Whether a flag is up.
+    /// Whether a flag is `true`.
     pub(crate) fn flag(&self, name: &str) -> bool {
         self.get(name) == Some("true")
     }

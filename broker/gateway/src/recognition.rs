@@ -1,4 +1,4 @@
-//! How strangers become known, and what it costs them to guess.
+//! Authenticates strangers, and slows down those who guess credentials.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(crate) fn recognize(client: &Client, who: Who) {
     }
 }
 
-/// Finds out who has shown what the node does not know for sure.
+/// Authenticates a proof that the node could not verify from its own cache.
 ///
 /// # Errors
 /// 401 `invalid_credentials`, 429 `too_many_wrong_tokens` or `overloaded`, or what keeps the node
@@ -69,8 +69,8 @@ async fn guess(call: &Call, token: &[u8]) -> Result<Who, Failure> {
     }
 }
 
-/// Waits for what guessing too much costs: one after the other, if a connection has several
-/// requests at one time.
+/// Waits out the penalty for too many wrong guesses. Concurrent requests of one stranger's
+/// connection wait one after the other.
 async fn pay(client: &Client) {
     match client.stranger() {
         Some(stranger) => stranger.pause(PENALTY).await,
@@ -95,8 +95,8 @@ async fn signer(call: &mut Call, takes: Takes) -> Result<Who, Failure> {
     asked
 }
 
-/// Reads away what nobody has read of a request; whether its connection can go on. Strangers wait
-/// for their turn: reading what they send may take no more of the node than others can spare.
+/// Discards the unread body of a request. Returns whether the connection can be reused. The bodies
+/// of strangers are throttled, so that they cannot slow down other clients.
 pub(crate) async fn discard(gateway: &Gateway, client: &Client, unread: &Unread) -> bool {
     let strangers = gateway.strangers().filter(|_| client.stranger().is_some());
     let Some(strangers) = strangers.filter(|_| !unread.is_read()) else {
@@ -111,8 +111,8 @@ pub(crate) async fn discard(gateway: &Gateway, client: &Client, unread: &Unread)
         .unwrap_or(false)
 }
 
-/// Counts what was wrong in another protocol, as a wrong token. If there were too many, the refusal
-/// waits.
+/// Counts wrong credentials of another protocol as a wrong token. If there were too many, the
+/// refusal waits.
 pub(crate) async fn note_guess(gateway: &Gateway, client: &Client) {
     let Some((strangers, address)) = gateway.strangers().zip(client.address) else {
         return;

@@ -1,5 +1,5 @@
-//! `/v1/topics/{topic}/subscriptions/{subscription}/redo`: what a plugin made of stored events is put
-//! right by another version.
+//! `/v1/topics/{topic}/subscriptions/{subscription}/redo`: what a plugin made of stored events is
+//! put right by another version.
 
 use http::StatusCode;
 use millrace_model::Name;

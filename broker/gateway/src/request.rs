@@ -245,8 +245,8 @@ impl Reply {
         failure.response()
     }
 
-    /// The answer to a request that only reads, with room for it; an answer that tells what was
-    /// done always goes out, and is small.
+    /// Charges a large answer of a `GET` to the memory budget for answers. Answers of other methods
+    /// report a change, so they always go out; they are small.
     ///
     /// # Errors
     /// 429 `overloaded`.
@@ -263,8 +263,8 @@ impl Reply {
         }))
     }
 
-    /// The answer as it goes out. What nobody has read of the request is read away before; what
-    /// cannot be is left to the end of the connection, and the client is told.
+    /// The answer as it goes out. The unread body of the request is discarded first. If that fails,
+    /// the answer gets `Connection: close`.
     async fn finish(self, mut response: Response) -> Response {
         if let Some(stranger) = self.exchange.client().stranger() {
             Box::pin(stranger.wait()).await;

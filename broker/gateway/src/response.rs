@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use hyper::body::{Frame, SizeHint};
 
-/// An answer. Its body is made before its head: the first error is the last. Only a stream goes on
-/// behind its head.
+/// An answer. Its body is complete before its head is sent, so no error can follow the status. Only
+/// a stream goes on after its head.
 pub(crate) type Response = http::Response<Body>;
 
 /// The body of an answer.
@@ -75,7 +75,7 @@ impl hyper::body::Body for Body {
     }
 }
 
-/// Marks an answer whose room was taken by its handler.
+/// Marks an answer whose handler has charged it to the memory budget already.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Charged;
 

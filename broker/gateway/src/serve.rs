@@ -1,5 +1,5 @@
-//! Connections: HTTP/1.1 and HTTP/2, over TCP or TLS, with a bound on everything that a client could
-//! hold open.
+//! Connections: HTTP/1.1 and HTTP/2, over TCP or TLS, with a bound on everything that a client
+//! could hold open.
 
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
@@ -192,7 +192,7 @@ impl Protocols {
         watcher.watch(self.http1.serve_connection(stream, service))
     }
 
-    /// The same.
+    /// Serves a client of HTTP/2 to the end of its connection.
     fn http2(
         &self,
         stream: Stream,

@@ -19,7 +19,8 @@ const CLOCK_OFF_MS_MAX: u64 = 15 * 60 * 1_000;
 /// Finds the key that a request says it is signed with. Nothing of the body is needed for that.
 ///
 /// # Errors
-/// `invalid_credentials`, `request_expired`, `secrets_missing`, or what keeps the node from telling.
+/// `invalid_credentials`, `request_expired`, `secrets_missing`, or what keeps the node from
+/// telling.
 pub(crate) async fn find_signer(service: &Service, head: &Parts) -> Result<Signer, Denied> {
     let authorization = authorization(head)?;
     let signed_at = authorization.signed_at(date(head)).map_err(denied)?;
@@ -106,8 +107,9 @@ fn denied(wrong: Wrong) -> Denied {
 }
 
 impl Call {
-    /// Finds out who has signed the request. The handler finds the body where it was. Components
-    /// have room of their own: whoever knows only the id of a key takes little from events.
+    /// Finds out who has signed the request. Reads the body, and puts it back for the handler.
+    /// Components have their own memory budget, so a client that knows only a key's id takes little
+    /// from the budget for events.
     ///
     /// # Errors
     /// As [`find_signer`], or what is wrong with the body.

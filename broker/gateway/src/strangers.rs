@@ -3,7 +3,8 @@
 //! Whoever reaches the port can open connections, begin requests without an end, and guess tokens.
 //! Others may not suffer from that, also not those who have the same address as an attacker, behind
 //! a proxy or a router. So strangers get less room and time, and where there are too many, the one
-//! that came first goes: whoever has a good token shows it at once, and is no stranger from then on.
+//! that came first goes: whoever has a good token shows it at once, and is no stranger from then
+//! on.
 
 mod network;
 mod register;
@@ -31,8 +32,7 @@ pub(crate) const HEAD_READ_MAX: Duration = Duration::from_secs(10);
 /// Probes of load balancers and of Kubernetes, which show no token, wait for a second at least.
 const PAUSE: Duration = Duration::from_millis(750);
 
-/// Most tokens at one time that the node has to ask others about, and most that wait since too many
-/// wrong ones came before.
+/// Most unknown tokens that are checked at one time, and most requests that wait out a penalty.
 const QUESTIONS_MAX: usize = 256;
 
 /// Most bodies of strangers that are read away at one time, and the pause after each 256 KiB of
@@ -142,15 +142,15 @@ impl Stranger {
         was_strange
     }
 
-    /// Ready when the next answer to the client may go out, or the two may agree on keys, which is
-    /// more work than an answer.
+    /// Ready when the next answer to the client may go out, or its TLS handshake may begin, which
+    /// is more work than an answer.
     pub(crate) async fn wait(&self) {
         if !self.tally.answered(self.network) {
             self.pause(PAUSE).await;
         }
     }
 
-    /// Waits, behind all others of the connection that do.
+    /// Sleeps for `pause`, after all earlier pauses of this connection have ended.
     pub(crate) async fn pause(&self, pause: Duration) {
         let _turn = self.turn.lock().await;
         tokio::time::sleep(pause).await;

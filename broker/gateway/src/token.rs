@@ -19,9 +19,9 @@ const OPEN: [&str; 4] = ["/", "/livez", "/readyz", "/openapi.json"];
 
 /// Who asks, as far as this node knows.
 pub(crate) enum Asker {
-    /// This one.
+    /// The caller is known.
     Known(Who),
-    /// Whoever has shown this, which may have been made through another node just now.
+    /// The proof must still be checked: the key may just have been created on another node.
     Unsure(Proof),
 }
 
@@ -34,7 +34,7 @@ pub(crate) enum Proof {
     Signature,
 }
 
-/// Refuses a request that shows two things: a proxy may have looked at the other one.
+/// Refuses a request with two `Authorization` headers: a proxy may have looked at the other one.
 ///
 /// # Errors
 /// 400 `invalid_header`.

@@ -26,8 +26,8 @@ pub(crate) type UserView<'a> = View<'a, UserConfig>;
 pub(crate) struct MeView<'a> {
     /// The account that the one who asks comes from.
     account: String,
-    /// The user whose token or certificate the request has; null for whoever needs none, or has one of the node's
-    /// own file: that may do everything.
+    /// The user whose token or certificate the request has; null for whoever needs none, or has one
+    /// of the node's own file: that may do everything.
     user: Option<UserView<'a>>,
     /// The key that the token belongs to; absent for a user with a certificate.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -65,7 +65,7 @@ pub(crate) struct View<'a, T: Clone> {
     #[serde(flatten)]
     config: Cow<'a, T>,
     version: u64,
-    /// Absent from what every broker has: nobody made that.
+    /// Absent for built-in objects, which nobody created.
     #[serde(skip_serializing_if = "Option::is_none")]
     created_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -156,7 +156,7 @@ impl<'a> View<'a, QueueConfig> {
 pub(crate) trait Kind: ToSchema + Clone {
     /// Name of the schema in the OpenAPI document.
     const NAME: &'static str;
-    /// Whether it has a place.
+    /// Whether it belongs to a data group.
     const PLACED: bool = false;
     /// Whether it can have a policy of its own.
     const GUARDED: bool = false;
@@ -164,7 +164,7 @@ pub(crate) trait Kind: ToSchema + Clone {
     const HAS_TOPIC: bool = false;
     /// Whether it has a time at which it is due next.
     const TIMED: bool = false;
-    /// Whether every broker has some of its own, which have no times.
+    /// Whether there are built-in objects of this kind, which have no timestamps.
     const BUILT_IN: bool = false;
 
     /// Its counters.

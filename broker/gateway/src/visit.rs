@@ -74,7 +74,7 @@ pub struct Visit {
 }
 
 impl Visit {
-    /// What the request is asked of.
+    /// The service that handles the request.
     #[must_use]
     pub fn service(&self) -> &Service {
         &self.service
@@ -118,8 +118,9 @@ impl Visit {
         self.exchange.client().address
     }
 
-    /// The whole body as it was sent. What shows who asks without it is looked at first. If the body
-    /// may show it (`is_told_below`), it takes no room from events.
+    /// The whole body as it was sent. Credentials in the head are checked first. If the credentials
+    /// may be in the body (`is_told_below`), the body of an unknown caller is not charged to the
+    /// memory budget for events.
     ///
     /// # Errors
     /// `body_too_large`, `request_timeout`, `incomplete_body`, `overloaded`, and as
@@ -182,8 +183,8 @@ impl Visit {
         Ok((intake.events, intake.options))
     }
 
-    /// Finds out who asks, by a signature of AWS or as on our own routes, and goes into the account of
-    /// the request.
+    /// Finds out who asks, by a signature of AWS or as on our own routes, and goes into the account
+    /// of the request.
     ///
     /// # Errors
     /// Those of [`Visit::enter`], `unauthenticated`, `invalid_credentials`, `request_expired`,
@@ -215,7 +216,7 @@ impl Visit {
         }
     }
 
-    /// The same of somebody whom the door has found out by itself.
+    /// Enters the account for a caller whom the door has authenticated itself.
     ///
     /// # Errors
     /// `invalid_account`, `rate_limited`, `quota_exceeded`.

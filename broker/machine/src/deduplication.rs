@@ -23,7 +23,7 @@ struct Remembered {
     outcome: Vec<EventResult>,
 }
 
-/// What one event of a request came to.
+/// The result of one event of a request.
 pub(crate) type EventResult = Result<Accepted, Refusal>;
 
 /// Remembered requests. They are rows; what is here tells a tick when to look at them.
@@ -52,8 +52,8 @@ fn remembered_at(scope: KeyScope, key: &[u8; 16]) -> [u8; 1 + SCOPED] {
     bytes
 }
 
-/// One result for each event of a request: those of the events that a command brought, among those
-/// that were refused before.
+/// One result for each event of a request: merges the results of the command's events with the
+/// events that were declined before it was proposed.
 pub(crate) fn whole(accepted: Vec<EventResult>, declined: &[(u32, Declined)]) -> Vec<EventResult> {
     if declined.is_empty() {
         return accepted;

@@ -14,7 +14,7 @@ use crate::records::{Record, Records};
 pub(crate) struct Inbox {
     /// The last sequence of the source's outbox that was taken in.
     pub(crate) last: u64,
-    /// How many of them had no place any more: their queue or subscription was deleted.
+    /// How many items were dropped because their queue or subscription was deleted.
     pub(crate) dropped: u64,
 }
 

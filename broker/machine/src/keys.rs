@@ -133,8 +133,8 @@ pub(crate) fn all(tag: u8) -> ([u8; 1], [u8; 1]) {
     ([tag], [tag + 1])
 }
 
-/// A key of a tag and a number: `c`, `q`, `t`, `l`, `w`, `i`, `y`, `f`, `g`, `m`, `D`, `T`, `R`, `Q`,
-/// `X` and `_`.
+/// A key of a tag and a number: `c`, `q`, `t`, `l`, `w`, `i`, `y`, `f`, `g`, `m`, `D`, `T`, `R`,
+/// `Q`, `X` and `_`.
 pub(crate) fn numbered(tag: u8, id: u32) -> [u8; 5] {
     let mut key = [tag; 5];
     key[1..].copy_from_slice(&id.to_be_bytes());

@@ -7,9 +7,9 @@
 //! nothing of the machine. The life of an event is read in this order: `commands/publish.rs`
 //! (acceptance), `queue/append.rs` (it becomes an entry), `queue/receive.rs` (a lease),
 //! `queue/settle.rs` (ack, nack, extend), `queue/expire.rs` (what time does to it),
-//! `commands/redrive.rs` (dead letters come back). `commands/cursor.rs` takes subscriptions over the
-//! events that topics keep. What is for another group goes through `outbox.rs` here and `inbox.rs`
-//! there; a queue that moves to another group, through `moves.rs`.
+//! `commands/redrive.rs` (dead letters come back). `commands/cursor.rs` takes subscriptions over
+//! the events that topics keep. What is for another group goes through `outbox.rs` here and
+//! `inbox.rs` there; a queue that moves to another group, through `moves.rs`.
 //!
 //! What it is not: there is no IO, clock, randomness, thread or hash map here, and nothing is known
 //! of logs, of Raft or of HTTP. The same batches give the same rows on every node, byte for byte;

@@ -105,14 +105,14 @@ impl<T: Tables + 'static> Machine<T> {
         &self.tables
     }
 
-    /// The rows, for what their keeper does to them: to make a batch last, or to close them.
+    /// The tables, so that their owner can commit a batch or close them.
     pub fn tables_mut(&mut self) -> &mut T {
         &mut self.tables
     }
 }
 
-/// The rules do not know whose tables they use, so that they are compiled once: here, and not again
-/// in each crate that has tables. A machine is used as one of `dyn Tables` as an array is as a slice.
+/// The rules are implemented for `Machine<dyn Tables>`, so they are compiled once, here, and not in
+/// each crate that has tables. A `Machine<T>` coerces to that type as an array does to a slice.
 impl<T: Tables + 'static> Deref for Machine<T> {
     type Target = Machine<dyn Tables>;
 
@@ -206,7 +206,7 @@ impl Machine<dyn Tables> {
         self.queues.get(queue).map(|queue| queue.receivable())
     }
 
-    /// The same of each queue, in no order.
+    /// What can be received from each queue now, in no order.
     pub fn queues_receivable(&self) -> Vec<(QueueId, Receivable)> {
         let queues = self.queues.iter();
         let receivable = queues.map(|(id, queue)| (id, queue.receivable()));
@@ -256,7 +256,7 @@ impl Machine<dyn Tables> {
         self.state.revision
     }
 
-    /// The group's time: that of the last entry, or of an earlier one that was later.
+    /// The group's time: the latest time of any applied entry.
     #[must_use]
     pub fn at(&self) -> millrace_model::Timestamp {
         self.state.at

@@ -1,12 +1,14 @@
 //! Queues that move between groups.
 //!
-//! | | the group that the queue leaves | the group that it moves to |
-//! |---|---|---|
-//! | a revision begins the move | a queue like any other | *awaited*: the configuration is known, nothing is served yet |
-//! | a revision lets it leave | *leaves*: the entry that adopts it freezes the queue; nothing of it is served here | awaited |
-//! | [`Part::Begin`] | | the queue lives here, with entries that have not *come* yet; it serves everything |
-//! | [`Part::Entries`], [`Part::Keys`] | frozen rows are read in order | they are taken in once, behind a cursor |
-//! | a revision ends the move | *left*: the rows go | a queue like any other |
+//! 1. A revision begins the move. The old group serves the queue as before. In the new group it is
+//!    *awaited*: the configuration is known, nothing is served yet.
+//! 2. A revision lets it *leave*. The log entry that adopts this revision freezes the queue in the
+//!    old group, which serves nothing of it any more.
+//! 3. [`Part::Begin`]: the queue lives in the new group, which serves everything, although some
+//!    entries have not *come* yet.
+//! 4. [`Part::Entries`], [`Part::Keys`]: the old group reads the frozen rows in order. The new
+//!    group takes each in once, behind a cursor.
+//! 5. A revision ends the move. The queue has *left*: the old group removes its rows.
 //!
 //! The frozen rows are the outbox of the move: they stand still, so a part can be read and taken
 //! over as often as it likes, and one cursor says how far it is. Whatever still comes to the old

@@ -13,8 +13,8 @@ use crate::machine::Machine;
 use crate::recall;
 
 impl Machine<dyn Tables> {
-    /// Answers a question. The audit leaves `applied` at 0: the position is the tables' keeper's to
-    /// know.
+    /// Answers a query. The audit leaves `applied` at 0, because only the owner of the tables knows
+    /// the position.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
@@ -117,8 +117,8 @@ impl Machine<dyn Tables> {
         }
     }
 
-    /// What a plugin remembers, as of a step of its subscription if one is named; or what the next
-    /// one makes of that.
+    /// Reads the state of a subscription's plugin, or with `of_next` the state that a migration is
+    /// building. Refused if `step` is given and the cursor is at another step.
     fn state(
         &self,
         (subscription, step): (SubscriptionId, Option<u64>),
@@ -139,7 +139,8 @@ impl Machine<dyn Tables> {
         Ok(Answer::State(found))
     }
 
-    /// What a request came to here. Where its queue is not, or no more, only what is known counts.
+    /// The remembered outcome of a request. Refused if the caller is wrong about whether the queue
+    /// has left this group.
     fn remembered(
         &self,
         scope: KeyScope,

@@ -220,7 +220,8 @@ impl Queues {
         Ok(receivable)
     }
 
-    /// Whether the index of what is due says what the queues say, and unused queues are with theirs.
+    /// Whether the index of what is due says what the queues say, and unused queues are with
+    /// theirs.
     pub(crate) fn agree(&self) -> bool {
         let expected = self
             .iter()

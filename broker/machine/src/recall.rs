@@ -10,7 +10,7 @@ use millrace_model::{Fault, Tables, Timestamp, limit, row};
 use crate::keys;
 use crate::scan::{damaged, each_row};
 
-/// Most expired values that one change removes beside as many as it writes.
+/// Most expired values that one change removes, plus two for each key that it writes.
 const EXPIRED_MAX: usize = 64;
 
 /// Values that are read at once.
@@ -23,7 +23,7 @@ fn decode(row: &[u8]) -> Result<Value, Fault> {
     row::decode("a value of a plugin", row)
 }
 
-/// Changes keys of a space, which has as much then as `size` says.
+/// Writes or removes keys of a space, and updates `size`.
 pub(crate) fn write(
     tables: &mut dyn Tables,
     size: &mut Size,
@@ -63,8 +63,8 @@ fn forget(tables: &mut dyn Tables, size: &mut Size, key: &str) -> Result<(), Fau
     Ok(())
 }
 
-/// Removes some of the values that no event finds any more which was accepted at this time, after a
-/// change of so many keys.
+/// Removes some of the values that have expired by `at`, the time at which an event was accepted.
+/// The more keys were `changed`, the more values may go.
 pub(crate) fn expire(
     tables: &mut dyn Tables,
     size: &mut Size,
@@ -131,7 +131,7 @@ fn list(
     }
 }
 
-/// Removes some rows of a space that nobody has any more. How many.
+/// Removes up to `budget` values of an abandoned space, and returns how many.
 pub(crate) fn sweep(tables: &mut dyn Tables, space: u32, budget: usize) -> Result<usize, Fault> {
     let (from, until) = (keys::value(space, ""), keys::value(space + 1, ""));
     let rows = tables.scan(&from, &until, budget)?;

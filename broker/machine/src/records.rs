@@ -21,7 +21,8 @@ pub(crate) trait Record:
     /// Name of the record in the text of a fault.
     const NAME: &str;
 
-    /// What does not hold of the record. Cheap: asked for each that a batch touched.
+    /// The invariant that the record violates, if any. Must be cheap: it is called for every record
+    /// that a batch touched.
     fn violation(&self) -> Option<&'static str>;
 }
 
@@ -94,7 +95,7 @@ impl<R: Record> Records<R> {
         }
     }
 
-    /// What does not hold of the rows.
+    /// Checks the rows against memory, and adds what is wrong to `violations`.
     pub(crate) fn audit(
         &self,
         tables: &dyn Tables,

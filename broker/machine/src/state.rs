@@ -22,7 +22,7 @@ pub(crate) struct State {
     pub(crate) queue: u32,
     /// The last id given to a subscription.
     pub(crate) subscription: u32,
-    /// Where the first row of an expiry may be: behind it lie the rows that were removed.
+    /// Where scans of expiries start, to skip the rows that were removed.
     pub(crate) deduplication_from: Timestamp,
     /// The number of the last former subscription.
     pub(crate) former: u64,
@@ -30,7 +30,7 @@ pub(crate) struct State {
     pub(crate) trail: u64,
     /// Number of changes to the states and the log of alarms. These changes are no revisions.
     pub(crate) alarms: u64,
-    /// The last number given to what a plugin remembers.
+    /// The last number given to a space, which holds the state of one plugin.
     pub(crate) space: u32,
 }
 

@@ -129,7 +129,7 @@ impl Sweeps {
             .map(|sweep| sweep.next..sweep.until)
     }
 
-    /// What does not hold of the rows.
+    /// Checks the rows against memory, and adds what is wrong to `violations`.
     pub(crate) fn audit(
         &self,
         tables: &dyn Tables,

@@ -145,7 +145,7 @@ impl Kind {
         !matches!(self, Self::Cluster | Self::Audit)
     }
 
-    /// Whether such things are those of the broker, which is that of the default account.
+    /// Whether things of this kind belong to the broker as a whole, and so to the default account.
     #[must_use]
     pub const fn is_of_broker(self) -> bool {
         matches!(self, Self::Cluster | Self::Audit | Self::Account)
@@ -262,13 +262,13 @@ pub struct Deed<'a> {
     pub action: Action,
     /// The kind of the thing.
     pub kind: Kind,
-    /// The name of the thing within its kind. What is listed is called `PREFIX*`, with a plain
-    /// asterisk: whoever may list that may list each name that begins so.
+    /// The name of the thing within its kind. For a list it is `PREFIX*`, with a literal asterisk:
+    /// a policy that matches this text allows listing every name with the prefix.
     pub name: Cow<'a, str>,
-    /// The account that the thing is of.
+    /// The account that owns the thing.
     pub owner: Account,
-    /// The account whose policies look at this: there the things of `owner` have full names if it is
-    /// another one.
+    /// The account whose policies are evaluated. If it is not `owner`, these policies must name the
+    /// thing by its full name.
     pub reader: Account,
     /// The address that the request comes from, if it is known.
     pub from: Option<IpAddr>,
@@ -280,7 +280,7 @@ impl<'a> Deed<'a> {
     pub fn new(action: Action, resource: Resource<'a>) -> Self {
         let (kind, name) = match resource {
             Resource::Topic(name) => (Kind::Topic, name),
-            // Those of all topics. A list adds the asterisk itself.
+            // The subscriptions of all topics. A list adds the asterisk itself.
             Resource::Subscription("*", _) if action == Action::List => (Kind::Subscription, ""),
             Resource::Subscription("*", _) => (Kind::Subscription, "*"),
             Resource::Subscription(topic, name) => {
@@ -321,7 +321,7 @@ impl<'a> Deed<'a> {
         }
     }
 
-    /// The same, said in `account`: what has no account in front of its name is of this one.
+    /// Resolves the name in `account`: a name without an account prefix belongs to `account`.
     #[must_use]
     pub fn within(self, account: Account) -> Self {
         let account = match self.kind.is_of_broker() {
@@ -362,7 +362,7 @@ impl<'a> Deed<'a> {
         Self { from, ..self }
     }
 
-    /// The same from words, as a policy has them: `queue:receive` and `queue/orders`.
+    /// Parses an action and a thing as policies write them: `queue:receive` and `queue/orders`.
     ///
     /// # Errors
     /// What is wrong with the words, for people.

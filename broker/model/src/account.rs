@@ -1,8 +1,8 @@
-//! Accounts: each has queues, topics, plugins, schedules and users of its own, and does not see those
-//! of others.
+//! Accounts: each has queues, topics, plugins, schedules and users of its own, and does not see
+//! those of others.
 //!
-//! The catalog knows a thing of an account by its full name, `123456789012:orders`. Whoever works in
-//! the account calls it `orders`; [`crate::space`] changes one form into the other.
+//! The catalog knows a thing of an account by its full name, `123456789012:orders`. Whoever works
+//! in the account calls it `orders`; [`crate::space`] changes one form into the other.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -39,7 +39,7 @@ impl Account {
         }
     }
 
-    /// The full form of a name that was said in this account.
+    /// The full form of a name that is used in this account.
     #[must_use]
     pub fn full(self, name: &str) -> Cow<'_, str> {
         let (account, short) = Self::split(name);

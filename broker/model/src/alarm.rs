@@ -1,4 +1,4 @@
-//! Alarms: rules on series, who is told when one holds, and when nobody is.
+//! Alarms: rules on series, the notifiers that are told when a rule holds, and silences.
 
 mod email;
 mod log;
@@ -235,7 +235,7 @@ impl AlarmConfig {
         Object::of(self.series().0)
     }
 
-    /// Whether the alarm watches the broker itself, which is that of the default account.
+    /// Whether the alarm watches the broker itself. Only the default account may have such alarms.
     #[must_use]
     pub fn is_on_broker(&self) -> bool {
         matches!(self.object(), Some(Object::Group | Object::Node))
@@ -258,7 +258,7 @@ impl AlarmConfig {
         fits(&self.matches, name) && !except.is_some_and(|except| fits(except, name))
     }
 
-    /// The object that the alarm watches, if it is one that it names.
+    /// The one object that the alarm watches, if `match` has no wildcard.
     #[must_use]
     pub fn only(&self) -> Option<&str> {
         (!self.matches.contains('*')).then_some(&*self.matches)

@@ -154,8 +154,8 @@ pub struct FailureReason {
     pub examples: Vec<u64>,
 }
 
-/// What the versions took for an event: half of the events took no more than `p50`, and 99 of 100 no
-/// more than `p99`, in steps of a quarter.
+/// What the versions took for an event: half of the events took no more than `p50`, and 99 of 100
+/// no more than `p99`, in steps of a quarter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = BacktestCosts)]
 pub struct Costs {

@@ -1,8 +1,8 @@
 //! The present figures of queues, topics and whatever else has some, for whoever looks.
 //!
-//! The one who applies batches writes them through a [`BoardWriter`] without a lock, but for the
-//! first time of a thing. So looking at them never holds up an event. Figures that are read while
-//! they are written may be partly those of the batch before.
+//! The thread that applies batches writes the figures through a [`BoardWriter`]. It takes no lock
+//! once a thing has figures, so readers never hold up an event. A read during a write may mix the
+//! figures of two batches.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -64,8 +64,8 @@ impl Thing {
     }
 }
 
-/// The figures of one thing, as [`Figures::write`] gives them. Empty before one of them was not 0: there
-/// may be a million queues that nobody has used.
+/// The figures of one thing, as [`Figures::write`] gives them. Empty until one of them is not 0:
+/// there may be a million queues that nobody has used.
 type Cells = Arc<[AtomicU64]>;
 
 /// Things that are looked at under one lock.
@@ -116,7 +116,7 @@ fn read(thing: Thing, cells: &Cells) -> impl Iterator<Item = u64> {
     cells.chain(std::iter::repeat_n(0, zeros))
 }
 
-/// The only one who changes a [`Board`].
+/// The only writer of a [`Board`].
 #[derive(Debug)]
 pub struct BoardWriter {
     board: Arc<Board>,

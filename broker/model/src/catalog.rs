@@ -116,14 +116,15 @@ pub struct Moving {
     pub to: GroupId,
     /// The revision that began the move: its name.
     pub revision: Revision,
-    /// Whether it leaves. Before, it is served where it was, and its new group gets ready.
+    /// Whether the handover has begun. Until then the old group serves the queue, and the new group
+    /// gets ready.
     pub leaves: bool,
 }
 
 impl Queue {
-    /// The group that deliveries are sent to. While the queue leaves that is the one that it
-    /// leaves, which sends them on: so they follow what it handed over, and none comes to a group
-    /// that does not know yet how many there were.
+    /// The group that deliveries are sent to. During a move this is the old group, which forwards
+    /// them. So they arrive after the entries that it handed over, and never before the new group
+    /// knows how many entries there are.
     #[must_use]
     pub fn delivered_to(&self) -> GroupId {
         self.moving.map_or(self.group, |moving| moving.from)
@@ -187,7 +188,7 @@ pub type Account = Named<AccountConfig>;
 /// account, a dot, and the user: `123456789012.ann`.
 pub type Collaborator = Named<CollaboratorConfig>;
 
-/// The policy of a queue or topic, under the name of that.
+/// The policy of a queue or topic, under the name of this queue or topic.
 pub type ResourcePolicy = Named<ResourcePolicyConfig>;
 
 json_text::texts!(
@@ -291,7 +292,7 @@ pub struct Topology {
     pub accounts: SharedMap<Name, Arc<Account>>,
     /// Collaborators by name.
     pub collaborators: SharedMap<Name, Arc<Collaborator>>,
-    /// Set where this is what one account sees: the catalog that it is a part of.
+    /// The whole catalog, if this topology is the view of one account.
     pub whole: Option<Whole>,
     /// Which groups they are placed in.
     pub placement: Placement,
@@ -341,8 +342,8 @@ impl Topology {
             .collect()
     }
 
-    /// The silence because of which nobody is told at this time that an alarm fires for an object,
-    /// which has the name that the alarm's account gives it. Each account has its own silences.
+    /// The silence that covers an alarm and an object at this time. `object` is the name in the
+    /// alarm's account. Each account has its own silences.
     #[must_use]
     pub fn silence_of(&self, alarm: &Name, object: &str, at: Timestamp) -> Option<&Arc<Silence>> {
         let (account, alarm) = account::Account::split(alarm.as_str());
@@ -358,8 +359,8 @@ impl Topology {
         user.policies.iter().chain(theirs)
     }
 
-    /// The policy of the queue or topic that `deed` is about. What a subscription may have done to
-    /// it, its topic says.
+    /// The policy of the queue or topic that `deed` is about. For a subscription it is the policy
+    /// of its topic.
     #[must_use]
     pub fn policy_for(&self, deed: &Deed<'_>) -> Option<&ResourcePolicyConfig> {
         let name = deed.owner.full(&deed.name);
@@ -383,8 +384,8 @@ impl Topology {
         }
     }
 
-    /// The queues for which the broker does something by itself: it pushes their messages, or deletes
-    /// them when nobody receives. Only those of the whole catalog are known.
+    /// The queues for which the broker does something by itself: it pushes their messages, or
+    /// deletes them when nobody receives. Only those of the whole catalog are known.
     pub fn tended_queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
         let names = self.uses.tended();
         names.filter_map(|name| self.queues.get(name))

@@ -90,21 +90,21 @@ pub enum Command {
     Rewind(Rewind),
     /// Begins a redrive that goes on by itself.
     StartRedrive(StartRedrive),
-    /// Cancels one.
+    /// Cancels a redrive.
     StopRedrive(StopRedrive),
-    /// Takes a subscription on over the events of its topic.
+    /// Advances the cursor of a subscription over the events of its topic.
     Advance(Advance),
-    /// Has it go through a part of the past again.
+    /// Has a subscription process past events again.
     Replay(Replay),
-    /// Changes what its plugin remembers.
+    /// Changes the state of a subscription's plugin.
     SetState(SetState),
-    /// Adds to the state that its next plugin makes of that.
+    /// Adds to the state that a migration builds for the next plugin of a subscription.
     Migrate(Migrate),
-    /// Begins to put right what a plugin made of events.
+    /// Begins a redo, which corrects the deliveries that a plugin made.
     StartRedo(StartRedo),
-    /// Ends that.
+    /// Ends a redo.
     StopRedo(StopRedo),
-    /// Takes it on.
+    /// Advances a redo.
     Redo(Redo),
 }
 
@@ -199,8 +199,9 @@ pub enum CatalogCommand {
         /// From now on.
         to: FormatVersion,
     },
-    /// Begins to move a queue to another data group, with all that dead letters tie to it. Confirms
-    /// when it is there or on the way there; back to where it has not left yet, it stays.
+    /// Begins to move a queue to another data group, with all that dead letters tie to it. Only
+    /// confirms if the queue is there or on its way there. A move back to a group that the queue
+    /// has not left yet cancels the move.
     MoveQueue {
         /// The queue.
         name: Name,
@@ -420,7 +421,7 @@ pub enum CatalogCommand {
         /// What must be so before.
         expect: Expect,
     },
-    /// Ends that.
+    /// Deletes a collaborator.
     DeleteCollaborator {
         /// The user.
         name: Name,

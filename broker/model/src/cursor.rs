@@ -1,4 +1,4 @@
-//! Cursors: how far the subscriptions are that run over the events which their topic keeps.
+//! Cursors: the positions of subscriptions that read the stored events of their topic.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -60,7 +60,7 @@ impl Start {
     }
 }
 
-/// How far a subscription is.
+/// The position of a subscription in the events of its topic.
 ///
 /// Invariants: `needs <= next`; of a replay, `next <= to < then`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +79,7 @@ pub struct Cursor {
     pub replay: Option<Replaying>,
     /// Why the next event is not done yet.
     pub obstacle: Option<Obstacle>,
-    /// What its plugin remembers.
+    /// The size of its plugin's state.
     pub state: state::Size,
     /// The state that the next plugin makes of the present one. Until it is complete, the
     /// subscription rests, and its plugin remembers nothing more.
@@ -95,7 +95,7 @@ pub struct Replaying {
     pub to: u64,
     /// The event with which the subscription goes on after the replay.
     pub then: u64,
-    /// Whether what comes of the events has other ids than at the first time.
+    /// Whether the deliveries of the replay get new event ids.
     pub has_new_ids: bool,
 }
 
@@ -121,8 +121,8 @@ impl Cursor {
         past + (last + 1).saturating_sub(next)
     }
 
-    /// Everything before `next` is done, or gone. A replay that ends with that goes on behind its
-    /// past.
+    /// Moves the cursor to `next`. If that ends a replay, the cursor goes on at the replay's
+    /// `then`, or at `next` if that is later.
     pub fn go_to(&mut self, next: u64) {
         self.next = next;
         if let Some(replay) = self.replay.filter(|replay| replay.to < next) {
@@ -131,7 +131,7 @@ impl Cursor {
         }
     }
 
-    /// The topic keeps no event before `first` any more.
+    /// Skips the events before `first`, which the topic has dropped, and counts them as missed.
     pub fn miss(&mut self, first: u64) {
         let end = self.replay.map_or(first, |replay| first.min(replay.to + 1));
         self.missed += end.saturating_sub(self.next);

@@ -22,7 +22,7 @@ impl Decimal {
         self.0
     }
 
-    /// Whether `part` of `whole` is more than this percentage.
+    /// Whether `part` is more than this percentage of `whole`.
     #[must_use]
     pub fn is_passed_by(self, part: u64, whole: u64) -> bool {
         u128::from(part) * 100_000 > u128::from(whole) * u128::from(self.0)

@@ -41,8 +41,8 @@ pub struct Edited {
 }
 
 impl Edited {
-    /// Stands for an event that a plugin changed, by its stored form: equal for equal ones, and never
-    /// 0, which stands for the event as it came.
+    /// A hash of the stored form of an event that a plugin changed. Never 0, which stands for the
+    /// unchanged event.
     #[must_use]
     pub fn form(stored: &[u8]) -> u64 {
         let Digest(bytes) = digest::of(stored);
@@ -173,7 +173,8 @@ impl Decisions {
         })
     }
 
-    /// Notes that they were made behind the publish, at this time.
+    /// Records the time of decisions that were made after the publish, if they lead to another
+    /// group.
     pub fn note_time(&mut self, at: Timestamp) {
         let leads_away = self.entries.iter().any(|(_, sequence)| *sequence == 0);
         if leads_away && self.times.last() != Some(&at) {
@@ -183,7 +184,7 @@ impl Decisions {
         }
     }
 
-    /// What does not hold of them.
+    /// The invariant that the decisions break, if any.
     #[must_use]
     pub fn violation(&self) -> Option<&'static str> {
         let deliveries = self.made.iter().map(|made| made.deliveries as usize);

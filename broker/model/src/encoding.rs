@@ -17,7 +17,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// Structs of at most so many bytes are written without an allocation: nearly all.
 const SHORT_BYTES: usize = 128;
 
-/// Most bytes that may be missing. Damage can ask for more.
+/// Most bytes that may be missing at the end of a struct. Damaged data could ask for any number.
 const MISSING_BYTES_MAX: u8 = 64;
 
 /// A struct that may grow.

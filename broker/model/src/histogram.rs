@@ -67,7 +67,7 @@ impl Histogram {
         }
     }
 
-    /// All of it.
+    /// The sum, the count and the buckets.
     #[must_use]
     pub fn read(&self) -> Reading {
         let ends = BOUNDS_US.map(|us| Duration::from_micros(us).as_secs_f64());

@@ -95,7 +95,7 @@ pub struct PayloadRef {
     pub len: u32,
 }
 
-/// Within what an `Idempotency-Key` is unique.
+/// The scope in which an `Idempotency-Key` is unique.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyScope {
     /// Events published to a topic.

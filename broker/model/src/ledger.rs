@@ -60,8 +60,8 @@ pub trait Ledger: Send + Sync + 'static {
     /// [`Unavailable`] when the group cannot answer.
     fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>>;
 
-    /// Asks this node, which may be behind: for who notices that by the answer. Quicker than
-    /// [`Ledger::query`], which serves as well.
+    /// Asks this node, whose answer may be stale: for callers that can detect a stale answer.
+    /// Quicker than [`Ledger::query`], which is the default.
     ///
     /// # Errors
     /// [`Unavailable`] when the group cannot answer.
@@ -102,7 +102,7 @@ pub trait Ledger: Send + Sync + 'static {
     }
 
     /// Ready when a topic of the group has accepted an event behind the sequence `after`, as far as
-    /// this node knows. It may never know: whoever waits has to look by himself now and then.
+    /// this node knows. The node may never learn of the event, so the caller must also poll.
     fn next_event(&self, group: GroupId, topic: TopicId, after: u64) -> BoxFuture<'_, ()> {
         let _ = (group, topic, after);
         Box::pin(std::future::pending())
@@ -145,8 +145,8 @@ pub trait Ledger: Send + Sync + 'static {
         wanted: BacktestsWanted,
     ) -> BoxFuture<'_, BTreeMap<u64, Option<Vec<BacktestTask>>>>;
 
-    /// Reads what all nodes tell of themselves, by node; `None` for one that does not answer in time.
-    /// How far each clock is from that of this node is in the figures of the node.
+    /// Reads what all nodes tell of themselves, by node; `None` for one that does not answer in
+    /// time. How far each clock is from that of this node is in the figures of the node.
     fn reports(&self) -> BoxFuture<'_, BTreeMap<u64, Option<Report>>>;
 
     /// Takes a backup of all groups, as of one moment after the call: everything that was

@@ -59,8 +59,8 @@ pub const RECEIVE_MESSAGES_MAX: u32 = 1_000;
 /// Most bytes of stored events that one receive returns; the first message always fits.
 pub const RECEIVE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
-/// Events of a receive travel with their leases up to so many bytes; larger ones are read when
-/// there is room for them.
+/// Most bytes of events that are returned together with their leases. Larger answers read their
+/// events later, when there is memory for them.
 pub const RECEIVE_ALONG_BYTES_MAX: u64 = 64 * 1024;
 
 /// Most bytes of large answers that one node holds for clients that have not taken them yet.
@@ -177,8 +177,7 @@ pub const POLICY_ITEMS_MAX: usize = 64;
 /// Most streams of messages that one node keeps open.
 pub const STREAMS_MAX: usize = 10_000;
 
-/// Accounts other than the default one may have so much less of alarms, notifiers and silences: a
-/// tenth.
+/// Divides the limits of alarms, notifiers and silences for accounts other than the default one.
 pub const ACCOUNT_PART: usize = 10;
 
 /// Most alarms of the default account.
@@ -204,8 +203,8 @@ pub const ALARM_OBJECTS_TOLD: usize = 100;
 pub const ALARM_DIAGNOSES_MAX: usize = 10;
 
 /// Most queues, topics, subscriptions and plugins that all alarms look at together: each alarm
-/// counts with all things of the kind that it watches. The alarms behind look at fewer, first those
-/// that nobody has changed.
+/// counts with all things of the kind that it watches. Past the limit, some alarms look at fewer
+/// objects, first the alarms that nobody has changed.
 pub const ALARM_LOOKS_MAX: usize = 1_000_000;
 
 /// Most records in the log of alarms, which is in memory. The oldest go first, but those that a
@@ -215,7 +214,7 @@ pub const ALARM_RECORDS_MAX: usize = 2_000;
 /// How long a notification that fails is tried again, in milliseconds: a day.
 pub const ALARM_TOLD_MS_MAX: u64 = 86_400_000;
 
-/// Of so many subscriptions, versions of plugins, and queues in use a node tells the others.
+/// Most subscriptions, plugin versions and queues in use, each, in the report of one node.
 pub const REPORT_COUNTS_MAX: usize = 10_000;
 
 /// Most notifiers of the default account.
@@ -252,8 +251,8 @@ pub const TOPIC_CURSORS_MAX: usize = 32;
 /// Longest chain of topics that an event may follow (`docs/api.md`: chains up to 8 hops).
 pub const TOPIC_HOPS_MAX: usize = 8;
 
-/// Most deliveries of one event over all its subscriptions and hops. Where it is parked counts, and
-/// so does each time that it goes on to another topic.
+/// Most deliveries of one event over all its subscriptions and hops. Each park counts, and so does
+/// each time that it goes on to another topic.
 pub const EVENT_DELIVERIES_MAX: usize = 20_000;
 
 /// Most decisions about one event over all its hops: each subscription of each topic that it comes
@@ -316,8 +315,8 @@ pub const COMPONENT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// entries, so that others get their turn between them.
 pub const COMPONENT_PART_BYTES: usize = 4 * 1024 * 1024;
 
-/// Components of which only parts have come. When one more begins, the one that waits longest for
-/// its next part is dropped: nobody tells of an upload that was given up.
+/// Most components that are partly uploaded. When one more upload begins, the one that has waited
+/// longest for its next part is dropped, since clients do not report abandoned uploads.
 pub const COMPONENTS_ARRIVING_MAX: usize = 4;
 
 /// Memory of one instance of a plugin, over all its linear memories, in bytes.
@@ -461,12 +460,12 @@ pub const OUTBOX_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Most deliveries that are carried to another group at once.
 pub const CARRY_ROWS_MAX: usize = 1_024;
 
-/// Bytes of stored events after which what is carried at once is closed; one larger event travels
-/// alone.
+/// Bytes of stored events after which a transfer to another group is closed; one larger event
+/// travels alone.
 pub const CARRY_BYTES_MAX: usize = BATCH_BYTES_MAX;
 
-/// Bytes of changes of the catalog after which what a data group adopts at once is closed, at the
-/// end of a revision. A group without a leader may have missed a hundred thousand of them.
+/// Bytes of catalog changes after which an `Adopt` command is closed, at the end of a revision. A
+/// group without a leader may have missed a hundred thousand changes.
 pub const NEWS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Most queues that move at once because dead letters tie them together.

@@ -24,7 +24,8 @@ pub trait Memory: Debug + Send + Sync + 'static {
     /// The next event was accepted at this time.
     fn begin(&self, at: Timestamp);
 
-    /// The event is handled, or has failed: then nothing of it holds. What it has changed.
+    /// Ends the event and returns its changes. If `holds` is false, the event failed and its
+    /// changes are dropped.
     fn end(&self, holds: bool) -> Vec<Write>;
 
     /// The values of keys, in order.
@@ -33,7 +34,7 @@ pub trait Memory: Debug + Send + Sync + 'static {
     /// [`Moved`].
     fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, Moved>>;
 
-    /// Keys with a prefix behind `after`, in order, at most so many. Only at the end there are none.
+    /// Up to `limit` keys with a prefix after `after`, in order. Empty only at the end.
     ///
     /// # Errors
     /// [`Moved`].

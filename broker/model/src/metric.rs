@@ -65,7 +65,7 @@ impl Object {
         Self::ALL.into_iter().find(|it| it.word() == word)
     }
 
-    /// Whether a thing that nobody has told of has no figures, rather than zeros: a node of which
+    /// Whether an object without a report has no figures, rather than zeros: a node of which
     /// nothing is known yet need not be down.
     #[must_use]
     pub fn is_told_of(self) -> bool {
@@ -142,8 +142,8 @@ pub trait Figures: Copy + Default + Sized + 'static {
     const COUNT: usize;
     /// The kind of thing, as in `queue:orders`.
     const KIND: &'static str;
-    /// The families of `/metrics/objects`, without the prefix that all of a kind have, each with what
-    /// it means.
+    /// The families of `/metrics/objects`, without the prefix that all of a kind have, each with
+    /// what it means.
     const FAMILIES: &'static [(&'static str, &'static str)];
     /// Its series.
     const TABLE: &'static [Metric<Self>];
@@ -154,7 +154,7 @@ pub trait Figures: Copy + Default + Sized + 'static {
     /// Reads what [`Figures::write`] has written; `None` if the list has another length.
     fn read(values: &[u64]) -> Option<Self>;
 
-    /// What is left of them when the thing is gone: what has happened to it.
+    /// The figures that remain when the thing is deleted.
     #[must_use]
     fn ended(self) -> Self;
 
@@ -264,9 +264,9 @@ impl<F: Figures> Metric<F> {
         }
     }
 
-    /// What is left of one total without another one. Figures are read while they are written
-    /// ([`crate::board`]): for a moment the part may be larger than the whole, so `read` must not
-    /// take that for granted.
+    /// A series without a name: the difference of two totals. Figures are read while they are
+    /// written ([`crate::board`]): for a moment the part may be larger than the whole, so `read`
+    /// must not take that for granted.
     const fn unnamed(kind: Kind, unit: Unit, read: fn(&F) -> u64) -> Self {
         Self::new("", kind, unit, Form::Whole, read, "")
     }

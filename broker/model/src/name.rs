@@ -11,8 +11,8 @@ use crate::account::Account;
 use crate::limit;
 
 /// A name: `[A-Za-z0-9_-][A-Za-z0-9._-]{0,255}` (`docs/api.md`, Conventions), so that those of
-/// topics and queues of SNS, SQS and CMQ are names here. What is of another account has its number
-/// in front: `123456789012:orders`. Cheap to clone; ordered by its bytes.
+/// topics and queues of SNS, SQS and CMQ are names here. A name in another account has the account
+/// number in front: `123456789012:orders`. Cheap to clone; ordered by its bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Name(Arc<str>);
 
@@ -47,13 +47,13 @@ impl Name {
         Account::split(&self.0).0
     }
 
-    /// The full name of what is called so in `account`.
+    /// The full form of this name, as it is used in `account`.
     #[must_use]
     pub fn full(&self, account: Account) -> Self {
         self.called(&account.full(&self.0))
     }
 
-    /// What the thing with this full name is called in `account`.
+    /// The form of this full name that `account` uses.
     #[must_use]
     pub fn short(&self, account: Account) -> Self {
         self.called(&account.short(&self.0))
@@ -65,7 +65,7 @@ impl Name {
         self.called(&self.0.to_ascii_lowercase())
     }
 
-    /// What is in front of all names, and none itself.
+    /// The empty text: not a valid name, but a lower bound for ranges of names.
     pub(crate) fn before_all() -> Self {
         Self(Arc::default())
     }
@@ -142,7 +142,7 @@ pub fn fits<'n>(pattern: &str, name: &'n str) -> bool {
         return pattern == name;
     };
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    // The first place of each part leaves the most to the next ones.
+    // The leftmost match of each part leaves the most room for the following parts.
     let after = |name: Option<&'n str>, part: &str| Some(name?.split_once(part)?.1);
     let left = middle.split('*').fold(name.strip_prefix(first), after);
     left.is_some_and(|left| left.ends_with(last))

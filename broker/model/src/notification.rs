@@ -44,7 +44,8 @@ pub struct Notification {
     #[schema(required = false)]
     pub pending: bool,
     /// Whether the queue of the subscription may be missing, as in SNS. Whoever deletes the queue
-    /// leaves the subscription as it is, and a new queue of the name gets the events that come then.
+    /// leaves the subscription as it is, and a new queue of the name gets the events that come
+    /// then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     pub loose: bool,

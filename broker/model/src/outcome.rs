@@ -223,7 +223,7 @@ pub struct Accepted {
     pub sequence: u64,
     /// How many entries it became.
     pub deliveries: u32,
-    /// An event that is known to be the same was accepted before: this is what came of that.
+    /// Whether the same event was accepted before. The other fields are then the earlier result.
     pub is_duplicate: bool,
 }
 

@@ -80,8 +80,8 @@ pub struct PluginLimits {
     pub component_bytes: u64,
     /// Memory of an instance, in bytes.
     pub memory_bytes: u64,
-    /// Running time of a call, in milliseconds. A call has up to 64 events; if it takes too much, its
-    /// halves are called again, down to single events.
+    /// Running time of a call, in milliseconds. A call has up to 64 events; if it takes too much,
+    /// its halves are called again, down to single events.
     pub call_ms: u64,
     /// WebAssembly instructions of a call.
     pub call_fuel: u64,

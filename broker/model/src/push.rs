@@ -158,7 +158,7 @@ impl Push {
         wrong.chain(url).chain(self.no_headers()).collect()
     }
 
-    /// Texts that no header can have.
+    /// The problems of settings that are not valid as header values.
     fn no_headers(&self) -> impl Iterator<Item = Problem> {
         let texts = [
             ("subscription_arn", &self.subscription_arn),
@@ -233,7 +233,7 @@ pub struct Secret(String);
 /// Prefix of a secret.
 const SECRET_MARK: &str = "whsec_";
 
-/// What stands before the bytes of an encrypted secret, as the broker keeps it.
+/// Prefix of an encrypted secret, as the broker stores it.
 const SEALED_MARK: &str = "sealed_";
 
 impl Secret {

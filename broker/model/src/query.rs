@@ -54,9 +54,9 @@ pub enum Query {
     },
     /// The digest of all tables, and whether every invariant holds.
     Audit,
-    /// What a request with this key came to in this group.
+    /// The remembered result of a request with this key in this group.
     Remembered {
-        /// Within what the key is unique.
+        /// The scope in which the key is unique.
         scope: KeyScope,
         /// The key and the digest of the request.
         key: DeduplicationKey,
@@ -115,7 +115,8 @@ pub enum Query {
         subscription: SubscriptionId,
         /// The answer must be as of this step of its cursor.
         step: Option<u64>,
-        /// Whether the state is wanted that the next plugin makes of the present one.
+        /// Whether to read the state that a migration builds for the next plugin, not the present
+        /// one.
         of_next: bool,
         /// Which part.
         wanted: state::Wanted,
@@ -126,7 +127,7 @@ pub enum Query {
     Made(MadeWanted),
 }
 
-/// Events of which is wanted what a subscription made of them.
+/// Asks for the deliveries that a subscription made of a range of events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MadeWanted {
     /// The topic.
@@ -195,7 +196,7 @@ pub enum Answer {
     Parked(Vec<ParkedEvent>),
     /// The audit.
     Audit(Audit),
-    /// What the request came to, if it is remembered: one result an event.
+    /// The result of the request, if it is remembered: one result an event.
     Remembered(Option<Vec<Result<Accepted, Refusal>>>),
     /// Entries that are not handed over yet.
     Moving(u64),

@@ -54,8 +54,8 @@ pub struct QueueConfig {
     /// What happens to an event for which the queue has no room.
     #[serde(skip_serializing_if = "is_refused")]
     pub overflow: Overflow,
-    /// Most events a second that the queue takes from senders at one node; those of its topics do not
-    /// count. Unlimited when absent.
+    /// Most events a second that the queue takes from senders at one node; those of its topics do
+    /// not count. Unlimited when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1_000_000)]
     #[serde(deserialize_with = "crate::whole::optional")]
@@ -83,8 +83,8 @@ pub struct QueueConfig {
     /// Whether an event without a `deduplicationid` is known again by its data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub content_deduplication: bool,
-    /// Whether a `deduplicationid`, or the data in its place, is known again only among the events of
-    /// one `partitionkey`.
+    /// Whether a `deduplicationid`, or the data in its place, is known again only among the events
+    /// of one `partitionkey`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deduplication_by_key: bool,
     /// Window in which an `Idempotency-Key` is accepted once, in seconds.
@@ -196,8 +196,8 @@ impl Default for QueueConfig {
 }
 
 impl QueueConfig {
-    /// Whether the broker does something for the queue by itself: it pushes the messages, or deletes
-    /// the queue when nobody receives.
+    /// Whether the broker does something for the queue by itself: it pushes the messages, or
+    /// deletes the queue when nobody receives.
     #[must_use]
     pub fn is_tended(&self) -> bool {
         self.push.is_some() || self.idle_seconds.is_some()
@@ -298,7 +298,7 @@ impl QueueConfig {
         ]
     }
 
-    /// The same of what limits how much passes.
+    /// As `ranges`, for the rate limits and the idle time.
     fn flow_ranges(&self) -> [(&'static str, u64, u64, u64); 3] {
         let longest = limit::DURATION_SECONDS_MAX;
         let rate = |own: Option<u32>| u64::from(own.unwrap_or(1));
@@ -341,7 +341,7 @@ impl QueueConfig {
         Some(Problem::new(pointer, "conflicting_settings", detail))
     }
 
-    /// A queue that is to drop entries, and has no limit.
+    /// The problem of a queue with `drop_oldest` and no size limit.
     fn endless(&self) -> Option<Problem> {
         let has_limit = self.max_entries.or(self.max_bytes).is_some();
         let detail = "`drop_oldest` needs a limit: set `max_entries` or `max_bytes` as well";

@@ -211,8 +211,8 @@ pub struct Declined {
 }
 
 impl Declined {
-    /// The same in at most [`limit::DECLINED_BYTES_MAX`] bytes of text: what is wrong last is left
-    /// out first, then where.
+    /// Cuts `detail` to [`limit::DECLINED_BYTES_MAX`] bytes, and `errors` with `pointer` to as
+    /// many. The last errors are dropped first, then the pointer.
     #[must_use]
     pub fn shortened(mut self) -> Self {
         let most = limit::DECLINED_BYTES_MAX;
@@ -224,7 +224,7 @@ impl Declined {
         self
     }
 
-    /// The bytes of what has no bound of its own.
+    /// The bytes of `errors` and `pointer`.
     fn bytes(&self) -> usize {
         let error = |it: &Problem| it.pointer.len() + it.code.len() + it.detail.len();
         let errors = self.errors.iter().map(error).sum::<usize>();

@@ -21,8 +21,8 @@ pub struct Report {
     pub at: Timestamp,
     /// When it started: what it counts began at 0 then.
     pub started_at: Timestamp,
-    /// The node. What takes two looks is for others to say: how far its clock is away, and what it
-    /// did lately.
+    /// The figures of the node. The receiver of the report computes those that need two readings:
+    /// the clock offset and the recent activity.
     pub node: NodeFigures,
     /// The processor time, memory and files that the node has taken of its machine.
     pub usage: Usage,

@@ -73,8 +73,8 @@ pub trait Router: Send + Sync + 'static {
     /// As [`Router::plan`].
     fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<Tried>, PlanError>>;
 
-    /// Hands what the plugin of a subscription remembers to the one that is to take over: as much
-    /// as makes one step. The inner error is why that plugin failed.
+    /// Runs one step of a migration: hands a part of a subscription's state to the plugin that is
+    /// to take over. The inner error is why that plugin failed.
     ///
     /// # Errors
     /// As [`Router::plan`]; and always where plugins remember nothing.
@@ -91,8 +91,8 @@ pub trait Router: Send + Sync + 'static {
     fn note_refused(&self, _topic: TopicId, _events: u64) {}
 
     /// Why events of some subscription of the catalog would have to wait: a sentence for each
-    /// plugin that is still being loaded after the start of the node. Empty from the first time on
-    /// that it is.
+    /// plugin that is still being loaded after the start of the node. Once the list has been empty,
+    /// it stays empty.
     fn loading(&self, topology: &Topology) -> Vec<String>;
 }
 
@@ -141,7 +141,7 @@ pub struct MigrateRequest {
 /// The values that a plugin made of a part of the state of another one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Migrated {
-    /// Of how many keys.
+    /// How many keys of the old state were migrated.
     pub keys: usize,
     /// What changes in its state.
     pub writes: Vec<Write>,

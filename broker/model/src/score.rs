@@ -182,18 +182,18 @@ impl Score {
     }
 }
 
-/// How many events took about so much, of instructions or nanoseconds: a bucket is a quarter wider
-/// than the one before. Empty before the first event.
+/// A histogram of the instructions or nanoseconds that events took. Each bucket ends about a
+/// quarter higher than the one before. Empty before the first event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spread(Vec<u64>);
 
-/// Buckets: up to more than a call may take.
+/// The number of buckets: enough for more instructions than a call may take.
 const BUCKETS: usize = 64;
 
 /// The first bucket ends here.
 const FIRST_BUCKET: f64 = 512.0;
 
-/// Buckets until it is twice as much.
+/// Buckets for each doubling of the value.
 const BUCKETS_EACH_OCTAVE: f64 = 3.0;
 
 impl Spread {
@@ -212,7 +212,7 @@ impl Spread {
         }
     }
 
-    /// What so many of 100 events did not pass: the end of their bucket. 0 before the first event.
+    /// A percentile, rounded up to the end of its bucket. 0 before the first event.
     #[must_use]
     pub fn percentile(&self, percent: u8) -> u64 {
         let all: u64 = self.0.iter().sum();

@@ -1,4 +1,5 @@
-//! What one account sees of the catalog, and the names that it gives to things: short ones for its own.
+//! What one account sees of the catalog, and the names that it gives to things: short ones for its
+//! own.
 
 mod names;
 mod seen;

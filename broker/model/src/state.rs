@@ -11,7 +11,7 @@ use crate::time::Timestamp;
 pub struct Value {
     /// The value.
     pub bytes: Bytes,
-    /// Events that are accepted then, or later, do not find it any more.
+    /// The value is absent for events that are accepted at this time or later.
     pub expires_at: Option<Timestamp>,
 }
 

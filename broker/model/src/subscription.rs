@@ -68,7 +68,8 @@ pub struct SubscriptionConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub notification: Option<Box<Notification>>,
-    /// What clients note on the subscription. The broker keeps the labels, and follows none of them.
+    /// What clients note on the subscription. The broker keeps the labels, and follows none of
+    /// them.
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     #[schema(required = false)]
     pub labels: Labels,
@@ -97,8 +98,8 @@ pub struct Canary {
     pub plugin: PluginBinding,
     /// The share of the events that it handles, 0 to 100 percent. Events with the same
     /// `partitionkey` are handled by the same version; those without one are told apart by `source`
-    /// and `id`. With 0 it is a *shadow*: it runs on all events behind the answers, and nothing that
-    /// it says is followed.
+    /// and `id`. With 0 it is a *shadow*: it runs on all events behind the answers, and nothing
+    /// that it says is followed.
     #[serde(deserialize_with = "crate::whole::number")]
     #[schema(minimum = 0, maximum = 100)]
     pub share_percent: u8,
@@ -277,7 +278,7 @@ impl SubscriptionConfig {
         problems
     }
 
-    /// What does not fit to when the subscription runs.
+    /// The problems of settings that conflict with `run`.
     fn run_problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         let mut conflict = |pointer: &str, detail: &str| {

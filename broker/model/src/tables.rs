@@ -16,10 +16,10 @@ pub const SEQUENCE_KEY_BYTES: usize = 13;
 /// An ordered map of bytes, one for each group, with a count of live references to payloads of log
 /// entries beside it.
 ///
-/// Only the thread that applies writes; every value is absolute, so that replaying a batch from the
-/// stored position gives the same rows. A write is visible to the next read. When it becomes
-/// durable is the store's business: everything of one batch, with the position of that batch, or
-/// nothing of it.
+/// Only the thread that applies batches writes; every value is absolute, so that replaying a batch
+/// from the stored position gives the same rows. A write is visible to the next read. When it
+/// becomes durable is the store's business: everything of one batch, with the position of that
+/// batch, or nothing of it.
 pub trait Tables {
     /// The value of `key`.
     ///

@@ -23,7 +23,7 @@ impl Timestamp {
         Some(Self(u64::try_from(time.as_millisecond()).unwrap_or(0)))
     }
 
-    /// This time and `ms` milliseconds, stopping at the end of time.
+    /// This time plus `ms` milliseconds, saturating.
     #[must_use]
     pub const fn plus_ms(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))
@@ -62,7 +62,7 @@ pub(crate) mod text {
         Timestamp::read(&text).ok_or_else(wrong)
     }
 
-    /// The same, where there may be none.
+    /// The same for an optional time.
     pub(crate) mod optional {
         use super::{Deserializer, Serializer, Timestamp};
 

@@ -32,8 +32,8 @@ pub struct TopicConfig {
     /// Whether an event without a `deduplicationid` is known again by its data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub content_deduplication: bool,
-    /// Whether a `deduplicationid`, or the data in its place, is known again only among the events of
-    /// one `partitionkey`.
+    /// Whether a `deduplicationid`, or the data in its place, is known again only among the events
+    /// of one `partitionkey`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deduplication_by_key: bool,
     /// Window in which an `Idempotency-Key`, or an event that is known again, is accepted once, in

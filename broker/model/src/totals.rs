@@ -84,7 +84,8 @@ pub enum Exit {
 numbers! {
     /// The totals of a queue.
     ///
-    /// Invariant: [`QueueTotals::entered`] less [`QueueTotals::left`] is how many entries the queue has.
+    /// Invariant: [`QueueTotals::entered`] less [`QueueTotals::left`] is how many entries the queue
+    /// has.
     QueueTotals {
         /// Entries that were sent to the queue.
         sent,
@@ -195,7 +196,8 @@ impl QueueTotals {
 }
 
 numbers! {
-    /// The totals of a topic, but for the number of its events: that is the sequence of the last one.
+    /// The totals of a topic, but for the number of its events: that is the sequence of the last
+    /// one.
     TopicTotals {
         /// Events that were published with others.
         batch_published,

@@ -12,6 +12,6 @@
 /// An event with the field `traceparent` links the span around it to another one.
 pub const SPANS: &str = "otel";
 
-/// The span of a whole request: there is one as soon as a collector is named, so that lines of the log
-/// can name the request. Those within it are there only if the request is sampled.
+/// The span of a whole request: there is one as soon as a collector is named, so that lines of the
+/// log can name the request. Those within it are there only if the request is sampled.
 pub const REQUEST: &str = "request";

@@ -62,7 +62,7 @@ impl Feature {
 
 const _: () = assert!(FormatVersion::MIN.0 <= FormatVersion::MAX.0);
 
-/// Why something of version `found` is not read by who reads up to `max`, and what to do.
+/// The message for data of version `found` in a broker that reads up to `max`, with advice.
 #[must_use]
 pub fn newer(what: &str, found: impl fmt::Display, max: impl fmt::Display) -> String {
     format!(

@@ -15,8 +15,8 @@ pub trait Watch: Send + Sync + 'static {
         self.now(thing)
     }
 
-    /// What a thing looked like, for somebody who wants to know: the node forgets what it knows of
-    /// others first.
+    /// The history of a thing, for a user. The node drops the histories that nobody asked for
+    /// first.
     fn past(&self, thing: Thing, range: Range) -> Past;
 
     /// The same for the broker itself, which looks at everything.
@@ -25,7 +25,7 @@ pub trait Watch: Send + Sync + 'static {
     }
 }
 
-/// A time of which the past is wanted, in seconds since 1970.
+/// A range of the history, in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
     /// The first point is at this time or soon after.

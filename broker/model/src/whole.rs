@@ -7,7 +7,7 @@ use std::marker::PhantomData;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, Unexpected, Visitor};
 
-/// The largest double below which every whole number is one of its own.
+/// 2^53: up to here a double holds every whole number exactly.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
 /// Reads a whole number that a `T` holds: for `deserialize_with`.

@@ -1,4 +1,4 @@
-//! What an endpoint says, and what becomes of the message.
+//! Reads the answer of an endpoint, and turns it into a verdict on the request.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,8 +13,8 @@ use crate::health::Blame;
 /// Longest pause that an endpoint may ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
-/// How much of an answer is read, and for how long: so that the connection can be used again, and
-/// the reason of a failure be told.
+/// The limits of size and time for reading the body of an answer. The body is read so that the
+/// connection can be reused, and to report the reason of a failure.
 const BODY_BYTES_MAX: usize = 64 * 1024;
 const BODY_MAX: Duration = Duration::from_secs(1);
 
@@ -23,18 +23,18 @@ const BODY_MAX: Duration = Duration::from_secs(1);
 pub(crate) enum Verdict {
     /// The endpoint has the messages.
     Taken,
-    /// It refused them.
+    /// The endpoint refused the messages.
     Refused {
         /// The cause: the endpoint, or the messages.
         blame: Blame,
         /// In words, for people.
         reason: String,
-        /// How long it wants to be left alone.
+        /// The pause that the endpoint asked for with `Retry-After`.
         retry_after: Option<Duration>,
     },
-    /// It did not answer.
+    /// The endpoint did not answer.
     Silent(String),
-    /// It wants no more messages at all.
+    /// The endpoint answered 410 Gone: it wants no more messages.
     Gone,
 }
 
@@ -58,7 +58,7 @@ pub(crate) async fn read(answer: http::Response<Incoming>) -> Verdict {
     }
 }
 
-/// What a refusal is put down to. Many endpoints answer 500 to a message that they cannot read.
+/// The likely cause of a refusal. Many endpoints answer 500 to a message that they cannot read.
 fn blame(status: StatusCode) -> Blame {
     match status.as_u16() {
         400 | 413 | 415 | 422 => Blame::Message,
@@ -79,14 +79,14 @@ fn reason(status: StatusCode, body: &[u8]) -> String {
     shortened(reason)
 }
 
-/// At most as much as a dead letter keeps.
+/// Cuts a reason to the length that a dead letter keeps.
 pub(crate) fn shortened(mut reason: String) -> String {
     let most = reason.floor_char_boundary(limit::REJECT_REASON_BYTES_MAX);
     reason.truncate(most);
     reason
 }
 
-/// `Retry-After` of those who are busy, in seconds or as a date.
+/// The `Retry-After` of an answer 429 or 503, given in seconds or as a date.
 fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
     let is_busy = [
         StatusCode::TOO_MANY_REQUESTS,

@@ -9,13 +9,13 @@ use http::{Method, Uri};
 
 use crate::post::Poster;
 
-/// How the broker calls itself.
+/// The origin that the broker names in the handshake.
 const ORIGIN: &str = "millrace";
 
-/// Asks; gives how many messages a second the endpoint allows, if it says.
+/// Sends the handshake. Returns how many messages a second the endpoint allows, if it names a rate.
 ///
 /// # Errors
-/// Why it allows none, in words.
+/// The reason, in words, if the endpoint does not answer or does not agree.
 pub(crate) async fn ask(
     poster: &Poster,
     url: &Uri,

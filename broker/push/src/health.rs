@@ -1,4 +1,4 @@
-//! How an endpoint does.
+//! Tracks the failures of an endpoint, and pauses the pushes to it.
 //!
 //! An endpoint that fails several times in a row is taken to be away: then one message at a time is
 //! tried, and ever more rarely. So a long backlog does not use up the tries of its messages while
@@ -13,32 +13,33 @@ use tokio::time::Instant;
 /// So many failures in a row mean that the endpoint is away.
 const FAILURES_MAX: u32 = 5;
 
-/// The first and the longest pause between two tries then. Each is twice as long as the one before.
+/// The first and the longest pause between two tries of an endpoint that is away. Each pause is
+/// twice as long as the one before.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// What a failure is put down to.
+/// The likely cause of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Blame {
-    /// To the message: others may be taken.
+    /// The message: the endpoint may take other messages.
     Message,
-    /// To the message or the endpoint: it answers, and does not tell which of them is wrong.
+    /// The message or the endpoint: the answer does not tell which.
     Either,
-    /// To the endpoint.
+    /// The endpoint.
     Endpoint,
 }
 
-/// How an endpoint does.
+/// The recent failures of an endpoint, and its current pause.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     state: Mutex<State>,
-    /// A pause begins.
+    /// Notified when a pause begins.
     pauses: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// In a row.
+    /// Consecutive failures.
     failures: u32,
     resumes_at: Option<Instant>,
 }
@@ -55,7 +56,7 @@ impl State {
 }
 
 impl Health {
-    /// The endpoint took something; whether it was away before.
+    /// Notes a successful request. Returns whether the endpoint counted as away before.
     pub(crate) fn succeeded(&self) -> bool {
         std::mem::take(&mut self.lock().failures) >= FAILURES_MAX
     }

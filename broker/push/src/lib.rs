@@ -1,5 +1,5 @@
-//! Posts the messages of queues to HTTP endpoints: webhooks. Alarms are told here, too
-//! ([`Teller`]).
+//! Posts the messages of queues to HTTP endpoints: webhooks. Notifications of alarms are sent from
+//! here, too ([`Teller`]).
 //!
 //! A queue whose configuration has `push` is served by the node that leads its group. It is an
 //! ordinary consumer: it leases messages, posts each of them, and acks what was answered with 2xx.

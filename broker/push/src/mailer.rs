@@ -1,4 +1,4 @@
-//! E-mails by the mail server of whoever operates the broker.
+//! Sends e-mails through the operator's mail server.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use crate::answer::shortened;
 /// How long the server may take for an e-mail, from the connection on.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The mail server of the broker, and who writes.
+/// The mail server of the broker, and the sender's address.
 #[derive(Clone, Debug)]
 pub struct Mailer {
     server: AsyncSmtpTransport<Tokio1Executor>,
     pub(crate) from: Mailbox,
 }
 
-/// What a server has against an e-mail.
+/// The reason why an e-mail was not delivered to the server.
 #[derive(Debug)]
 pub(crate) struct Refusal {
     /// Why, in words.
@@ -30,9 +30,10 @@ pub(crate) struct Refusal {
 }
 
 impl Mailer {
-    /// Writes as `from` (`millrace@example.org`, or with a name `Millrace <millrace@example.org>`)
-    /// by the server of a URL: `smtps://USER:PASSWORD@HOST`, or `smtp://USER:PASSWORD@HOST?tls=required`
-    /// for one that encrypts after the first words. Asks nobody yet.
+    /// A mailer that sends as `from` (`millrace@example.org`, or with a name
+    /// `Millrace <millrace@example.org>`) through the server at `url`:
+    /// `smtps://USER:PASSWORD@HOST`, or `smtp://USER:PASSWORD@HOST?tls=required` for STARTTLS. Does
+    /// not connect yet.
     ///
     /// # Errors
     /// The setting that is wrong, and why: never with the password.
@@ -53,8 +54,8 @@ impl Mailer {
         Ok(Self { server, from })
     }
 
-    /// Brings an e-mail to each address by itself, so that one that is gone keeps no other from it.
-    /// Gives what was refused: nothing if all is well.
+    /// Sends the e-mail to each address separately, so that a bad address does not block the
+    /// others. Returns the refusals.
     pub(crate) async fn send(&self, message: &Message) -> Vec<Refusal> {
         let text = message.formatted();
         let each = message.envelope().to().iter();
@@ -97,7 +98,7 @@ fn told(error: &smtp::Error) -> String {
     }
 }
 
-/// Whether the server knows the broker not, or no more: its operator can mend that.
+/// Whether the server refused for lack of a valid login, which the operator can fix.
 fn wants_login(error: &smtp::Error) -> bool {
     let code = error.status().map(u16::from);
     code.is_some_and(|code| [530, 534, 535, 538].contains(&code))

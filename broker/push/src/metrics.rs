@@ -1,4 +1,4 @@
-//! What is counted of pushes.
+//! Metrics of pushes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use crate::answer::Verdict;
 #[derive(Debug)]
 pub(crate) struct Metrics {
     requests: Family<[(&'static str, &'static str); 1], Counter>,
-    /// How long they took, in seconds.
+    /// How long the requests took, in seconds.
     times: Histogram,
     /// Queues that this node pushes.
     pub(crate) queues: Gauge,
     /// The queues among these whose endpoint is away.
     away: Gauge,
-    /// The same, by queue: other nodes are told of them.
+    /// The ids of the queues whose endpoint is away, which are reported to other nodes.
     failing: Arc<FailingPushes>,
 }
 

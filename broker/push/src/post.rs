@@ -16,10 +16,10 @@ use millrace_trust::Guard;
 use crate::answer::shortened;
 use client::Client;
 
-/// Who posts.
+/// The default `User-Agent`.
 const AGENT: &str = concat!("millrace/", env!("CARGO_PKG_VERSION"));
 
-/// Posts to whatever endpoints the guard lets it. Redirects are not followed.
+/// Posts to the endpoints that the guard allows. Redirects are not followed.
 #[derive(Clone, Debug)]
 pub(crate) struct Poster {
     client: Client,
@@ -73,7 +73,7 @@ fn was_cut(error: &(dyn Error + 'static)) -> bool {
     causes.any(|cause| cause.is_incomplete_message() || cause.is_canceled())
 }
 
-/// The innermost cause, which says what went wrong, behind what was tried.
+/// The message for a failed request, with the innermost cause of the error.
 fn cause(error: &dyn Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| (*cause).source());
     let cause = causes

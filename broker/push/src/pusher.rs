@@ -35,7 +35,7 @@ pub struct Pusher {
     tasks: JoinSet<()>,
 }
 
-/// The task of a queue. It ends when this is dropped, after what is under way.
+/// The handle of a queue's task. Dropping it ends the task, once its requests have finished.
 struct Running {
     version: Revision,
     group: GroupId,
@@ -43,9 +43,9 @@ struct Running {
 }
 
 impl Pusher {
-    /// Pushes nothing yet. Endpoints in the networks `allowed` may be pushed to although they are
-    /// not public. Queues whose endpoints take nothing are noted in `failing`. What is counted is added
-    /// to `registry`.
+    /// A pusher that is not running yet. Endpoints in the networks `allowed` may be pushed to
+    /// although they are not public. Queues whose endpoints keep failing are noted in `failing`.
+    /// The metrics are added to `registry`.
     #[must_use]
     pub fn new(
         service: &Service,

@@ -29,7 +29,7 @@ use crate::settler::{self, Done, SETTLE_MAX};
 /// How long a receive waits for a message.
 const WAIT_SECONDS: u32 = 30;
 
-/// How much longer than an answer a lease lasts, in seconds: the message must be settled by then.
+/// How many seconds a lease outlasts the timeout of its requests, to leave time for settling.
 const SETTLE_SECONDS: u32 = 15;
 
 const _: () = assert!(SETTLE_MAX.as_secs() < SETTLE_SECONDS as u64);
@@ -44,17 +44,17 @@ const KEYS_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// long each time, up to this.
 const REST_SECONDS_MAX: u64 = 512;
 
-/// How long an endpoint that wants no more is left alone, should its queue not have been paused.
+/// The pause after an answer 410 Gone, in case the queue could not be paused.
 const GONE_MAX: Duration = Duration::from_secs(60);
 
-/// What the tasks of all queues share.
+/// The state that the tasks of all queues share.
 pub(crate) struct Shared {
     pub(crate) service: Service,
     pub(crate) poster: Poster,
     pub(crate) metrics: Arc<Metrics>,
 }
 
-/// What signs the requests of a queue.
+/// The keys that sign the requests of a queue.
 struct Keys {
     webhook: Vec<Vec<u8>>,
     notary: Option<Arc<Notary>>,
@@ -66,7 +66,7 @@ pub(crate) struct Pushed {
     queue: Arc<Queue>,
     push: Push,
     url: Uri,
-    /// What signs the requests: known once pushing begins.
+    /// The signing keys, set before the first push.
     keys: OnceLock<Keys>,
     health: Health,
 }
@@ -107,7 +107,7 @@ impl Pushed {
             _ = stop => {}
             () = pushing => {}
         }
-        // A request gives its place back when its messages are on the way to be settled.
+        // A request releases its permit once it has handed its messages to the settler.
         let _ = places.acquire_many(most).await;
         drop(done);
         let _ = settler.await;
@@ -133,7 +133,8 @@ impl Pushed {
         }
     }
 
-    /// Ready when the endpoint has agreed to be pushed to, if it is to be asked; gives how fast.
+    /// Waits until the endpoint agrees to the handshake, if one is configured. Returns the allowed
+    /// rate.
     async fn agree(&self) -> Pace {
         let own = self.push.max_per_second.map(f64::from);
         let timeout = Duration::from_secs(self.push.timeout_seconds.into());
@@ -150,7 +151,7 @@ impl Pushed {
         Pace::new(own)
     }
 
-    /// The next messages, and the places of their requests.
+    /// Receives the next messages. Returns them with one permit for each request.
     async fn next(
         &self,
         places: &Arc<Semaphore>,
@@ -183,14 +184,15 @@ impl Pushed {
         }
     }
 
-    /// Places for the next requests, and how many messages they may have. At most `allowed`.
+    /// Takes permits for the next requests. Returns them with the number of messages to receive,
+    /// which is at most `allowed`.
     async fn room(&self, places: &Arc<Semaphore>, allowed: u32) -> (OwnedSemaphorePermit, u32) {
         let take = |count| {
             let taken = Arc::clone(places).acquire_many_owned(count);
             async { taken.await.expect("the semaphore is never closed") }
         };
         if self.health.is_away() {
-            // One message at a time: what is under way must have ended.
+            // One message at a time: wait until all running requests have ended.
             let mut all = take(self.push.max_in_flight).await;
             let one = all.split(1).expect("there is one place at least");
             return (one, 1);
@@ -283,7 +285,7 @@ impl Pushed {
             }
             let settling = self.settling(&message.lease, own.as_ref().unwrap_or(&verdict));
             let receipt = message.lease.receipt;
-            // The settler ends after everybody who sends.
+            // The settler outlives all senders.
             let _ = done.send(Done { receipt, settling }).await;
         }
     }
@@ -315,7 +317,7 @@ impl Pushed {
         verdict
     }
 
-    /// Adds what tells the endpoint which message this is, and that it comes from here.
+    /// Adds the headers that identify the message, and the signature if the queue has keys.
     fn sign(&self, headers: &mut HeaderMap, messages: &[Message], body: &[u8]) {
         let Some(first) = messages.first().map(|message| message.lease.receipt) else {
             return;
@@ -342,7 +344,7 @@ impl Pushed {
         add("millrace-attempt", first.receive_count.to_string());
     }
 
-    /// What a verdict says of the endpoint.
+    /// Updates the health of the endpoint, and pauses the queue after 410 Gone.
     async fn note(&self, verdict: &Verdict) {
         let queue = &self.queue.name;
         match verdict {
@@ -380,8 +382,9 @@ impl Pushed {
         }
     }
 
-    /// The lease of a transaction goes on when the endpoint knows of the transaction: it decides in
-    /// its own time. So does the last lease, whatever was answered, since nobody is asked after it.
+    /// Extends the lease of a transaction after a 2xx answer, so that the endpoint has time to
+    /// commit or roll back. The last lease is extended after a failure too (except 410 Gone), since
+    /// no query follows it.
     fn deciding(&self, tries: u32, verdict: &Verdict) -> Option<Settling> {
         let rules = self.queue.settings.config.transactions?;
         let is_last = tries >= rules.max_queries && *verdict != Verdict::Gone;
@@ -392,14 +395,14 @@ impl Pushed {
         (is_last || *verdict == Verdict::Taken).then_some(extend)
     }
 
-    /// What becomes of a message. The last try leaves the reason with the dead letter.
+    /// How to settle a message. After the last try the reason is stored with the dead letter.
     fn settling(&self, lease: &Lease, verdict: &Verdict) -> Settling {
         let tries = lease.receipt.receive_count;
         if let Some(deciding) = self.deciding(tries, verdict) {
             return deciding;
         }
         let (reason, asked) = match verdict {
-            // Whoever else has the message by now need not post it again.
+            // A late ack counts too, so the message is not posted again if its lease has ended.
             Verdict::Taken => return Settling::Ack { is_late: true },
             Verdict::Gone => return Settling::Nack(Some(0)),
             Verdict::Refused {
@@ -422,7 +425,7 @@ impl Pushed {
     }
 }
 
-/// The keys of a queue; `None` without the one that encrypted them.
+/// The decrypted keys of a queue; `None` if the node lacks the secret that encrypted them.
 fn keys(push: &Push, sealing: &[[u8; 32]]) -> Option<Keys> {
     let opened = |sealed: &[u8]| sealing.iter().find_map(|key| open(key, sealed));
     let secret = |secret: &Secret| {
@@ -442,7 +445,7 @@ fn keys(push: &Push, sealing: &[[u8; 32]]) -> Option<Keys> {
     })
 }
 
-/// How long a message rests after so many tries, a fifth more or less, so that those that failed
+/// The backoff in seconds after `tries` tries, with 20% jitter, so that messages that failed
 /// together do not come back together.
 fn rest_seconds(tries: u32, random: u64) -> u64 {
     let rest = 1_u64.checked_shl(tries.saturating_sub(1));

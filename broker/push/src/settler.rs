@@ -8,23 +8,23 @@ use millrace_service::{Principal, Service, Settling};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// How long settling is tried: without a majority, say. The leases last longer.
+/// How long settling is retried, for example while there is no majority. The leases last longer.
 pub(crate) const SETTLE_MAX: Duration = Duration::from_secs(10);
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
-/// Most that is settled at once.
+/// The most messages that are settled at once.
 const AT_ONCE: usize = limit::RECEIVE_MESSAGES_MAX as usize;
 
-/// What becomes of a message.
+/// A pushed message, and how to settle it.
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) receipt: Receipt,
     pub(crate) settling: Settling,
 }
 
-/// Settles messages of a queue until nobody sends any more. While one command is under way, others
-/// come together for the next.
+/// Settles messages of a queue until the channel closes. Messages that arrive while a command is
+/// under way are batched into the next one.
 pub(crate) async fn run(service: Service, queue: String, mut done: mpsc::Receiver<Done>) {
     let mut batch = Vec::new();
     while done.recv_many(&mut batch, AT_ONCE).await > 0 {
@@ -34,7 +34,7 @@ pub(crate) async fn run(service: Service, queue: String, mut done: mpsc::Receive
     }
 }
 
-/// The receipts of those that are settled in the same way.
+/// Groups the receipts by how they are settled.
 fn grouped(batch: impl Iterator<Item = Done>) -> Vec<(Settling, Vec<Receipt>)> {
     let mut groups: Vec<(Settling, Vec<Receipt>)> = Vec::new();
     for Done { receipt, settling } in batch {
@@ -46,7 +46,7 @@ fn grouped(batch: impl Iterator<Item = Done>) -> Vec<(Settling, Vec<Receipt>)> {
     groups
 }
 
-/// What cannot be settled comes back when its lease ends.
+/// Settles messages, with retries. A message that cannot be settled comes back when its lease ends.
 async fn settle(service: &Service, queue: &str, receipts: Vec<Receipt>, how: Settling) {
     let until = Instant::now() + SETTLE_MAX;
     let receipts: Vec<_> = receipts.into_iter().map(Some).collect();

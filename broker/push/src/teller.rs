@@ -1,8 +1,8 @@
-//! Tells notifiers of alarms.
+//! Sends notifications of alarms to notifiers.
 //!
-//! The node that leads the catalog does that, with one task for each notifier that has something to
-//! hear: one that hangs or fails delays no other. What was told is noted in the catalog. So a new
-//! leader tells what is left, under the same ids, and maybe the last notification once more.
+//! The node that leads the catalog sends them, with one task for each notifier that has pending
+//! notifications: a notifier that hangs or fails delays no other. Deliveries are noted in the
+//! catalog. So a new leader sends the rest, under the same ids, and maybe the last one again.
 
 mod alone;
 mod form;
@@ -56,15 +56,17 @@ pub struct Teller {
     running: BTreeMap<Task, Id>,
     tasks: JoinSet<Task>,
     alone: Alone,
-    /// Tell what this node says by itself. What is newer replaces what waits.
+    /// The tasks that send this node's own notifications. A newer one replaces one that still waits
+    /// for the same notifier.
     alerting: JoinSet<()>,
     alerted: BTreeMap<Name, AbortHandle>,
 }
 
-/// Tries, by what came of them.
+/// Counters of tries, by outcome.
 type Counts = Family<[(&'static str, &'static str); 1], Counter>;
 
-/// A notifier, and the trial of it if it is one: that waits for nothing else.
+/// A notifier, and the number of the record if the task sends a test notification. A test has its
+/// own task, so it waits for no other record.
 type Task = (Name, Option<u64>);
 
 struct Shared {
@@ -74,12 +76,12 @@ struct Shared {
     told: Counts,
 }
 
-/// Why a notifier does not know of a record.
+/// Why a record could not be delivered to a notifier.
 struct Failure {
     reason: String,
     /// Whether another try is of no use.
     is_final: bool,
-    /// Whether other records may do better.
+    /// The likely cause. Unless it is the endpoint, later records are still tried.
     blame: Blame,
 }
 
@@ -94,8 +96,9 @@ impl Failure {
 }
 
 impl Teller {
-    /// Tells nobody yet. Endpoints in the networks `allowed` may be told although they are not
-    /// public; people are told by `mailer`. What is counted is added to `registry`.
+    /// A teller that is not running yet. Endpoints in the networks `allowed` may be notified
+    /// although they are not public. E-mails go through `mailer`. The metrics are added to
+    /// `registry`.
     #[must_use]
     pub fn new(
         service: &Service,
@@ -182,7 +185,7 @@ impl Teller {
     }
 }
 
-/// The number of a record that is a trial of a notifier.
+/// The number of the record, if it is a test notification.
 fn trial(record: &Record) -> Option<u64> {
     (record.news.kind == NewsKind::Test).then_some(record.number)
 }
@@ -191,7 +194,7 @@ impl Shared {
     /// Tells a notifier all that it has to hear, in order, until nothing is left.
     async fn tell_all(&self, (notifier, of): &Task) {
         let mut pause = PAUSE_MIN;
-        // Told, but not noted yet.
+        // Records that were delivered or given up, which the catalog may not have noted yet.
         let mut told = BTreeSet::new();
         loop {
             let untold = self.service.untold().into_iter();
@@ -248,7 +251,7 @@ impl Shared {
         is_done
     }
 
-    /// Tells a notifier what no log has, and tries again for an hour.
+    /// Sends a notification that is not in the log of alarms, and retries for an hour.
     async fn alert(&self, notifier: &Name, record: &Record) {
         let mut pause = PAUSE_MIN;
         while let Err(failure) = self.tell(notifier, record).await {
@@ -323,7 +326,8 @@ impl Shared {
             .await
     }
 
-    /// Writes to people. Who was told is not told again because of others who never can be.
+    /// Sends an e-mail. It counts as delivered if some recipients got it and the others are refused
+    /// for good, so that nobody gets it twice. A test must reach every recipient.
     async fn write_to(&self, email: &Email, record: &Record) -> Result<(), Failure> {
         let mailer = self.mailer.as_ref().ok_or_else(|| Failure {
             reason: "the node knows no mail server: start it with smtp_url and smtp_from"

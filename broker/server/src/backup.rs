@@ -107,7 +107,7 @@ fn show(out: Output, sentence: &str, manifest: &Manifest) -> Result<()> {
     out.headed_rows(sentence, rows.unwrap_or_default(), &columns, &json)
 }
 
-/// The same with the code that `millrace error` explains.
+/// Converts the error to a problem with a code that `millrace error` explains.
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` wants it")]
 fn told(error: BackupError) -> Problem {
     let code = match &error {

@@ -112,7 +112,7 @@ pub(crate) enum CertCommand {
 }
 
 impl CertCommand {
-    /// Does it.
+    /// Runs the command.
     ///
     /// # Errors
     /// When a file cannot be read, written or used.
@@ -266,7 +266,7 @@ fn authority(dir: &Path) -> Result<Authority> {
     Authority::load(&certificate, &key).map_err(|why| anyhow!(why))
 }
 
-/// Makes the certificate of a node, unless there is one that is good; whether it did.
+/// Makes the certificate of a node, unless it has a good one. Returns whether it made one.
 fn certify(authority: &Authority, dir: &Path, node: u64, hosts: &[String]) -> Result<bool> {
     let [certificate, key] = files(dir, node);
     let mut names = hosts.to_vec();

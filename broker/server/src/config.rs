@@ -35,7 +35,8 @@ const THREADS_MAX: usize = 256;
 /// Longest time that an idle connection may stay open, in seconds: a day.
 const IDLE_TIMEOUT_SECONDS_MAX: u64 = 86_400;
 
-/// Memory for the past, in bytes: that of 3,000 busy queues, or of some 100,000 that rest.
+/// Default memory for the history, in bytes: enough for 3,000 busy queues, or some 100,000 idle
+/// ones.
 const HISTORY_BYTES: usize = 128 * 1024 * 1024;
 
 /// Everything that `millrace serve` can be told. `millrace.example.toml` shows every key with its
@@ -87,7 +88,7 @@ pub(crate) struct Config {
     pub(crate) push_allow: Vec<IpNet>,
     /// Mail server by which notifiers write to people, with the password of the broker.
     pub(crate) smtp_url: Option<SmtpUrl>,
-    /// Who writes: an address, or a name with an address in angle brackets.
+    /// The sender of e-mails: an address, or a name with an address in angle brackets.
     pub(crate) smtp_from: Option<String>,
     /// Whether the APIs of other services are served, too, for their SDKs.
     pub(crate) other_apis: bool,
@@ -108,8 +109,8 @@ pub(crate) struct Config {
     /// File with the identity providers whose tokens are taken, too. It may change while the broker
     /// runs.
     pub(crate) identity_providers: Option<PathBuf>,
-    /// File with the public keys of those whose plugins are taken (PEM); without one, everybody's
-    /// who may store plugins.
+    /// File with the public keys of those whose plugins are taken (PEM); without one, plugins need
+    /// no signature.
     pub(crate) plugin_keys: Option<PathBuf>,
     /// Whether other machines may reach a broker that wants no token.
     pub(crate) allow_no_auth: bool,
@@ -266,7 +267,7 @@ impl Config {
         self.validate_tls()?;
         self.peer_files()?;
         let (oldest, newest) = (FormatVersion::MIN, FormatVersion::MAX);
-        // Tests of upgrades ask for the one behind the newest.
+        // Tests of upgrades ask for the version after the newest.
         let supported = oldest.0..=FormatVersion::REHEARSAL.0;
         if self
             .format_version_max

@@ -18,7 +18,7 @@ pub(crate) fn create(file: &Path, text: &str) -> io::Result<()> {
     options.open(file)?.write_all(text.as_bytes())
 }
 
-/// Makes a token for operators, unless the file is there. Whether it did.
+/// Makes a token for operators, unless the file exists. Returns whether it made one.
 ///
 /// # Errors
 /// When the file cannot be written.

@@ -179,8 +179,8 @@ impl Service {
         }
     }
 
-    /// Asks again, unless this node knows that `principal` may do it. No part of a future: each
-    /// request that waits would hold it.
+    /// The slow path of `authorize`; `None` if this node already knows that `principal` may do it.
+    /// Not async, so that the future of every waiting request stays small.
     fn unsure<'a>(
         &'a self,
         principal: Principal,
@@ -224,7 +224,7 @@ impl Service {
         self.may(principal.who, &deed.within(self.account()))
     }
 
-    /// The same for a place that events are sent to.
+    /// Authorizes sending events to a queue or topic.
     ///
     /// # Errors
     /// As [`Service::authorize`].
@@ -257,7 +257,7 @@ impl Service {
             Err(denied) if denied.code() == "forbidden" => denied,
             done => return done,
         };
-        // It was asked for anew before the refusal.
+        // The catalog is current: `authorize` refreshed it before it refused.
         let topology = self.whole();
         let own = topology.policy_for(&deed);
         match decide(Asker::Topic(self.account(), topic), [], own, &deed) {
@@ -266,9 +266,9 @@ impl Service {
         }
     }
 
-    /// The same for a queue of another account. Whoever makes the subscription must be allowed at home
-    /// to send there. The queue must let in the topic: its owner has no say over who changes the
-    /// subscription later.
+    /// The same for a queue of another account. Whoever makes the subscription must be allowed at
+    /// home to send there. The queue must let in the topic: its owner has no say over who changes
+    /// the subscription later.
     async fn authorize_abroad(
         &self,
         principal: Principal,
@@ -319,7 +319,7 @@ impl Service {
         }
     }
 
-    /// Ready when what `principal` has shown has ended.
+    /// Ready when the key or the login of `principal` expires.
     async fn expired(&self, principal: Principal) {
         let end = match principal.who {
             Who::Login(login) => self.login(login).map(|login| login.ends_at),
@@ -347,7 +347,7 @@ impl Service {
     }
 }
 
-/// What sending events to a place is.
+/// The action and the resource that sending to a destination needs.
 fn sending(to: DestinationRef<'_>) -> (Action, Resource<'_>) {
     match to {
         DestinationRef::Queue(name) => (Action::Send, Resource::Queue(name.as_str())),
@@ -371,9 +371,9 @@ pub(crate) fn enabled<'t>(topology: &'t Topology, name: &Name) -> Option<&'t Arc
 /// The decision of the account that has a thing, about a user of another account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum There {
-    /// That is to be found out.
+    /// That account's policies are evaluated.
     IsAsked,
-    /// It agrees.
+    /// That account is assumed to agree.
     Agrees,
 }
 
@@ -389,8 +389,8 @@ pub(crate) fn may(topology: &Topology, key: &Key, deed: &Deed<'_>, there: There)
     user.is_some_and(|user| may_user(topology, user, deed, there))
 }
 
-/// The user of an account who may do everything there, except in the default account: there those who
-/// have the node's own token may.
+/// The user of an account who may do everything there, except in the default account: there those
+/// who have the node's own token may.
 const ROOT: &str = "root";
 
 /// Whether a user may do something. The names of `topology` are full ones.

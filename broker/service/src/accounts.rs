@@ -1,4 +1,5 @@
-//! Accounts, those who work in them from other ones, and the account that a request is about.
+//! Accounts, their collaborators (users of other accounts), and the account that a request is
+//! about.
 
 use std::sync::Arc;
 
@@ -36,8 +37,8 @@ impl Service {
         Ok(self.during(flight).within(there))
     }
 
-    /// Lists accounts by number, one more than [`Span::limit`] if there is one. The default account is
-    /// not among them.
+    /// Lists accounts by number, one more than [`Span::limit`] if there is one. The default account
+    /// is not among them.
     ///
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
@@ -76,8 +77,8 @@ impl Service {
     /// more when this is ready, which takes a few seconds in a cluster.
     ///
     /// # Errors
-    /// `forbidden`, `invalid_account`, `precondition_failed`, `limit_reached`, `out_of_range`, or what
-    /// keeps the catalog from being changed.
+    /// `forbidden`, `invalid_account`, `precondition_failed`, `limit_reached`, `out_of_range`, or
+    /// what keeps the catalog from being changed.
     pub async fn put_account(
         &self,
         principal: Principal,
@@ -100,8 +101,8 @@ impl Service {
         broker.put_rights(principal, command).await
     }
 
-    /// Deletes an account that has no topics, queues, schedules and plugins, with its users, teams and
-    /// policies.
+    /// Deletes an account that has no topics, queues, schedules and plugins, with its users, teams
+    /// and policies.
     ///
     /// # Errors
     /// `forbidden`, `account_not_found`, `in_use`, `precondition_failed`, or what keeps the catalog
@@ -121,7 +122,7 @@ impl Service {
         broker.delete_rights(principal, command).await
     }
 
-    /// Lists those who work in the account from other ones, by name.
+    /// Lists the account's collaborators (users of other accounts) by name.
     ///
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
@@ -163,9 +164,9 @@ impl Service {
     /// user.
     ///
     /// # Errors
-    /// `forbidden`, `invalid_name` for a user of this account, `policy_not_found`, `team_not_found`,
-    /// `precondition_failed`, `limit_reached`, `out_of_range`, or what keeps the catalog from being
-    /// changed.
+    /// `forbidden`, `invalid_name` for a user of this account, `policy_not_found`,
+    /// `team_not_found`, `precondition_failed`, `limit_reached`, `out_of_range`, or what keeps the
+    /// catalog from being changed.
     pub async fn put_collaborator(
         &self,
         principal: Principal,
@@ -211,8 +212,8 @@ impl Service {
         self.delete_rights(principal, command).await
     }
 
-    /// Notes what clients of other APIs call the default account. No account may have this number, or
-    /// nobody could tell which of the two they mean.
+    /// Notes what clients of other APIs call the default account. No account may have this number,
+    /// or nobody could tell which of the two they mean.
     ///
     /// # Errors
     /// `invalid_account` when an account has it already.

@@ -15,7 +15,7 @@ pub(crate) fn publish(topology: &Topology, home: GroupId, mut publish: Publish) 
     publish
 }
 
-/// The same of the command that delivers parked events.
+/// The same for the command that delivers parked events.
 pub(crate) fn redrive_parked(
     topology: &Topology,
     home: GroupId,
@@ -29,7 +29,7 @@ pub(crate) fn redrive_parked(
     redrive
 }
 
-/// The same of the command that takes a subscription over events.
+/// The same for the command that advances a subscription's cursor.
 pub(crate) fn advance(topology: &Topology, home: GroupId, mut advance: Advance) -> Advance {
     let mut found = Finder::new(topology, home);
     for event in &advance.events {
@@ -39,7 +39,7 @@ pub(crate) fn advance(topology: &Topology, home: GroupId, mut advance: Advance) 
     advance
 }
 
-/// The same of the command that takes a redo on.
+/// The same for the command that advances a redo.
 pub(crate) fn redo(topology: &Topology, home: GroupId, mut redo: Redo) -> Redo {
     let mut found = Finder::new(topology, home);
     for event in &redo.events {
@@ -49,7 +49,7 @@ pub(crate) fn redo(topology: &Topology, home: GroupId, mut redo: Redo) -> Redo {
     redo
 }
 
-/// The same of the command that ends a transaction.
+/// The same for the command that ends a transaction.
 pub(crate) fn conclude(topology: &Topology, home: GroupId, mut conclude: Conclude) -> Conclude {
     let mut found = Finder::new(topology, home);
     for concluded in &conclude.events {

@@ -100,8 +100,8 @@ impl Service {
         self.put(principal, command).await
     }
 
-    /// The alarm with the names that this account gives to things. It can watch what the account
-    /// has; that of the default account can watch everything.
+    /// The alarm with the names that this account gives to things. An alarm can watch only its
+    /// account's things; an alarm of the default account can watch everything.
     fn own_alarm(&self, mut config: AlarmConfig) -> Result<AlarmConfig, Refusal> {
         if let Some(object) = config.object().filter(|_| config.is_on_broker())
             && !self.account().is_default()
@@ -116,8 +116,8 @@ impl Service {
         Ok(config)
     }
 
-    /// Takes the number of this account off names that somebody asks for. Refuses those of others,
-    /// but in the default account.
+    /// Strips this account's number from a name pattern. Names of other accounts are refused,
+    /// except in the default account.
     fn own_names(&self, names: &mut String) -> Result<(), Refusal> {
         *names = self
             .account()

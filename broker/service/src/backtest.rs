@@ -1,6 +1,6 @@
 //! Compares a plugin version with that of a subscription, on events that the topic keeps. Nothing
-//! is delivered, and the broker stores nothing of a backtest: each is in the memory of the node that
-//! was asked for it, and any node tells of it.
+//! is delivered, and the broker stores nothing of a backtest: each is in the memory of the node
+//! that was asked for it, and any node tells of it.
 
 mod comparison;
 mod run;
@@ -244,7 +244,7 @@ fn one(id: u64, nodes: BTreeMap<u64, Option<Vec<BacktestTask>>>) -> Result<Backt
     Err(Denied::problem("", "backtest_not_found", detail))
 }
 
-/// The subscription with a plugin version. Failures are told and not followed.
+/// The subscription with a plugin version. It parks on failure, so that failures show in the plan.
 pub(crate) fn with_plugin(
     present: &Subscription,
     plugin: Option<PluginBinding>,

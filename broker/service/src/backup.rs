@@ -34,11 +34,12 @@ impl fmt::Debug for Backup {
 }
 
 impl Service {
-    /// Takes a backup of the cluster as it is now. What is read holds up the log, so a node sends
-    /// one at a time.
+    /// Takes a backup of the cluster as it is now. The log cannot be reused while a backup reads
+    /// it, so a node sends one at a time.
     ///
     /// # Errors
-    /// `forbidden`, `overloaded` while another one is sent, or what keeps the groups from answering.
+    /// `forbidden`, `overloaded` while another one is sent, or what keeps the groups from
+    /// answering.
     pub async fn backup(&self, principal: Principal) -> Result<Backup, Denied> {
         self.authorize(principal, Action::Backup, Resource::Cluster)
             .await?;

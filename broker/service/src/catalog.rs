@@ -58,8 +58,8 @@ impl Service {
         Ok(self.ledger().topology())
     }
 
-    /// The catalog as it is on this node, which is right for what a group checks again; a fresh one
-    /// when something is not in it, since that may have been made through another node.
+    /// This node's copy of the catalog, which is enough for commands that a group checks again. If
+    /// `is_there` fails, a fresh catalog: the thing may have been created through another node.
     pub(crate) async fn catalog_with(
         &self,
         is_there: impl Fn(&Topology) -> bool,

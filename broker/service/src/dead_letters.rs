@@ -118,8 +118,8 @@ fn command(
     if let Some(to) = to {
         to_same_kind(queue, to)?;
     }
-    // As deliveries do: to where a queue that moves comes from, which sends it on; or is sent on
-    // from here.
+    // Like deliveries, messages for a moving queue go to its old group, which forwards them. If the
+    // old group is this one, they go to the new group.
     let far = to.filter(|to| to.group != queue.group);
     let group = far.map(|to| match to.delivered_to() {
         group if group != queue.group => group,

@@ -68,7 +68,7 @@ impl Denied {
         done.unwrap_or_else(|_| Err(Self::bug("a task of the broker has panicked")))
     }
 
-    /// The same of a part of a document, which stands at `pointer`.
+    /// Prefixes the error's pointers with `pointer`, the place of the checked part in its document.
     #[must_use]
     pub fn below(self, pointer: &str) -> Self {
         match self {

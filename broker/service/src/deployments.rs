@@ -1,5 +1,5 @@
-//! Changes of the plugin of a subscription: at once, for a share of the events or beside the present
-//! one first, and the way back.
+//! Changes of the plugin of a subscription: at once, for a share of the events or beside the
+//! present one first, and the way back.
 
 mod history;
 mod watch;
@@ -197,7 +197,7 @@ fn because(reason: Option<String>) -> Cause {
     }
 }
 
-/// Refuses to change what a plugin remembers while the next one makes its state of that.
+/// Refuses to change a plugin's state while the next plugin migrates it.
 pub(crate) fn check_rest(config: &SubscriptionConfig) -> Result<(), Denied> {
     let Some(PluginBinding { name, version, .. }) = config.migration() else {
         return Ok(());
@@ -273,7 +273,8 @@ fn check_no_other_canary(
 /// The plugin of a subscription, and its canary.
 type Plugins = (Option<PluginBinding>, Option<Canary>);
 
-/// The plugin from before a deployment. That of a canary has gone on beside it.
+/// The plugin from before a deployment. For a canary, that is the plugin that kept running beside
+/// it.
 fn before(all: &[Deployment], which: Which) -> Result<Option<PluginBinding>, Denied> {
     let place = history::place(all, which)?;
     if all[place].canary.is_some() {

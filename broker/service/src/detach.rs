@@ -1,4 +1,4 @@
-//! What leads to a queue, and how it is taken away.
+//! Finds the subscriptions and dead-letter rules that refer to a queue, and removes them.
 
 use std::sync::Arc;
 
@@ -28,8 +28,8 @@ impl Service {
         Ok(sources(&topology, &catalog::queue(&topology, queue)?.name))
     }
 
-    /// Deletes a queue with everything in it, after what keeps it: subscriptions, and settings for
-    /// dead letters. Whoever asks must have the rights for all of that.
+    /// Deletes a queue with everything in it. First removes the subscriptions and dead-letter rules
+    /// that refer to it. Whoever asks must have the rights for all of that.
     ///
     /// # Errors
     /// `queue_not_found`, `in_use` when something leads to other places as well, or what keeps the

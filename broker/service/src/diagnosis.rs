@@ -63,7 +63,7 @@ impl Service {
         let question = Query::Peek {
             queue: queue.id,
             states: States {
-                // What an endpoint has not taken rests before the next try.
+                // A message whose push failed is delayed until the next try.
                 delayed: queue.settings.config.push.is_some(),
                 ..States::ALL
             },

@@ -40,7 +40,7 @@ pub struct Options {
     pub delay_ms: Option<u64>,
 }
 
-/// How a topic or queue knows an event again.
+/// How a topic or queue recognizes duplicate events.
 #[derive(Clone, Copy)]
 pub(crate) struct Recognition {
     /// For how long, in milliseconds; 0 is not at all.
@@ -52,7 +52,7 @@ pub(crate) struct Recognition {
 }
 
 impl Recognition {
-    /// How a queue knows events again.
+    /// How a queue recognizes duplicates.
     pub(crate) fn of_queue(config: &QueueConfig) -> Self {
         Self {
             window_ms: config.deduplication_seconds * 1_000,
@@ -61,7 +61,7 @@ impl Recognition {
         }
     }
 
-    /// How a topic knows events again.
+    /// How a topic recognizes duplicates.
     pub(crate) fn of_topic(config: &TopicConfig) -> Self {
         Self {
             window_ms: config.deduplication_seconds * 1_000,
@@ -91,11 +91,10 @@ impl Recognition {
 }
 
 impl Options {
-    /// What is asked for one event. What the event asks for itself counts before what its request
-    /// asks for.
+    /// The options of one event. The event's own attributes win over the options of its request.
     pub(crate) fn of(self, event: &Event, known: Recognition) -> EventOptions {
         let window_ms = known.window_ms;
-        // What the broker publishes under a key of its own is new each time, whatever it says.
+        // Events that the broker publishes under its own key are not deduplicated by content or id.
         let key = known.key(event).filter(|_| self.window_ms.is_none());
         EventOptions {
             delay_ms: self.delay_ms,
@@ -114,8 +113,8 @@ pub(crate) fn key_of(kind: &str, text: &[u8]) -> DeduplicationKey {
     }
 }
 
-/// The deduplication id that SQS gives data without one: SHA-256 in hex digits. So the two know each
-/// other again.
+/// The deduplication id that SQS gives data without one: SHA-256 in hex digits. So an event without
+/// an id and one with this id are duplicates.
 fn content_id(data: &[u8]) -> Vec<u8> {
     let digest = <[u8; 32]>::from(Sha256::digest(data));
     digest::Digest(digest).to_string().into_bytes()
@@ -241,7 +240,7 @@ pub(crate) fn outlives(queue: &Queue, delay_ms: Option<u64>) -> Option<Denied> {
     Some(Denied::problem("/deliverat", "out_of_range", detail))
 }
 
-/// An event has so many bytes, and may have fewer.
+/// The refusal of an event that has `bytes` bytes, where the limit is `most`.
 pub(crate) fn too_large(bytes: usize, most: usize) -> Denied {
     let detail = format!("the event has {bytes} bytes, and may have {most}");
     Denied::problem("", "message_too_large", detail)

@@ -174,8 +174,9 @@ impl Teller<'_> {
         }
     }
 
-    /// Tells what the subscriptions of each topic decided, from topic to topic as the event went. Of
-    /// those that decided nothing, the filter refused the event; `tells_filtered` says whom to name.
+    /// Tells what the subscriptions of each topic decided, from topic to topic as the event went.
+    /// Of those that decided nothing, the filter refused the event; `tells_filtered` says whom to
+    /// name.
     async fn tell_stops(
         &mut self,
         revision: Revision,

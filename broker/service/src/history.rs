@@ -93,8 +93,8 @@ impl Service {
         })
     }
 
-    /// Tells what things look like at this moment, as this node knows them. What does not exist is
-    /// refused at the first look, and `None` at others: then it was deleted in between.
+    /// Tells what things look like at this moment, as this node knows them. An object that does not
+    /// exist is an error at the first look. Later it gives `None`: it was deleted in between.
     ///
     /// # Errors
     /// `too_many_objects`, `invalid_object`, `forbidden`, `queue_not_found` and the like, or what

@@ -65,7 +65,7 @@ impl Service {
         if until > now {
             return Ok(until);
         }
-        // Asked before any subscription goes: a queue that stays must go on to get its events.
+        // Checked before any subscription is deleted: a queue that stays must keep getting events.
         let topology = self.fresh().await?;
         let known = topology.queues.get(&queue.name);
         let unchanged = Precondition {
@@ -90,7 +90,7 @@ impl Service {
         Ok(now.plus_ms(TRY_AGAIN_MS))
     }
 
-    /// Notes that somebody wants messages of a queue that has none, if the queue has to know.
+    /// Records an empty receive as a use of the queue, if the queue has `idle_seconds`.
     pub(crate) async fn note_use(&self, queue: &Queue) {
         if queue.settings.config.idle_seconds.is_none() {
             return;

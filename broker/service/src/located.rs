@@ -1,9 +1,10 @@
-//! Finds a queue in whatever group it is, again while it moves.
+//! Finds the group of a queue, and retries while the queue moves.
 //!
 //! The catalog of this node may be behind: a queue that was deleted and made again has another
 //! number by now. And a queue that moves is in no group for a moment: the one that it leaves serves
-//! it no more, the other one does not yet. What a group refuses for that was not done, and is tried
-//! again with a fresh catalog, which alone says that there is no queue of a name.
+//! it no more, the other one does not yet. A request that is refused for either reason had no
+//! effect, and is retried with a fresh catalog. Only that catalog can say that the queue does not
+//! exist.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -46,7 +47,7 @@ impl Service {
                 Ok(done) => return Ok(done),
                 // The groups know its id alone.
                 Err(Refusal::QueueMoving(_)) => moving(name),
-                // The catalog knows it, or did: then the next one says that it is gone.
+                // Treated as a move. If the queue was deleted, the fresh catalog will say so.
                 Err(Refusal::QueueNotFound(it)) if it == id => moving(name),
                 Err(refusal) => refusal,
             };
@@ -69,7 +70,7 @@ impl Service {
     }
 }
 
-/// The refusal of what is on the way with the queue of this name.
+/// The refusal `queue_moving` for the queue of this name.
 pub(crate) fn moving(name: &str) -> Refusal {
     Refusal::QueueMoving(name.to_owned().into())
 }

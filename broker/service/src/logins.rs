@@ -109,7 +109,7 @@ impl Service {
         self.authority().tell_of_changes();
     }
 
-    /// Who has logged in so, if this node knows that it counts.
+    /// The principal of a login, if this node knows that the login is valid.
     #[must_use]
     pub fn known_login(&self, id: LoginId) -> Option<Who> {
         let is_good = self.is_good_login(&self.whole(), id);

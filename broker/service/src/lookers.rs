@@ -9,7 +9,7 @@ use crate::{Denied, Principal, Service};
 /// Most streams of one user: others find room, whatever somebody does.
 const OF_A_USER_MAX: usize = limit::LIVE_STREAMS_MAX / 2;
 
-/// Who looks: a name for each stream of a user, and none for those who need no policies.
+/// One entry for each open stream: the user's name, or `None` for a caller who is no user.
 #[derive(Debug, Default)]
 pub(crate) struct Lookers(Mutex<Vec<Option<String>>>);
 
@@ -37,7 +37,7 @@ impl Drop for Looking {
 }
 
 impl Service {
-    /// Lets one more client look again and again.
+    /// Takes a place for one more stream of figures or tasks.
     ///
     /// # Errors
     /// `too_many_streams`.

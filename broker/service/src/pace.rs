@@ -14,7 +14,7 @@ pub struct Pace {
     interval: Option<Duration>,
     /// When the next one may go.
     next: Instant,
-    /// Within what time it may be made up for what was not used.
+    /// How much unused time may be saved up for a burst.
     burst: Duration,
 }
 
@@ -29,7 +29,7 @@ impl Pace {
         }
     }
 
-    /// At most so many a second, and at once as well.
+    /// At most so many a second, with a burst of the same number.
     pub(crate) fn of_seconds(per_second: u32) -> Self {
         let (now, burst) = (Instant::now(), Duration::from_secs(1));
         Self {

@@ -386,7 +386,7 @@ impl Service {
         let (mut next, mut is_last) = (found.next, false);
         for ((sequence, mut plan), due) in sequences.into_iter().zip(plans).zip(due) {
             if is_last {
-                // The plugin remembers: behind a failure it was asked in vain.
+                // The plugin is stateful: its plans for events after a failure are discarded.
                 next = Some(sequence - 1);
                 break;
             }
@@ -399,8 +399,8 @@ impl Service {
             redriven.push(event);
             payloads.extend(bodies);
         }
-        // The next request begins with the event that had no room, unless the event had this one
-        // for itself.
+        // The next request begins with the event that had no room, unless that event was the first
+        // of this request: then it is skipped.
         redriven.retain(|event| full_at.is_none_or(|at| event.sequence < at));
         let (passed_over, next) = match full_at {
             None => (0, next),

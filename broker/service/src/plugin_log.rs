@@ -133,7 +133,7 @@ fn merge(query: &LogQuery, now: Timestamp, logs: BTreeMap<u64, Option<NodeLog>>)
     match before {
         None => drop(lines.drain(..lines.len().saturating_sub(limit))),
         Some(_) => {
-            // Whoever goes on begins with the first line of a node that found no place.
+            // For each node, the next page begins with its first line that did not fit.
             for (node, line) in lines.drain(limit.min(lines.len())..).rev() {
                 next.nodes.insert(node, line.at_us - 1);
             }

@@ -10,8 +10,8 @@ use crate::Denied;
 pub enum Tag {
     /// Any version: the thing exists.
     Any,
-    /// Any version, also of a queue whose name differs in the case of letters alone. It stands alone
-    /// in [`Precondition::matches_none`].
+    /// Any version, also of a queue whose name differs in the case of letters alone. It stands
+    /// alone in [`Precondition::matches_none`].
     Like,
     /// This version.
     Version(Revision),
@@ -37,8 +37,8 @@ impl Precondition {
         self.matches_none.iter().any(|tag| tag.is(Some(present)))
     }
 
-    /// The same as the catalog checks it again, for a thing whose version is `present` if it
-    /// exists.
+    /// The condition in the form that the catalog checks again, for a thing whose version is
+    /// `present` if it exists.
     pub(crate) fn expect(&self, present: Option<Revision>) -> Result<Expect, Denied> {
         let failed = || Err(Refusal::PreconditionFailed(present).into());
         if !self.matches_none.is_empty() {

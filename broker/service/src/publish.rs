@@ -34,7 +34,7 @@ pub struct EventResult {
 }
 
 impl EventResult {
-    /// What an outcome says of an event.
+    /// Converts the outcome that the state machine gave for an event.
     pub(crate) fn of(result: Result<Accepted, Refusal>) -> Self {
         Self {
             result: result.map_err(Denied::from),
@@ -73,13 +73,13 @@ impl Published {
 /// Where each event of a request stands.
 #[derive(Debug)]
 pub(crate) enum Slot {
-    /// It goes on, as the n-th of those that do.
+    /// The event passed the checks. The number is its index in `Going`.
     Going(usize),
     /// It is refused.
     Refused(Refused),
 }
 
-/// The events of a request that go on.
+/// The events of a request that passed the checks so far.
 #[derive(Debug)]
 pub(crate) struct Going {
     pub(crate) events: Arc<[Event]>,
@@ -97,7 +97,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Parts what goes on from what is refused, and remembers the order.
+    /// Separates the events that passed the checks from the refused ones, and keeps their order.
     pub(crate) fn sort(events: Vec<Result<Taken, Refused>>) -> Self {
         let mut going = Vec::with_capacity(events.len());
         let mut stored = Vec::with_capacity(events.len());
@@ -139,8 +139,8 @@ impl Service {
         Ok(Arc::clone(&catalog::topic(&topology, name)?.topic))
     }
 
-    /// Publishes events to a topic. `explain` asks what each subscription did; what plans take of
-    /// memory is added to `permit`.
+    /// Publishes events to a topic. `explain` asks what each subscription did. The memory that the
+    /// plans take is added to `permit`.
     ///
     /// # Errors
     /// When nothing of the request was accepted for a reason that holds for all events, or when the
@@ -169,7 +169,7 @@ impl Service {
     ) -> Result<Published, Denied> {
         self.take_bytes(events.iter().flatten())?;
         let config = &topic.settings.config;
-        // Events that a plugin admits are judged behind it, as late as they are planned.
+        // With an admission plugin, the topic's rules are checked later, after the plugin has run.
         let is_judged = config.admission.is_none();
         let taken = |event: Incoming| match is_judged {
             true => event.taken_by(config),
@@ -218,7 +218,7 @@ impl Service {
         }
     }
 
-    /// What the request came to before.
+    /// The results of an earlier request with the same idempotency key, if there was one.
     async fn recalled(
         &self,
         topic: &Topic,

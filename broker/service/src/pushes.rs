@@ -44,8 +44,8 @@ impl Service {
         })
     }
 
-    /// The queues with such a configuration whose group this node leads, among those that the broker
-    /// tends ([`QueueConfig::is_tended`]).
+    /// The queues with such a configuration whose group this node leads, among those that the
+    /// broker tends ([`QueueConfig::is_tended`]).
     pub(crate) fn led(
         &self,
         scope: &PushScope,

@@ -36,12 +36,12 @@ pub struct Received {
     pub messages: Vec<Message>,
     /// About how many bytes the answer has.
     pub bytes: usize,
-    /// The room for them; none when there is no message.
+    /// The memory reserved for the answer; none when there is no message.
     pub charge: Option<Charge>,
 }
 
-/// What a receive got, and where. Dropped before the messages are handed out, since the client went
-/// away, it gives them back.
+/// The messages that a receive leased. If this is dropped before they are handed out, because the
+/// client went away, they are returned to the queue.
 struct Leased {
     service: Service,
     group: GroupId,
@@ -78,8 +78,8 @@ impl Service {
         self.receive_with(nonce, principal, queue, request, left)
     }
 
-    /// The same for an attempt that has a name: if an earlier request of this name has leased
-    /// messages that nobody has settled, it gives those.
+    /// Like `receive`, for a named attempt. If an earlier request with this name leased messages
+    /// that are not settled yet, those messages are returned again.
     ///
     /// # Errors
     /// As [`Service::receive`].
@@ -107,7 +107,8 @@ impl Service {
             .await
     }
 
-    /// Users get nothing any more once they may not receive. What has no such end is not boxed.
+    /// Ends a user's receive as soon as the user loses the right to receive. Other principals
+    /// cannot lose it, so their future is not boxed.
     fn receive_with<L: Future<Output = ()>>(
         &self,
         nonce: u64,
@@ -215,8 +216,8 @@ impl Service {
         Ok(messages)
     }
 
-    /// The messages with their events, for which room is made first. What finds no room is back in
-    /// its queue before that is told.
+    /// Reserves memory for the messages and reads their events. If that fails, the messages are
+    /// returned to the queue before the error is reported.
     async fn hand_out(&self, mut leased: Leased) -> Result<Received, Denied> {
         let filled = self.fill(leased.group, &mut leased.messages).await;
         let messages = std::mem::take(&mut leased.messages);

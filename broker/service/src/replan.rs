@@ -77,7 +77,7 @@ pub(crate) fn delay_until(plan: &mut Plan, due: Option<Timestamp>, now: Timestam
     }
 }
 
-/// Whether nothing that a plugin remembers of the event holds.
+/// Whether the plan failed, so that the plugin's state changes for the event are discarded.
 pub(crate) fn failed(plan: &Plan) -> bool {
     plan.has_failed || plan.rejection.is_some()
 }

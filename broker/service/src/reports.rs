@@ -1,8 +1,8 @@
 //! What nodes tell of themselves, gathered by each of them.
 //!
-//! Every node asks all others, so each can say how the cluster does, and a new leader of the catalog
-//! knows the past that its alarms look at. What nodes count is added up here as it grows: a node
-//! that restarts begins at 0, and one that is silent for a while has counted on.
+//! Every node asks all others, so each can say how the cluster does, and a new leader of the
+//! catalog knows the past that its alarms look at. What nodes count is added up here as it grows: a
+//! node that restarts begins at 0, and one that is silent for a while has counted on.
 
 mod receivers;
 mod topics;
@@ -66,7 +66,7 @@ struct Gathered {
     recent: BTreeMap<String, PluginFigures>,
     receivers: Receivers,
     topics: Topics,
-    /// The revision of the catalog when things were sought that are gone.
+    /// The revision of the catalog at which deleted things were last forgotten.
     revision: Option<Revision>,
     /// How much alarms look at, as of that revision.
     alarm_fill: u64,
@@ -321,8 +321,8 @@ fn led(group: GroupId, report: &Report, before: Option<&Report>) -> Option<Group
     })
 }
 
-/// What a plugin did up to now, with its shares of what it did since the last look but one: a sample
-/// is taken at every other look, and must miss nothing.
+/// What a plugin did up to now, with its ratios over the last two intervals: a sample is taken at
+/// every other look, and must miss nothing.
 fn with_shares(
     before: PluginFigures,
     more: PluginFigures,

@@ -14,8 +14,8 @@ impl Service {
     /// Shows the policy of a queue or topic, for whoever may see that.
     ///
     /// # Errors
-    /// `forbidden`, `queue_not_found`, `topic_not_found`, `policy_not_found`, or what keeps the node
-    /// from telling.
+    /// `forbidden`, `queue_not_found`, `topic_not_found`, `policy_not_found`, or what keeps the
+    /// node from telling.
     pub async fn resource_policy(
         &self,
         principal: Principal,
@@ -40,8 +40,8 @@ impl Service {
             .await
     }
 
-    /// Sets the policy of a queue or topic. What was taken away counts nowhere any more when this is
-    /// ready, which takes a few seconds in a cluster.
+    /// Sets the policy of a queue or topic. No node honours the withdrawn rights once this returns,
+    /// which takes a few seconds in a cluster.
     ///
     /// # Errors
     /// `forbidden`, `queue_not_found`, `topic_not_found`, what is wrong with the policy,

@@ -61,7 +61,7 @@ impl Room {
         }
     }
 
-    /// Refuses what would have to wait: asked before something is done whose answer finds no room.
+    /// Fails if no room is free. Called before doing work whose answer would find no room.
     ///
     /// # Errors
     /// `overloaded`.
@@ -216,8 +216,8 @@ pub(crate) fn answer_bytes(places: impl Iterator<Item = PayloadRef>) -> usize {
     bytes.sum::<usize>() + FRAME_BYTES
 }
 
-/// Cuts a list where its events pass [`limit::RECEIVE_BYTES_MAX`], the first apart; tells whether
-/// it did.
+/// Cuts a list where its events pass [`limit::RECEIVE_BYTES_MAX`], but always keeps the first item.
+/// Returns whether the limit was passed.
 pub(crate) fn cut<T>(items: &mut Vec<T>, place: impl Fn(&T) -> PayloadRef) -> bool {
     let mut bytes = 0;
     let mut fits = |item: &T| {

@@ -24,15 +24,15 @@ const PATTERN_BYTES_MAX: usize = 1024 * 1024;
 /// Past them the data breaks the schema: a worst case takes about a millisecond.
 const PATTERN_STEPS_MAX: usize = 10_000;
 
-/// Data up to this size has all its errors told; larger data the first alone, since all are
-/// collected before any can be read.
+/// All errors are reported for data up to this size. Larger data gets only the first error, because
+/// the validator collects all errors before it yields any.
 const DATA_WITH_ALL_ERRORS_BYTES_MAX: usize = 64 * 1024;
 
-/// Data of one request up to this size, in bytes, is checked where it came in; more of it off the
+/// Data of one request up to this size, in bytes, is checked inline. More is checked off the
 /// threads that serve connections.
 const HERE_BYTES_MAX: usize = 32 * 1024;
 
-/// The same of the bytes of the data times those of the schema: so often may a schema look at data.
+/// The same limit for the product of data bytes and schema bytes, which bounds the work of a check.
 const HERE_WORK_MAX: usize = 1 << 23;
 
 /// Up to so many bytes of data times bytes of the schema, a schema without references cannot look
@@ -43,8 +43,8 @@ const SURE_WORK_MAX: usize = 1 << 28;
 /// million times take a tenth of a second.
 const LOOKS_MAX: (usize, usize) = (1_000_000, 16);
 
-/// The same for wrong data whose errors are told with their places. These take much longer, and all
-/// of them are in memory.
+/// The same for invalid data whose errors are reported with their locations. Collecting errors
+/// takes much longer, and all of them are held in memory.
 const LOOKS_WITH_ERRORS_MAX: (usize, usize) = (5_000, 2);
 
 /// The code of data and configurations that break their schema.
@@ -110,7 +110,7 @@ impl Schemas {
             .write()
             .unwrap_or_else(PoisonError::into_inner);
         cache.insert(topic.id, (topic.settings.version, Arc::clone(&compiled)));
-        // Topics that are gone leave before they are many; those of other accounts stay.
+        // Evicts deleted topics. The whole catalog is used, so that other accounts' topics stay.
         let whole = topology.whole.as_ref();
         let topology = whole.map_or(topology, |whole| &whole.topology);
         if cache.len() > topology.topics.len() {
@@ -181,7 +181,7 @@ fn compile(schema: Value) -> Result<Schema, Problem> {
         Problem::new(error.instance_path().as_str(), INVALID, detail)
     });
     let validator = compiled?;
-    // Where there is nothing to go on to, references must come to an end.
+    // `null` has no children to descend into, so a reference cycle shows up as too many looks.
     if has_references && references::looks(&schema, &Value::Null, LOOKS_MAX.0).is_none() {
         let detail = "references lead from a subschema back to it, or to too many others, for one \
                       place of the data";
@@ -259,8 +259,7 @@ fn unknown_draft(keywords: &Map<String, Value>, pointer: &str) -> Option<Problem
 }
 
 impl Schema {
-    /// Whether data of so many bytes is checked so soon that a thread can wait for it which serves
-    /// connections.
+    /// Whether data of this size is checked fast enough for a thread that serves connections.
     pub(crate) fn is_quick(&self, bytes: usize) -> bool {
         !self.is_slow && bytes <= HERE_BYTES_MAX && self.work(bytes) <= HERE_WORK_MAX
     }

@@ -76,7 +76,8 @@ impl Service {
 }
 
 impl Sending<'_> {
-    /// Sends what goes on to the queue where it is: one result an event of the request.
+    /// Commits the events that passed the checks in the queue's current group. Returns one result
+    /// for each event of the request.
     async fn commit(self, queue: Arc<Queue>) -> Answered<Vec<EventResult>> {
         let config = &queue.settings.config;
         let window_ms = config.deduplication_seconds * 1_000;
@@ -117,9 +118,9 @@ impl Sending<'_> {
         }
     }
 
-    /// What the request came to before, where that must be asked before a command is made: in the
-    /// group that the queue leaves, whose keys are handed over last; and where the queue is, if
-    /// nothing of the request goes on.
+    /// The earlier results of the request, in the two cases where the command cannot find them. A
+    /// moving queue hands its keys over last, so its old group is asked. If all events were
+    /// refused, there is no command, so the current group is asked.
     async fn recalled(
         &self,
         queue: &Queue,
@@ -149,7 +150,7 @@ impl Sending<'_> {
     }
 }
 
-/// What the queue must know of each event; nothing when that is nothing.
+/// The marks that the queue needs for each event. Empty if no event has any.
 fn marks(events: &[Event], kind: QueueKind) -> Vec<Marks> {
     let marks = events.iter().map(|event| kind.marks(event, ""));
     let marks: Vec<_> = marks.collect();

@@ -106,8 +106,8 @@ struct Parts {
 }
 
 impl Service {
-    /// The service over `ledger`, with `router` to ask where events go and `watch` for the past. What it counts is added to
-    /// `registry`.
+    /// The service over `ledger`, with `router` to ask where events go and `watch` for the past.
+    /// Its metrics are added to `registry`.
     #[must_use]
     pub fn new(
         ledger: Arc<dyn Ledger>,

@@ -133,8 +133,8 @@ impl Service {
         Ok(settled)
     }
 
-    /// Settles receipts; those whose entries are still on their way to another group again, for a
-    /// while.
+    /// Settles receipts. Those whose entries are still moving to another group are retried for up
+    /// to `MOVE_MAX`.
     async fn settle_all(
         &self,
         queue: &str,
@@ -147,7 +147,8 @@ impl Service {
         loop {
             let settled = match self.settle_once(queue, &open, settling).await {
                 Ok(settled) => settled,
-                // Some of it is done, which must be told.
+                // An earlier attempt may have settled some receipts, and the caller must learn
+                // that.
                 Err(_) if attempt > 0 => {
                     all.failed
                         .extend(open.iter().map(|(place, _)| (*place, moving(queue))));

@@ -1,9 +1,9 @@
-//! What an account sees of the broker, and what it can reach: this seam is the only place where names
-//! of accounts are made full or short.
+//! What an account sees of the broker, and what it can reach: this seam is the only place where
+//! names of accounts are made full or short.
 //!
-//! A [`Space`] stands between the verbs of the service and the two seams of the model. The verbs work
-//! with names as the account says them. What they commit gets full names, and what they read shows the
-//! things of the account alone: a verb cannot find anything else, whatever it looks for.
+//! A [`Space`] stands between the verbs of the service and the two seams of the model. The verbs
+//! work with names as the account says them. What they commit gets full names, and what they read
+//! shows the things of the account alone: a verb cannot find anything else, whatever it looks for.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -92,8 +92,8 @@ impl Space {
         version
     }
 
-    /// Turns what a request names of the account's catalog into what stands for it in the whole one:
-    /// what is counted and logged has full names, and each topic is made ready once.
+    /// Replaces the account's view of the topology, route and subscriptions with those of the whole
+    /// catalog. So metrics and logs have full names, and each topic is prepared only once.
     fn whole(
         &self,
         topology: &mut Arc<Topology>,

@@ -1,7 +1,7 @@
 //! How many bytes an account holds, where that has a limit.
 //!
-//! Each node adds up the figures that it has anyway, once a second. So no event waits for a count, and
-//! those of one second can go past the limit.
+//! Each node adds up the figures that it has anyway, once a second. So no event waits for a count,
+//! and those of one second can go past the limit.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

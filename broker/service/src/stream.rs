@@ -18,8 +18,7 @@ const SILENT_SECONDS_MAX: u32 = 15;
 /// Most messages that come at once.
 const MESSAGES_AT_ONCE_MAX: u32 = 100;
 
-/// The shortest and the longest pause before it is asked again whether the client has settled
-/// something.
+/// The shortest and the longest pause between two checks whether the client has settled messages.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
 
 /// What is asked of a stream.
@@ -47,7 +46,7 @@ pub struct MessageStream {
 }
 
 impl Service {
-    /// Begins a stream: whatever is wrong with the request is told before.
+    /// Begins a stream. An invalid request is refused here, before the answer starts.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `too_many_streams`, or what keeps the
@@ -131,7 +130,7 @@ impl MessageStream {
             return Ok(Some(first));
         }
         if self.request.acks {
-            // Whoever asks for more has got rid of what came before.
+            // The caller asks for more only after it has passed on the previous messages.
             self.ack().await?;
         }
         let until = Instant::now() + Duration::from_secs(SILENT_SECONDS_MAX.into());

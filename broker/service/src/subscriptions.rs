@@ -102,8 +102,8 @@ impl Service {
             .await
     }
 
-    /// The same, with the reason for another plugin. Its answers were checked before, or it is on
-    /// its way back, which nothing must keep it from.
+    /// Like `put_subscription`, with the cause of a plugin change and without the purity check. The
+    /// plugin was checked before, or this is a rollback, which nothing may block.
     pub(crate) async fn change_subscription(
         &self,
         principal: Principal,

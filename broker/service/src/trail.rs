@@ -70,7 +70,8 @@ impl Service {
         Ok(())
     }
 
-    /// Refuses what is not there: nobody fills the trail with names that mean nothing.
+    /// Refuses a resource that does not exist, so that nobody can fill the trail with made-up
+    /// names.
     async fn check_there(&self, resource: Resource<'_>) -> Result<(), Denied> {
         match resource {
             Resource::Queue(name) => {

@@ -122,7 +122,7 @@ impl Service {
         };
         let data = holder.data.bytes();
         let held: Option<Held<'_>> = serde_json::from_slice(&data).ok();
-        // Anybody who may send to the queue can write an event that looks like one.
+        // Anybody who may send to the queue can forge an event that looks like a transaction.
         let is_own = |held: &Held<'_>| {
             let counts = 1..=limit::TRANSACTION_EVENTS_MAX;
             holder.kind == KIND && counts.contains(&held.messages.len())
@@ -145,8 +145,8 @@ impl Service {
     /// Drops a transaction. Asked again, it answers the same.
     ///
     /// # Errors
-    /// `transaction_not_found`, `transaction_closed` after a commit, or what keeps the queue's group
-    /// from answering.
+    /// `transaction_not_found`, `transaction_closed` after a commit, or what keeps the queue's
+    /// group from answering.
     pub async fn roll_back_transaction(
         &self,
         principal: Principal,

@@ -40,8 +40,9 @@ impl Service {
     /// Runs a plugin version on the events of a trial: all at once, and again one by one.
     ///
     /// # Errors
-    /// `plugin_not_found`, `invalid_version`, what is wrong with the trial, `plugin_refused_config`,
-    /// `out_of_range` when it takes too long, or what keeps the plugin from being run.
+    /// `plugin_not_found`, `invalid_version`, what is wrong with the trial,
+    /// `plugin_refused_config`, `out_of_range` when it takes too long, or what keeps the plugin
+    /// from being run.
     pub async fn try_plugin(
         &self,
         principal: Principal,

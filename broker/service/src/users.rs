@@ -20,7 +20,7 @@ use crate::access::{Action, Resource, There, Who, enabled, may_user, token};
 use crate::ask::Kept;
 use crate::{Denied, Identity, Precondition, Principal, Put, Service, Span, Subject, catalog};
 
-/// Who asks, for those who are not sure.
+/// The identity of the caller.
 #[derive(Clone, Debug, Default)]
 pub struct Me {
     /// The account that this one comes from.
@@ -127,8 +127,8 @@ impl Service {
         Ok(user.is_some_and(|user| may_user(&whole, user, &deed, There::IsAsked)))
     }
 
-    /// Creates, changes or confirms a user. What was taken away counts nowhere any more when this
-    /// is ready, which takes a few seconds in a cluster.
+    /// Creates, changes or confirms a user. No node honours the withdrawn rights once this returns,
+    /// which takes a few seconds in a cluster.
     ///
     /// # Errors
     /// `forbidden`, `policy_not_found`, `precondition_failed`, `limit_reached`, `out_of_range`, or
@@ -156,7 +156,7 @@ impl Service {
         .await
     }
 
-    /// Deletes a user with all keys. None of them counts anywhere when this is ready.
+    /// Deletes a user with all keys. No node accepts them once this returns.
     ///
     /// # Errors
     /// `forbidden`, `user_not_found`, `precondition_failed`, or what keeps the catalog from being
@@ -220,7 +220,7 @@ impl Service {
         Ok(NewKey { key, secret })
     }
 
-    /// Deletes a key. It counts nowhere when this is ready.
+    /// Deletes a key. No node accepts it once this returns.
     ///
     /// # Errors
     /// `forbidden`, `key_not_found`, or what keeps the catalog from being changed.
@@ -335,7 +335,7 @@ impl Service {
         Ok(())
     }
 
-    /// Changes who may do what. Old rights count nowhere any more when this is ready.
+    /// Changes who may do what. No node honours the old rights once this returns.
     pub(crate) async fn put_rights<T: Kept>(
         &self,
         principal: Principal,
@@ -350,7 +350,7 @@ impl Service {
         Ok(put)
     }
 
-    /// The same of what is deleted.
+    /// Like `put_rights`, for a deletion.
     pub(crate) async fn delete_rights(
         &self,
         principal: Principal,

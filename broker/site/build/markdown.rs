@@ -266,7 +266,7 @@ fn anchor(title: &str) -> String {
     kept.collect()
 }
 
-/// The text with what HTML knows written otherwise.
+/// The text with the special characters of HTML escaped.
 pub(crate) fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -287,7 +287,7 @@ fn breakable(code: &str) -> String {
     code.replace(' ', " <wbr>").replace(',', ",<wbr>")
 }
 
-/// Commands whose comments stand back.
+/// Shell commands as HTML, with their comments in `<i>`.
 fn with_comments(commands: &str) -> String {
     let lines = commands.split('\n').map(|line| {
         let start = match line.starts_with("# ") {

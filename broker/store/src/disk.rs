@@ -1,8 +1,8 @@
 //! The file operations of log and identity: the standard library's, or under `cfg(simulation)`
 //! those of a disk in memory.
 //!
-//! A switch at compile time and not a trait: the real broker calls what it always called, and
-//! nothing is to be carried through its types.
+//! A switch at compile time and not a trait: the real broker calls the system directly, and its
+//! types need no generic parameter.
 
 #[cfg(not(simulation))]
 mod real {

@@ -57,7 +57,7 @@ pub struct Greeted {
     stream: Stream,
     /// The answer to the hello.
     pub welcome: Bytes,
-    /// Why the connection is not encrypted, although this side would have.
+    /// Why the connection is not encrypted, although this side tried to encrypt it.
     pub unencrypted: Option<String>,
 }
 
@@ -219,8 +219,8 @@ impl Waiting {
     }
 }
 
-/// A request that was sent. Dropping it tells the peer that nobody waits any more, if it was asked
-/// to.
+/// A request that was sent. If it was sent with `cancels`, dropping it cancels the request at the
+/// peer.
 #[derive(Debug)]
 pub struct Sent {
     id: u64,

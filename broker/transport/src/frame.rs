@@ -1,10 +1,10 @@
 //! Frames: what goes over a connection.
 //!
 //! ```text
-//! frame  = length of body: u32 | kind: u8 | request id: u64 | crc32c of all before and of the body: u32 | body
+//! frame  = length of body: u32 | kind: u8 | request id: u64
+//!        | crc32c of all before and of the body: u32 | body
 //! ```
-//! Numbers begin with their highest byte. So a hello begins with 0, and a handshake of TLS never
-//! does.
+//! Numbers are big-endian. So a hello begins with 0, and a handshake of TLS never does.
 //!
 //! The length is checked against a limit before anything is allocated, and the buffer grows with
 //! what has arrived, so a length that lies costs nothing. Large parts of a body are sent from where
@@ -227,7 +227,7 @@ impl Parts {
         }
     }
 
-    /// Writes some of it, in one system call where the socket can; how much is left.
+    /// Writes some bytes, in one system call where the socket can. Returns how many are left.
     pub(crate) async fn write_some<W: AsyncWrite + Unpin>(
         &mut self,
         writer: &mut W,

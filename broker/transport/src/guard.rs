@@ -18,7 +18,7 @@ impl<T: AsyncRead + AsyncWrite + fmt::Debug + Send + Unpin> Duplex for T {}
 /// A connection whose bytes are encrypted on their way.
 pub type Secured = Box<dyn Duplex>;
 
-/// What two nodes agree on, when they have.
+/// The future of a handshake between two nodes.
 pub type Handshake<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
 /// Encrypts connections between nodes, and knows who is at the other end.

@@ -51,13 +51,14 @@ pub trait Admission: Send + Sync + 'static {
     /// Answers the requests of one peer.
     type Handler: Handler;
 
-    /// Decides about a peer that says `hello`; nothing at all if it does not speak this protocol.
+    /// Decides whether a peer may come in. `hello` is empty if the peer does not speak this
+    /// protocol.
     ///
     /// # Errors
     /// The refusal, in words for the other side.
     fn admit(&self, caller: &Caller, hello: &[u8]) -> Result<Admitted<Self::Handler>, String>;
 
-    /// Hears of a peer that was not let as far as its hello, and why.
+    /// Called when a peer is rejected before its hello, with the reason.
     fn turned_away(&self, from: SocketAddr, reason: &str);
 
     /// Hears of trouble with the port, in words for an operator.
@@ -204,8 +205,8 @@ async fn serve(
     }
 }
 
-/// Ends a connection after the last answer, which the peer could not read if bytes of its own were
-/// left: the system resets such a connection.
+/// Closes a connection after the last answer. Reads the peer's remaining bytes first: otherwise the
+/// system resets the connection, and the peer cannot read the answer.
 async fn hang_up(mut stream: impl Halves) -> io::Result<()> {
     let ended = async {
         stream.shutdown().await?;
@@ -216,7 +217,7 @@ async fn hang_up(mut stream: impl Halves) -> io::Result<()> {
     Ok(())
 }
 
-/// The hello of a peer; `None` if the first message is no hello, or does not come in time.
+/// The hello of a peer; empty if the first message is no hello, or does not come in time.
 async fn hello<R: AsyncRead + Unpin>(stream: &mut R) -> Bytes {
     let frame = tokio::time::timeout(HELLO_MAX, frame::read(stream, HELLO_BYTES_MAX)).await;
     match frame {

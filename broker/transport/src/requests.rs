@@ -20,7 +20,7 @@ pub type Answer = Result<Vec<Bytes>, String>;
 pub struct Answers(mpsc::Sender<Outgoing>);
 
 impl Answers {
-    /// Answers request `id`; whether the connection is still there.
+    /// Answers request `id`. Returns whether the connection is still open.
     pub async fn send(&self, id: u64, answer: Answer) -> bool {
         let (kind, parts) = match answer {
             Ok(parts) => (Kind::Reply, parts),
@@ -70,7 +70,7 @@ impl Requests {
         self.handles.insert(id, task);
     }
 
-    /// Runs what answers many requests by itself, until the connection ends.
+    /// Runs a task that answers many requests, until the connection ends.
     pub fn serve<F>(&mut self, work: impl FnOnce(Answers) -> F)
     where
         F: Future<Output = ()> + Send + 'static,

@@ -52,11 +52,11 @@ impl Authority {
         Ok(made.map_err(|error| error.to_string())?.pem())
     }
 
-    /// The authority whose certificate is in this file, perhaps among others, and whose key is
-    /// this.
+    /// The authority whose certificate is in this file, perhaps among others, and whose private key
+    /// is `key`.
     ///
     /// # Errors
-    /// What is wrong with the file, in words; none of its certificates may have this key.
+    /// What is wrong with the file, in words; also when none of its certificates has this key.
     pub fn load(certificates: &Path, key: &str) -> Result<Self, String> {
         let key = read_key(key)?;
         let own = chain(certificates)?.into_iter().find(|certificate| {

@@ -17,13 +17,13 @@ pub struct Certificate {
     pub names: Vec<String>,
     /// The URIs that it is for.
     pub uris: Vec<String>,
-    /// The common name of whose it is, if there is one.
+    /// The common name of the subject, if there is exactly one.
     pub common_name: Option<String>,
     /// The subject: the owner of the certificate.
     pub subject: String,
     /// Who has signed it.
     pub issuer: String,
-    /// What tells it from all others: who has signed it, and the number that it has there.
+    /// A unique id: the issuer and the serial number.
     pub id: String,
     /// When it begins, in seconds since 1970.
     pub begins: u64,
@@ -114,7 +114,7 @@ pub(crate) fn parse<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certificate<'
     Some(certificate)
 }
 
-/// What tells a certificate from all others: who has signed it, and the number that it has there.
+/// The unique id of a certificate: the issuer and the serial number.
 pub(crate) fn id(issuer: &str, serial: &str) -> String {
     format!("{issuer} {serial}")
 }

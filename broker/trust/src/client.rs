@@ -61,7 +61,7 @@ impl ClientTls {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Agrees on keys with the server of this name or address.
+    /// Does the TLS handshake with the server of this name or address.
     ///
     /// # Errors
     /// When the server is not trusted, or speaks no TLS.
@@ -83,7 +83,8 @@ impl fmt::Debug for ClientTls {
     }
 }
 
-/// What trusts the certificates of a PEM file; without one, those that the system trusts.
+/// A configuration that trusts the certificates of a PEM file; without one, those that the system
+/// trusts.
 pub(crate) fn config_of(authority: Option<&Path>) -> Result<ClientConfig, String> {
     match authority {
         Some(file) => trusting(file),
@@ -91,7 +92,7 @@ pub(crate) fn config_of(authority: Option<&Path>) -> Result<ClientConfig, String
     }
 }
 
-/// What trusts the certificates of this file alone.
+/// A configuration that trusts only the certificates of this file.
 fn trusting(file: &Path) -> Result<ClientConfig, String> {
     let certificates = certificate::chain(file)?;
     let roots = certificate::roots(file)?;

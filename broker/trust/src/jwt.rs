@@ -32,7 +32,7 @@ struct JwtKey {
 /// What a good token says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claims {
-    /// Whom the provider knows by this name.
+    /// The `sub` claim: the provider's name for the caller.
     pub subject: String,
     /// When the token ends, in seconds since 1970, with the time that clocks may differ by.
     pub expires: u64,
@@ -90,7 +90,7 @@ impl JwtKeys {
         Claims::read(claims.claims, issuer).map_err(|why| wrong(&why))
     }
 
-    /// The key that a token names. One that names none is signed with the only one.
+    /// The key that a token names. A token without `kid` needs a provider with exactly one key.
     fn key(&self, id: Option<&str>) -> Result<&JwtKey, BadToken> {
         let found = match (id, &self.0[..]) {
             (None, [only]) => Some(only),

@@ -1,8 +1,7 @@
-//! Trusts certificates that somebody has named, whatever they say of themselves.
+//! Trusts pinned server certificates: only their host name is checked.
 //!
-//! What `openssl req -x509` makes calls itself an authority, and is the server's certificate as well.
-//! An authority must not be that, so the usual check refuses the certificate, although its very file
-//! is trusted.
+//! `openssl req -x509` makes a self-signed certificate that is marked as a CA. The usual check
+//! refuses a CA certificate as a server's own, even if that very certificate is trusted.
 
 use std::sync::Arc;
 

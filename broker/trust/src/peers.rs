@@ -54,7 +54,7 @@ impl PeerTls {
         Ok(Self { node, files, used })
     }
 
-    /// Agrees on keys with node `to`, to which this node has connected.
+    /// Does the TLS handshake with node `to`, to which this node has connected.
     ///
     /// # Errors
     /// [`PeerTls::distrust`] tells whether the other side is not that node. It may refuse this node
@@ -69,7 +69,7 @@ impl PeerTls {
         TlsConnector::from(config).connect(name, stream).await
     }
 
-    /// Agrees on keys with a node that has connected to this one, and tells which nodes its
+    /// Does the TLS handshake with a node that has connected to this one, and tells which nodes its
     /// certificate is for.
     ///
     /// # Errors
@@ -117,8 +117,8 @@ impl PeerTls {
         self.used().expires
     }
 
-    /// Reads the files again whenever they change; new connections use them. What cannot be used
-    /// changes nothing, and is told to `told`. Never ends.
+    /// Reads the files again whenever they change; new connections use them. Invalid files change
+    /// nothing. `told` gets the result of each reload. Never ends.
     pub async fn follow(self: Arc<Self>, told: impl Fn(Result<(), String>)) {
         let PeerFiles {
             certificate,
@@ -147,7 +147,7 @@ impl fmt::Debug for PeerTls {
     }
 }
 
-/// The same words each time: a log that says each thing once would repeat a time that moves on.
+/// Describes the error without the current time, so that the log can drop repeated messages.
 fn describe(wrong: &CertificateError) -> String {
     match wrong {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use x509_parser::error::PEMError;
 use x509_parser::pem::Pem;
 
-/// What stands before the key in a document with such a public key, which has no choices (RFC 8410).
+/// The fixed DER prefix of an Ed25519 `SubjectPublicKeyInfo` (RFC 8410).
 const PREFIX: [u8; 12] = *b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
 
 /// The keys of those whose plugins are taken.

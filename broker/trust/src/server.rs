@@ -19,7 +19,7 @@ use crate::certificate;
 use crate::files::follow;
 use crate::revocations::Revocations;
 
-/// How long a client may take to agree on keys.
+/// How long a client may take for the TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
 /// Where a server's certificate is.
@@ -29,8 +29,8 @@ pub struct ServerFiles {
     pub certificate: PathBuf,
     /// Its key (PEM).
     pub key: PathBuf,
-    /// The authorities that sign the certificates of clients (PEM). Without them, no client is asked
-    /// for one.
+    /// The authorities that sign the certificates of clients (PEM). Without them, no client is
+    /// asked for one.
     pub client_authority: Option<PathBuf>,
     /// Lists of the certificates of clients that were revoked (PEM), if there are any.
     pub client_revocations: Option<PathBuf>,
@@ -60,7 +60,7 @@ impl ServerTls {
         Ok(Self { files, used })
     }
 
-    /// Agrees on keys with a client. A client may show a certificate, and need not.
+    /// Does the TLS handshake with a client. A client may show a certificate, and need not.
     ///
     /// # Errors
     /// When the client speaks no TLS, takes too long, wants what the broker does not have, or shows
@@ -85,8 +85,8 @@ impl ServerTls {
         self.lock().expires
     }
 
-    /// Reads the files again whenever they change. What cannot be used changes nothing, and is told
-    /// to `told`. Never ends.
+    /// Reads the files again whenever they change. Invalid files change nothing. `told` gets the
+    /// result of each reload. Never ends.
     pub async fn follow(self: Arc<Self>, told: impl Fn(Result<(), String>)) {
         let ServerFiles {
             certificate,
@@ -152,8 +152,8 @@ fn read(files: &ServerFiles) -> Result<Used, String> {
     })
 }
 
-/// Makes a certificate for these names and addresses that nobody has signed but itself, and its key,
-/// both as PEM.
+/// Makes a certificate for these names and addresses that nobody has signed but itself, and its
+/// key, both as PEM.
 ///
 /// # Errors
 /// When a name cannot stand in a certificate.

@@ -184,7 +184,7 @@ impl<'a> Authorization<'a> {
         })
     }
 
-    /// The text that stands for the request.
+    /// The canonical request.
     fn canonical(&self, path: &str, request: Request<'_>, body: &str) -> String {
         let mut text = String::with_capacity(CANONICAL_BYTES);
         for line in [request.method, path, &query(request.query)] {

@@ -94,7 +94,7 @@ impl<'a> Authorization<'a> {
         })
     }
 
-    /// The text that stands for the request.
+    /// The canonical request.
     fn canonical(&self, request: Request<'_>, write: fn(&str) -> String) -> String {
         let query = match request.method {
             "GET" => request.query,

@@ -40,8 +40,8 @@ impl Tokens {
         digests.iter().filter(|it| equal(it)).count() > 0
     }
 
-    /// Reads the file again whenever it changes. What cannot be used changes nothing, and is told to
-    /// `told`. Never ends.
+    /// Reads the file again whenever it changes. An invalid file changes nothing. `told` gets the
+    /// result of each reload. Never ends.
     pub async fn follow(self: Arc<Self>, told: impl Fn(Result<(), String>)) {
         follow(&[&self.file], || {
             told(read(&self.file).map(|digests| {

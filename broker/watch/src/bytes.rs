@@ -1,4 +1,5 @@
-//! Numbers as few bytes: seven bits a byte, the lowest first, each but the last with its top bit set.
+//! Numbers as few bytes: seven bits a byte, the lowest first, each but the last with its top bit
+//! set.
 
 /// Appends a number.
 pub(crate) fn put(bytes: &mut Vec<u8>, mut value: u64) {
@@ -28,7 +29,7 @@ pub(crate) fn put_change(bytes: &mut Vec<u8>, before: u64, after: u64) {
     put(bytes, ((change << 1) ^ (change >> 63)).cast_unsigned());
 }
 
-/// Reads what [`put_change`] has written: the value before, by the one after.
+/// Reads a change that [`put_change`] has written, and returns the value before it, given `after`.
 pub(crate) fn take_change(bytes: &mut impl Iterator<Item = u8>, after: u64) -> Option<u64> {
     let coded = take(bytes)?;
     let change = (coded >> 1) ^ (coded & 1).wrapping_neg();

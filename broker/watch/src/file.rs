@@ -1,5 +1,5 @@
-//! The past on the disk: written beside and renamed, so that a crash leaves the old file or the new
-//! one.
+//! Saves the history to disk. It is written to a temporary file and renamed, so that a crash leaves
+//! the old file or the new one.
 //!
 //! The file begins with [`MAGIC`] and how many numbers the figures of each kind of object have, and
 //! ends with its CRC-32C. All numbers are written by [`crate::bytes`].
@@ -36,11 +36,12 @@ impl Writer {
     }
 }
 
-/// Saves the past. `with` gives access to it for a moment at a time: whoever looks at it meanwhile
-/// waits for milliseconds.
+/// Saves the history. `with` locks it for one short step at a time, so readers wait only
+/// milliseconds.
 ///
 /// # Errors
-/// Those of the disk; the file of before stays, and nothing else: the log needs the last room.
+/// Errors of the disk. The old file stays and the temporary one is removed, since the log may need
+/// the space.
 pub(crate) fn save(path: &Path, with: impl Fn(&mut dyn FnMut(&Past))) -> io::Result<()> {
     let beside = path.with_extension("new");
     let saved = write(&beside, with).and_then(|()| fs::rename(&beside, path));

@@ -15,7 +15,8 @@ const GONE_AFTER: u64 = 600;
 /// A longer time between two samples is a gap, in seconds: the node did not run.
 const GAP: u64 = 60;
 
-/// The clock may go back by less without a word, in seconds.
+/// If the clock goes back by at most this many seconds, samples are skipped and no history is
+/// dropped.
 const BACK: u64 = 60;
 
 /// The past of all things.
@@ -87,9 +88,9 @@ impl Past {
         }
     }
 
-    /// Whether a thing that was not seen before gets a past. A quarter of the memory is for what
-    /// changes, or the pasts of all would be dropped for new things; and those that nothing has
-    /// happened to get a quarter at most. Of groups, nodes and sums there are few.
+    /// Whether a new thing gets a history. New things are admitted until three quarters of the
+    /// memory are used, so that existing histories can grow; things whose figures are all zero,
+    /// until one quarter. Groups, nodes and sums are few, and always admitted.
     fn has_room(&self, thing: Thing, figures: &[u64]) -> bool {
         let is_blank = figures.iter().all(|figure| *figure == 0);
         let quarters = if is_blank { 1 } else { 3 };
@@ -126,7 +127,8 @@ impl Past {
         self.give_way(at);
     }
 
-    /// Drops the finest pasts of what nobody wanted to know for longest, then the coarser ones.
+    /// Frees memory if it is over the limit: clears the finest tier first, starting with the things
+    /// that were viewed least recently, then the coarser tiers.
     fn give_way(&mut self, at: u64) {
         if self.bytes <= self.bytes_max {
             return;
@@ -164,7 +166,7 @@ impl Past {
         known.any(|(first, last)| (first / TIERS[0].step * TIERS[0].step..=*last).contains(&at))
     }
 
-    /// The past of a thing that somebody wants to know; `now` is the present time.
+    /// The history of a thing, which is marked as viewed at `now`, the present time.
     pub(crate) fn look(&mut self, thing: Thing, range: watch::Range, now: u64) -> watch::Past {
         if let Some(ring) = self.rings.get_mut(&thing) {
             ring.wanted_at = now;

@@ -9,8 +9,9 @@ pub(crate) struct Resolution {
     pub(crate) span: u64,
 }
 
-/// The tiers, the finest first. Each reaches a tenth further than the hour, the day and the two weeks
-/// that it is for: whoever wants the last hour asks a moment later, and for a point before it.
+/// The tiers, the finest first. Each reaches a tenth further than the hour, the day and the two
+/// weeks that it is for: whoever wants the last hour asks a moment later, and for a point before
+/// it.
 pub(crate) const TIERS: [Resolution; 3] = [
     Resolution {
         step: 10,
@@ -40,7 +41,7 @@ pub(crate) struct Ring {
     pub(crate) now: Box<[u64]>,
     /// When the thing was seen last, in seconds since 1970.
     pub(crate) seen_at: u64,
-    /// When somebody wanted to know its past last.
+    /// When its history was last viewed.
     pub(crate) wanted_at: u64,
     tiers: [Tier; 3],
     /// What each tier noted last, if that is not `now`.

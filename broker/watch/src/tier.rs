@@ -13,8 +13,8 @@ const LEN_BYTES: usize = 2;
 /// A record has the ticks since the one before, a mask of what changed, each change, and its own
 /// length. A thing that rests costs nothing.
 ///
-/// Invariants: the figures are known from tick `first` on; the records are from behind `first` up to
-/// `last`, and their ticks sum up to the time between them.
+/// Invariants: the figures are known from tick `first` on; the records are from behind `first` up
+/// to `last`, and their ticks sum up to the time between them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tier {
     first: u32,
@@ -77,7 +77,7 @@ impl Tier {
         self.last = tick;
     }
 
-    /// Drops what nobody needs who wants to know the figures from tick `from` on.
+    /// Drops the records that are not needed to know the figures from tick `from` on.
     pub(crate) fn forget(&mut self, from: u32) {
         while let Some(start) = self.oldest() {
             let ticks = bytes::take(&mut self.records.range(start..).copied());

@@ -1,8 +1,8 @@
 //! Spans of requests for collectors that take OTLP, the protocol of OpenTelemetry, over HTTP.
 //!
 //! Other rooms make spans of `tracing` with the target [`millrace_model::trace::SPANS`]. [`layer`]
-//! hands them to the SDK of OpenTelemetry, which samples them, and sends them away in batches from a
-//! thread of its own: 2,048 may wait, and what comes on top is dropped.
+//! hands them to the SDK of OpenTelemetry, which samples them, and sends them away in batches from
+//! a thread of its own: 2,048 may wait, and what comes on top is dropped.
 
 mod collector;
 mod counted;
@@ -77,7 +77,7 @@ impl Traces {
         Ok(Some(Self(provider.build())))
     }
 
-    /// What listens to the spans.
+    /// The `tracing` layer that collects the spans.
     #[must_use]
     pub fn layer<S>(&self) -> impl Layer<S> + use<S>
     where
@@ -86,8 +86,8 @@ impl Traces {
         SpanLayer::new(self.0.tracer("millrace")).with_filter(Sampled)
     }
 
-    /// Sends what waits, for some seconds at most. Not for a thread of the runtime, which has to
-    /// send.
+    /// Flushes the waiting spans, for some seconds at most. Must not be called on a thread of the
+    /// runtime, which does the sending.
     pub fn stop(self) {
         if let Err(error) = self.0.shutdown() {
             tracing::warn!(%error, "the last spans were not sent");
@@ -103,7 +103,8 @@ fn variable(names: &[&'static str]) -> Option<(&'static str, String)> {
     set.find(|(_, value)| !value.is_empty())
 }
 
-/// Who tells: `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` say more.
+/// The resource that identifies this node. `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` add
+/// to it.
 fn resource(node: u64) -> Resource {
     let name = variable(&["OTEL_SERVICE_NAME"]).map_or_else(|| "millrace".to_owned(), |it| it.1);
     Resource::builder()

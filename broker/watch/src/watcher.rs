@@ -20,7 +20,7 @@ const FILE: &str = "history";
 /// How often the past is saved. So much is lost when the node is killed.
 const SAVE_EVERY: Duration = Duration::from_secs(300);
 
-/// For so long all things are not summed again, however many people look.
+/// How long the sums over all queues and topics are cached.
 const SUMS_MAX: Duration = Duration::from_secs(1);
 
 /// What this node remembers of its queues and topics. Every node that has a replica remembers the
@@ -33,7 +33,7 @@ pub struct Watcher {
     told: Arc<Board>,
     past: Mutex<Past>,
     sums: Mutex<Option<(Instant, Sums)>>,
-    /// Held by who writes the file: the node may stop while it is being saved.
+    /// Held while the file is written, because the save at shutdown may overlap a periodic one.
     saving: Mutex<()>,
     path: PathBuf,
     is_on: bool,
@@ -198,8 +198,8 @@ fn seconds(time: SystemTime) -> u64 {
         .map_or(0, |since| since.as_secs())
 }
 
-/// The time until the clock shows the next multiple of the finest step: all nodes take their samples
-/// together.
+/// The time until the clock shows the next multiple of the finest step: all nodes take their
+/// samples together.
 fn until_next(now: SystemTime) -> Duration {
     let step = Duration::from_secs(TIERS[0].step).as_millis();
     let ms = now

@@ -1,16 +1,16 @@
-//! [`Account`]: how many instructions the plugins of a subscription use, and what follows from it.
+//! [`Account`]: how many instructions the plugins of a subscription use, and how it is throttled.
 //!
-//! A plugin that uses much runs in the slow lane with others of its kind, however short its calls
-//! are: so it slows itself alone. A subscription may also have a limit of its own.
+//! A plugin that uses many instructions runs in the slow lane, however short its calls are, so it
+//! does not slow down light plugins. A subscription may also have a limit of its own.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Instructions a second up to which a plugin does not come into the slow lane for what it uses over
-/// time: about a quarter of one core.
+/// Instructions a second that a plugin may use before its calls start in the slow lane: about a
+/// quarter of one core.
 const LIGHT_PER_SECOND: u64 = 1_000_000_000;
 
-/// The books of one subscription on this node.
+/// The fuel budgets of one subscription on this node.
 #[derive(Debug)]
 pub(crate) struct Account(Mutex<Books>);
 
@@ -21,8 +21,8 @@ struct Books {
     limited: Option<Allowance>,
 }
 
-/// Instructions that come at a steady rate, and are saved for a second at most. What is used beyond
-/// them is owed.
+/// A token bucket of instructions: it refills at a steady rate and holds one second's worth at
+/// most. Use beyond the balance becomes a debt.
 #[derive(Debug)]
 struct Allowance {
     per_second: f64,
@@ -40,7 +40,7 @@ impl Account {
         }))
     }
 
-    /// A call has used so many instructions.
+    /// Charges the instructions that a call has used.
     pub(crate) fn charge(&self, fuel: u64) {
         let (mut books, now) = (self.books(), Instant::now());
         books.light.take(fuel, now);
@@ -81,7 +81,7 @@ impl Allowance {
         self.left -= fuel as f64;
     }
 
-    /// The time in which what is owed comes in.
+    /// The time until the debt is paid off.
     fn debt(&mut self, now: Instant) -> Duration {
         self.refill(now);
         Duration::from_secs_f64((-self.left).max(0.0) / self.per_second)

@@ -41,7 +41,7 @@ pub(crate) async fn run(
     Ok(admitted.collect())
 }
 
-/// Follows the answer of the plugin about an event. Everything but a clear yes refuses the event.
+/// Applies the plugin's answer to an event. Everything but a clear yes refuses the event.
 fn follow(event: &Event, said: Result<Decision, Failure>) -> Admitted {
     let changed = match said {
         Ok(Decision::Keep(true)) => return Ok(None),

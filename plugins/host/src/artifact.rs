@@ -1,10 +1,10 @@
 //! [`Seal`]: loads compiled components, and only those that this node made and that nothing has
 //! changed since.
 //!
-//! The one module of the workspace that may use `unsafe`. wasmtime checks of a compiled component
-//! its own version, the machine and the settings, and runs its code as it stands: a flipped byte
-//! would run as well. So what is loaded here must be, byte for byte, what the compiler wrote. Three
-//! things together say so.
+//! The one module of the workspace that may use `unsafe`. wasmtime checks only the version, machine
+//! and settings of a compiled component, and runs its code unchecked: a flipped byte would run as
+//! well. So what is loaded here must be, byte for byte, what the compiler wrote. Three things
+//! together ensure this.
 //! - The folder and its files belong to the user that the broker runs as and to nobody else
 //!   (`cache`), as the log and the tables do.
 //! - Each file ends with a BLAKE3 tag over its name and its bytes, keyed by a secret that this node
@@ -25,7 +25,7 @@ use wasmtime::component::Component;
 /// Bytes of the tag at the end of a file.
 pub(crate) const TAG_BYTES: usize = blake3::OUT_LEN;
 
-/// What tells this node's compiled components from all other files.
+/// The key that distinguishes this node's compiled components from all other files.
 pub(crate) struct Seal {
     secret: [u8; blake3::KEY_LEN],
 }

@@ -1,9 +1,9 @@
-//! Audits: whether the answers of a plugin depend on what its instance was called with before, or
-//! together with.
+//! Audits: check whether a plugin's answer for an event depends on earlier events, or on other
+//! events of the same call.
 //!
-//! Instances are used again, since a new one costs more than an event. A plugin that remembers
-//! something would then decide by the way in which events happen to come. So some runs are repeated
-//! behind the answer, event by event, by another instance.
+//! Instances are reused, since a new one costs more than an event. A plugin that keeps state would
+//! then give answers that depend on how events happen to be batched. So another instance repeats
+//! some runs in the background, event by event.
 
 use std::sync::Arc;
 
@@ -13,9 +13,10 @@ use crate::binding::{Binding, Verdict};
 use crate::instance::Decision;
 use crate::shared::Shared;
 
-/// The first runs of a binding are all audited, so many …
+/// This many first runs of a binding are all audited.
 const FIRST_RUNS: u64 = 8;
-/// … and later each one of so many: a new instance takes up to 40 times as long as an event.
+/// After the first runs, one in this many is audited: a new instance takes up to 40 times as long
+/// as an event.
 const THEN_EVERY: u64 = 1_024;
 
 /// Most events of a run that are repeated.
@@ -35,8 +36,8 @@ struct Audit {
 }
 
 impl Binding {
-    /// Repeats a run of this binding behind the back of its caller, if an audit is due and no other
-    /// one is at work on this node.
+    /// Repeats a run of this binding in the background, if an audit is due and no other one is at
+    /// work on this node.
     pub(crate) fn audit(
         self: &Arc<Self>,
         events: &[&Event],

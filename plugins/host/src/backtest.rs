@@ -1,8 +1,8 @@
 //! Backtests: a subscription with its own plugin and with another one, on the same events. Nothing
 //! is carried out.
 //!
-//! Both versions agree on most events. Those are neither planned nor told: comparing two decisions
-//! costs far less than what follows from them.
+//! Both versions agree on most events. Such events are neither planned nor reported: comparing two
+//! decisions costs far less than planning them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,13 +51,13 @@ pub(crate) async fn run(
             }
             all[*at] = compared;
         }
-        // Publishes that came meanwhile are in a hurry.
+        // Lets waiting publishes run.
         tokio::task::yield_now().await;
     }
     Ok(all)
 }
 
-/// The request by which events are planned that the versions do not agree on.
+/// The request that plans the events on which the versions disagree.
 fn rehearsal(asked: &BacktestRequest) -> PlanRequest {
     PlanRequest {
         topology: Arc::clone(&asked.topology),
@@ -70,7 +70,7 @@ fn rehearsal(asked: &BacktestRequest) -> PlanRequest {
     }
 }
 
-/// Places of the events that the filter of the subscription takes.
+/// Indexes of the events that the filter of the subscription takes.
 fn taken(route: &ReadyRoute, events: &[Event]) -> Vec<usize> {
     let ready = &route.subscriptions[0];
     let all = events.iter().enumerate();
@@ -96,10 +96,11 @@ async fn said(
     Ok(events.iter().map(goes_on).collect())
 }
 
-/// Whether two versions do the same with an event. Events that both fail on count as such.
+/// Whether two versions do the same with an event. Two failures count as the same.
 fn is_alike(one: &Verdict, other: &Verdict, names: &[String]) -> bool {
     match (&one.said, &other.said) {
-        // What was too large to be kept is known only after it is planned again, with fewer others.
+        // An answer that was too large to keep is known only after the event is planned again in a
+        // smaller batch.
         (Ok(Decision::NoRoom), _) | (_, Ok(Decision::NoRoom)) => false,
         (Ok(one), Ok(other)) => comparison::is_same(one, other, names),
         (one, other) => one.is_err() && other.is_err(),

@@ -28,7 +28,7 @@ use crate::room::Room;
 use crate::shared::Shared;
 use crate::stats::Stats;
 
-/// What one event got.
+/// The result of a plugin for one event.
 pub(crate) struct Verdict {
     /// A decision, or why the plugin failed on it.
     pub(crate) said: Result<Decision, Failure>,
@@ -58,25 +58,25 @@ pub(crate) struct Binding {
     /// numbers while it decides, or remembers something. Each event is alone then, in a new
     /// instance.
     is_impure: AtomicBool,
-    /// Whether that is since it remembers something.
+    /// Whether the plugin is impure because it keeps state between events.
     remembers: AtomicBool,
     /// Runs so far.
     runs: AtomicU64,
-    /// The books of the subscription.
+    /// The fuel account of the subscription.
     account: Arc<Account>,
 }
 
 /// Why a binding has no instance to run.
 enum NotReady {
-    /// The plugin's doing: its events fail with this.
+    /// The plugin is at fault: its events get this failure.
     Failed(Failure),
-    /// The node's: no plan can be made now.
+    /// The node is at fault: no plan can be made now.
     Now(PlanError),
 }
 
 impl Binding {
-    /// A binding that loads its component when it is first used. Without an owner a version is tried,
-    /// and counts in no metric: an alarm tells of events that are on their way.
+    /// A binding that loads its component when it is first used. A binding without an owner only
+    /// tries a version out. It counts in no metric, because alarms are about real traffic.
     pub(crate) fn new(
         shared: &Arc<Shared>,
         version: Arc<PluginVersion>,
@@ -115,8 +115,8 @@ impl Binding {
     }
 
     /// Runs the plugin on all events, in calls of bounded size: one verdict for each event. When a
-    /// call fails as a whole, its halves are run again, so that one bad event fails alone. What
-    /// `room` has no place for is [`Decision::NoRoom`].
+    /// call fails as a whole, its halves are run again, so that one bad event fails alone. A
+    /// verdict that does not fit into `room` becomes [`Decision::NoRoom`].
     ///
     /// # Errors
     /// [`PlanError`] when there is no turn, no instance or no component now.
@@ -138,7 +138,7 @@ impl Binding {
             .await
         {
             Ok(()) => {}
-            // It cannot even be started: whatever is left fails with that.
+            // The plugin cannot be started: all remaining events get this failure.
             Err(NotReady::Failed(failure)) => {
                 let left = events.len() - verdicts.len();
                 fail_all(room, left, (&failure, 0), &mut verdicts)?;
@@ -189,8 +189,8 @@ impl Binding {
             };
             isolation.spend(instance.ran());
             if call.len() == 1 && !was_fresh {
-                // What earlier batches left in the instance may be to blame: the verdict is a fresh
-                // one's.
+                // State from earlier batches may have caused the failure: repeat the call in a
+                // fresh instance.
                 calls.push(call);
             } else if call.len() > 1 && isolation.goes_on() {
                 let (first, second) = call.split_at(call.len() / 2);
@@ -210,9 +210,9 @@ impl Binding {
         Ok(())
     }
 
-    /// Gives each event that its plugin would have tried again to it once more: alone, in a new
-    /// instance. What it answers then holds. A third time, or a pause, would change nothing, since
-    /// a plugin has no clock and `accepted_at` stays.
+    /// Retries once each event for which the plugin asked for a retry: alone, in a new instance.
+    /// The second answer is final. A third time, or a pause, would change nothing, since a plugin
+    /// has no clock and `accepted_at` stays.
     async fn try_again(
         &self,
         events: &[&Event],
@@ -310,7 +310,7 @@ impl Binding {
         &self.destinations
     }
 
-    /// What the version counts for its subscription.
+    /// The counters of this plugin version for its subscription.
     pub(crate) fn stats(&self) -> &Stats {
         &self.stats
     }
@@ -336,7 +336,7 @@ impl Binding {
         let (version, config) = (Arc::clone(&self.version), self.config.clone());
         let destinations = self.destinations.clone();
         let mut other = Self::new(&self.shared, version, config, destinations, None);
-        // What the plugin writes was written when it decided for the first time.
+        // The plugin's log lines were already written in the original run.
         if let Some(log) = Arc::get_mut(&mut other.log) {
             log.mute();
         }

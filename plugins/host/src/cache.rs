@@ -35,22 +35,22 @@ pub(crate) struct Cache {
     engine: String,
     artifact_bytes_max: u64,
     bytes_max: u64,
-    /// Digests of components that are bound: their files go last.
+    /// Digests of components that are bound: their files are evicted last.
     bound: Mutex<BTreeSet<String>>,
     parts: AtomicU64,
     /// Names of the files that an earlier process left.
     inherited: BTreeSet<String>,
 }
 
-/// What the folder says of a digest.
+/// The result of looking up a digest in the folder.
 pub(crate) enum Found {
     /// The component, as it was compiled.
     Component(Component),
-    /// A component that is more than the engine allows; a sentence.
+    /// The component exceeds the limits of the engine; the text says why.
     Refused(String),
     /// There is no file.
     Nothing,
-    /// There was one that could not be trusted; it is deleted.
+    /// The file could not be trusted, and was deleted.
     Damaged,
 }
 
@@ -146,8 +146,8 @@ impl Cache {
         delete(&self.path(digest));
     }
 
-    /// Deletes what an earlier process left and is of none of these components. What this process
-    /// makes may belong to an upload that is not stored yet.
+    /// Deletes the files of an earlier process that belong to none of these components. Files of
+    /// this process stay: they may belong to an upload that is not stored yet.
     pub(crate) fn retain(&self, digests: &BTreeSet<String>) {
         let names: BTreeSet<String> = digests.iter().map(|digest| self.name(digest)).collect();
         for name in self.inherited.difference(&names) {
@@ -155,7 +155,7 @@ impl Cache {
         }
     }
 
-    /// Says whose files go last.
+    /// Sets the components whose files are evicted last.
     pub(crate) fn bind(&self, digests: &BTreeSet<String>) {
         self.bound
             .lock()
@@ -233,8 +233,8 @@ impl Cache {
     }
 }
 
-/// Makes `folder` one that belongs to this user alone. One of somebody else is not trusted and
-/// goes, with all that is in it.
+/// Makes `folder` one that belongs to this user alone. A folder of another user is not trusted, and
+/// is deleted with its contents.
 fn make_private(folder: &Path) -> io::Result<()> {
     match fs::symlink_metadata(folder) {
         Ok(found) if found.is_dir() && found.uid() == rustix::process::geteuid().as_raw() => {
@@ -250,8 +250,8 @@ fn make_private(folder: &Path) -> io::Result<()> {
         .create(folder)
 }
 
-/// The secret in `path`, which is made when there is none. Another one makes all that was compiled
-/// worthless, and no more.
+/// The secret in `path`, which is made when there is none. A new secret only means that all
+/// components are compiled again.
 fn secret(path: &Path) -> io::Result<[u8; blake3::KEY_LEN]> {
     let known = read(path, blake3::KEY_LEN as u64).ok();
     if let Some(secret) = known.and_then(|bytes| bytes.try_into().ok()) {
@@ -269,7 +269,7 @@ fn secret(path: &Path) -> io::Result<[u8; blake3::KEY_LEN]> {
     Ok(secret)
 }
 
-/// The bytes of a file of this user. One that is larger than it can be is none of ours.
+/// Reads a file. Fails if it belongs to another user or is larger than `bytes_max`.
 fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let nofollow = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
     let mut file = OpenOptions::new()

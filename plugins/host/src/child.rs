@@ -14,8 +14,8 @@ use rustix::process::{Resource, Rlimit, nice, setrlimit};
 use crate::engine;
 use crate::order::{ORDER_BYTES_MAX, Order, code};
 
-/// Compiles the component on standard input as the order before it says, and gives the code to end
-/// the process with. The host starts `millrace compile-plugin` for it (see [`crate::Compilation`]);
+/// Compiles the component on standard input as the preceding order says, and returns the exit code
+/// of the process. The host starts `millrace compile-plugin` for it (see [`crate::Compilation`]);
 /// nobody else can use it for anything.
 #[must_use]
 pub fn compile_plugin() -> u8 {
@@ -27,7 +27,7 @@ pub fn compile_plugin() -> u8 {
 }
 
 fn tell(code: u8, why: &str) -> u8 {
-    // Who would read it is gone if this fails.
+    // If this fails, the reader is gone.
     let _ = io::stderr().write_all(why.as_bytes());
     code
 }
@@ -36,8 +36,8 @@ fn tell(code: u8, why: &str) -> u8 {
 fn work() -> io::Result<Result<(), String>> {
     let order = order()?;
     let (has_component, wait) = mpsc::channel();
-    // Its stack is taken before memory is limited: from then on, what cannot be had is what
-    // compiling takes.
+    // The thread's stack is allocated before memory is limited, so that only compiling can hit the
+    // limit.
     std::thread::Builder::new().spawn(move || end_with_the_broker(&wait))?;
     restrain(&order)?;
     let component = component()?;
@@ -88,8 +88,8 @@ fn component() -> io::Result<Vec<u8>> {
     }
 }
 
-/// Behind the component nothing comes on standard input, so what ends a read is that the broker is
-/// gone.
+/// Exits when the broker is gone. Nothing follows the component on standard input, so a read
+/// returns only then.
 fn end_with_the_broker(has_component: &mpsc::Receiver<()>) {
     if has_component.recv().is_err() {
         return;
@@ -98,7 +98,7 @@ fn end_with_the_broker(has_component: &mpsc::Receiver<()>) {
     std::process::exit(code::FAILED.into());
 }
 
-/// Limits of this process that nothing in it can lift again, and the last place behind all others.
+/// Sets hard resource limits for this process, and gives it the lowest priority.
 fn restrain(order: &Order) -> io::Result<()> {
     let limit = |resource, most| {
         let both = Rlimit {
@@ -111,7 +111,7 @@ fn restrain(order: &Order) -> io::Result<()> {
     limit(Resource::Cpu, order.seconds_max)?;
     limit(Resource::Data, data_bytes()? + order.memory_bytes_max)?;
     nice(19)?;
-    // When the machine has no memory left, this process goes before the broker does.
+    // When the machine has no memory left, the kernel kills this process before the broker.
     std::fs::write("/proc/self/oom_score_adj", "1000")
 }
 

@@ -1,7 +1,7 @@
-//! [`Comparison`]: runs the other version of a deployment on the same events, behind the answers,
-//! and keeps score.
+//! [`Comparison`]: runs the other version of a deployment on the same events in the background, and
+//! keeps score.
 //!
-//! Only equal splits compare, since an instance takes a part of its fuel for each call: so the other
+//! Fuel is comparable only for equal batches, since each call has a fixed cost. So the other
 //! version gets the events of one run together.
 
 use std::sync::{Arc, PoisonError};
@@ -19,15 +19,15 @@ use crate::instance::Decision;
 use crate::score::Counted;
 use crate::shared::Shared;
 
-/// After each run, comparing rests for so many times what the run took: it uses a quarter of one
-/// core.
+/// After each run, comparing pauses for this multiple of the run's duration, so it uses a quarter
+/// of one core.
 const REST: u32 = 3;
 
 /// The two versions of a deployment.
 pub(crate) struct Comparison {
-    /// The version that follows what another one decided.
+    /// The version that runs second, only for comparison.
     other: Arc<Binding>,
-    /// Whether that is the new version: it handles no events.
+    /// Whether `other` is the new version, which is then a shadow and decides no events.
     is_shadow: bool,
     score: Counted,
 }
@@ -54,7 +54,7 @@ impl Comparison {
             score: new.shared.scores.of(deployment),
             other: match is_shadow {
                 true => Arc::clone(new),
-                // What the present version writes and counts is about events that it handles.
+                // The log and metrics of the present version cover only the events that it decides.
                 false => Arc::new(present.for_audit()),
             },
             is_shadow,
@@ -66,8 +66,8 @@ impl Comparison {
         self.is_shadow
     }
 
-    /// Runs the other version on these events behind the back of the caller, if there is time for
-    /// it. `decider` is the version that has decided.
+    /// Runs the other version on these events in the background, if the side lane has room.
+    /// `decider` is the version that has decided.
     pub(crate) fn add(
         self: &Arc<Self>,
         decider: &Arc<Binding>,
@@ -160,13 +160,13 @@ fn tally(tally: &mut Tally, said: &Said, fuel: u64) {
     tally.fuel.count(fuel);
 }
 
-/// Whether an event went another way. Failures have a figure of their own.
+/// Whether two versions routed an event differently. Failures have a figure of their own.
 fn differs(one: &Said, other: &Said, names: &[String]) -> bool {
     matches!((one, other), (Ok(one), Ok(other)) if !is_same(one, other, names))
 }
 
 /// Whether two versions send an event to the same destinations, in the same form. `names` are all
-/// that there are.
+/// destinations of the subscription.
 pub(crate) fn is_same(one: &Decision, other: &Decision, names: &[String]) -> bool {
     let is_told = |decision: &Decision| !matches!(decision, Decision::NoRoom);
     one == other || !is_told(one) || !is_told(other) || sent(one, names) == sent(other, names)

@@ -1,5 +1,5 @@
-//! [`Compiler`]: compiles components, each once a node, in tasks that belong to nobody who waits
-//! for them.
+//! [`Compiler`]: compiles components, each once a node, in tasks that outlive the requests that
+//! wait for them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::stats::CompilerStats;
 /// Where the bytes of a component are.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
-    /// Here. The place of the upload among those that may wait is given back with it.
+    /// In memory. Dropping this frees the upload's place in the waiting queue.
     Upload {
         bytes: Bytes,
         _place: Arc<OwnedSemaphorePermit>,
@@ -31,7 +31,7 @@ pub(crate) enum Source {
     Stored(u64),
 }
 
-/// Compiled components in memory, behind that a folder of them, behind that the queue before two
+/// Finds a compiled component in memory, else in the folder on disk, else queues it for one of two
 /// compilers.
 pub(crate) struct Compiler {
     sandbox: Arc<Sandbox>,
@@ -76,8 +76,8 @@ impl Compiler {
         })
     }
 
-    /// Compiles an uploaded component, or finds it compiled. What is no plugin by its imports,
-    /// exports or limits is found before it waits for anything but other such looks.
+    /// Compiles an uploaded component, or finds it compiled. A component with wrong imports,
+    /// exports or limits is refused before it queues for a compiler.
     ///
     /// # Errors
     /// [`CompileError`] when it is no plugin, or too many uploads wait.
@@ -94,7 +94,7 @@ impl Compiler {
             bytes,
             _place: Arc::new(place),
         };
-        // Two lanes, and the same in both when all before it take all their time.
+        // A component may pass through both lanes, and may have to wait for others.
         let patience = self.sandbox.limits.compile_time_max * 2;
         let compiled = self.get(digest, &source, patience).await;
         if matches!(compiled, Err(CompileError::Invalid(_))) {
@@ -103,11 +103,11 @@ impl Compiler {
         Ok((shape, compiled?))
     }
 
-    /// The compiled component of a stored version, which waits if need be for as long as a plan
-    /// may.
+    /// The compiled component of a stored version. Waits for the compilation for up to
+    /// `load_wait_max`.
     ///
     /// # Errors
-    /// [`CompileError`]; compiling goes on whoever stops waiting.
+    /// [`CompileError`]; compiling goes on even if the caller stops waiting.
     pub(crate) async fn load(
         self: &Arc<Self>,
         digest: &str,
@@ -117,7 +117,8 @@ impl Compiler {
         self.get(digest, &Source::Stored(bytes), patience).await
     }
 
-    /// Compiles a stored version, or loads it when it is `bound`, compiled or not.
+    /// Compiles a stored version. If it is `bound`, loads it into memory, and compiles it only if
+    /// need be.
     ///
     /// # Errors
     /// [`CompileError`].
@@ -150,7 +151,7 @@ impl Compiler {
         self.loaded.bind(digests);
     }
 
-    /// Forgets all that is of none of these components.
+    /// Forgets all components but these.
     pub(crate) async fn retain(&self, digests: BTreeSet<String>) {
         self.loaded.retain(&digests);
         let cache = Arc::clone(&self.cache);
@@ -313,7 +314,7 @@ fn outcome(done: Result<(), ProcessError>, time: Duration) -> Outcome {
     })
 }
 
-/// Runs what takes a thread for a while.
+/// Runs blocking work on a thread of the blocking pool.
 async fn elsewhere<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, CompileError> {

@@ -19,7 +19,7 @@ use crate::slow_lane::Permit;
 /// Attributes that an instance may ask for.
 const WISHES_MAX: usize = 64;
 
-/// An instance that said yes to its configuration, with what it wants of each event.
+/// An instance that said yes to its configuration, with the parts of each event that it asked for.
 pub(crate) struct Configured {
     instance: Instance,
     wishes: contract::Wishes,
@@ -76,7 +76,7 @@ impl Configured {
         self.instance.fuel()
     }
 
-    /// Gives the plugin what it remembers, or takes it away.
+    /// Gives the plugin access to its state; `None` takes the access away.
     pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
         self.instance.lend(memory);
     }
@@ -96,8 +96,8 @@ impl Configured {
         self.instance.drew_unseeded()
     }
 
-    /// Hands over what another version remembers at this time. The inner error is the plugin's
-    /// "no".
+    /// Passes the state of another version, as of `at`, to the plugin. The inner error is the
+    /// plugin's "no".
     ///
     /// # Errors
     /// [`CallError`] when the call fails.
@@ -118,8 +118,8 @@ impl Configured {
         answer
     }
 
-    /// Hands over of each event what the plugin wants, in three allocations a batch, and runs it.
-    /// If the plugin `draws`, an event that is alone has random numbers of its own.
+    /// Runs the plugin on the parts of each event that it asked for, with three allocations a
+    /// batch. If the plugin `draws`, an event that is alone has random numbers of its own.
     ///
     /// # Errors
     /// [`CallError`] when the call fails as a whole.
@@ -154,7 +154,7 @@ impl Configured {
     }
 }
 
-/// How long a value is still there.
+/// Milliseconds until a value expires.
 fn ttl_ms(value: &Value, at: Timestamp) -> Option<u64> {
     value.expires_at.map(|expires_at| expires_at.since(at))
 }

@@ -15,7 +15,7 @@ pub(crate) const IMPORTS: [&str; 3] = [
     STATE_PREFIX,
 ];
 
-/// The interface of plugins that remember.
+/// The interface of stateful plugins.
 const STATE_PREFIX: &str = "millrace:plugin/state@0.1.";
 
 /// The interfaces that are linked. `types` holds nothing but types.
@@ -60,7 +60,7 @@ pub(crate) fn world(exports: impl Fn(&str) -> bool) -> Result<World, String> {
     }
 }
 
-/// The function of plugins of the world `migrating`, which is `stateful` with this one more.
+/// The function that the world `migrating` adds to the world `stateful`.
 pub(crate) const MIGRATE: &str = "migrate";
 
 /// The name of the function that runs a batch in `world`.
@@ -74,7 +74,7 @@ pub(crate) fn entry(world: World) -> &'static str {
     }
 }
 
-/// One event on its way in.
+/// One event, as it is passed to a plugin.
 #[derive(Clone, Copy, Debug, ComponentType, Lower)]
 #[component(record)]
 pub(crate) struct Event<'a> {
@@ -84,7 +84,7 @@ pub(crate) struct Event<'a> {
     pub(crate) body: Option<&'a [u8]>,
 }
 
-/// A subscription on its way in.
+/// The settings of a subscription, as they are passed to a plugin.
 #[derive(Clone, Copy, Debug, ComponentType, Lower)]
 #[component(record)]
 pub(crate) struct Setup<'a> {
@@ -92,7 +92,7 @@ pub(crate) struct Setup<'a> {
     pub(crate) destinations: &'a [String],
 }
 
-/// What an instance wants of each event.
+/// The parts of each event that an instance asks for.
 #[derive(Clone, Debug, ComponentType, Lift)]
 #[component(record)]
 pub(crate) struct Wishes {
@@ -136,7 +136,7 @@ pub(crate) enum Payload {
     Replaced(Vec<u8>),
 }
 
-/// One event on its way out.
+/// One event that a plugin returns.
 #[derive(Clone, Debug, PartialEq, ComponentType, Lift)]
 #[component(record)]
 pub(crate) struct Output {
@@ -184,7 +184,7 @@ pub(crate) struct Destination {
     pub(crate) summary: String,
 }
 
-/// The plugin about itself.
+/// A plugin's description of itself.
 #[derive(Clone, Debug, ComponentType, Lift)]
 #[component(record)]
 pub(crate) struct Description {
@@ -249,7 +249,7 @@ pub(crate) enum StateRefusal {
     NoNumber,
 }
 
-/// What another version remembers, on its way in.
+/// An entry of another version's state, as it is passed to a plugin.
 #[derive(Clone, Copy, Debug, ComponentType, Lower)]
 #[component(record)]
 pub(crate) struct OldEntry<'a> {

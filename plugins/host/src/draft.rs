@@ -59,7 +59,7 @@ impl Traveller {
 
 /// The plan of one event in the making.
 ///
-/// Invariant: what it holds is taken from the room of its request.
+/// Invariant: its memory is charged to the `Room` of its request.
 #[derive(Debug, Default)]
 pub(crate) struct Draft {
     plan: Plan,
@@ -124,7 +124,7 @@ impl Draft {
         Ok(false)
     }
 
-    /// Notes what a plugin remembers of the event.
+    /// Records the state writes that a plugin made for the event.
     ///
     /// # Errors
     /// As [`Draft::hold`].
@@ -139,13 +139,13 @@ impl Draft {
         Ok(())
     }
 
-    /// Notes that a plugin failed on the event: nothing that it remembers of it holds.
+    /// Notes that a plugin failed on the event: its state writes for the event are discarded.
     pub(crate) fn note_failure(&mut self) {
         self.plan.has_failed = true;
         self.plan.writes.clear();
     }
 
-    /// Ends the plan: what it held is free for other events.
+    /// Rejects the event, and frees the plan's room for other events.
     pub(crate) fn end(&mut self, room: &Room<'_>, rejection: Rejection) {
         if self.is_over {
             return;
@@ -209,13 +209,14 @@ impl Draft {
         self.plan.explained.push(explained);
     }
 
-    /// The plan for somebody who looks at it and does not carry it out: all forms that it tells of are
-    /// in it.
+    /// The plan for inspection only. Unlike `finish`, this keeps unused bodies, since the
+    /// explanation refers to them.
     pub(crate) fn told(self) -> Plan {
         self.plan
     }
 
-    /// The plan: a refused event has nothing but the refusal, and no body travels that nobody gets.
+    /// The final plan. A refused event keeps only its refusal and explanation. Bodies that no
+    /// delivery or park uses are dropped.
     pub(crate) fn finish(self) -> Plan {
         let Self { mut plan, .. } = self;
         if plan.rejection.is_some() {

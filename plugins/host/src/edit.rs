@@ -18,7 +18,7 @@ pub(crate) fn is_untouched(output: &Output) -> bool {
 /// The id of one of several outputs of an event. It follows from the event, the subscription and
 /// the place of the output alone, so it is the same whenever the event is planned again; and since
 /// no name has a slash, no other subscription, of this topic or of one that follows, makes the
-/// same. Two events of one id would be one to a consumer that goes by `source` and `id`.
+/// same. A consumer that deduplicates by `source` and `id` would drop an event with a repeated id.
 pub(crate) fn piece_id(
     event: &Event,
     (topic, subscription): (&Name, &Name),
@@ -78,8 +78,8 @@ fn set_extension(event: &mut Event, name: String, value: Option<String>) -> Resu
     match (at, value.map(Attribute::Text)) {
         (Some(at), Some(value)) => event.extensions[at].1 = value,
         (Some(at), None) => drop(event.extensions.remove(at)),
-        // Not only in the end: a plugin has room for a hundred thousand names, each of which is
-        // looked for.
+        // Checked here and not only at the end: a plugin can return a hundred thousand names, and
+        // each one costs a linear search.
         (None, Some(_)) if event.extensions.len() == EXTENSIONS_MAX => {
             let detail = format!("the plugin's event has more than {EXTENSIONS_MAX} extensions");
             return Err(Failure::contract(detail));

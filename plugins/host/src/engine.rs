@@ -15,7 +15,7 @@ use crate::remember;
 /// host with little address space (`ulimit -v`) can still run plugins.
 const GUARD_BYTES: u64 = 64 << 10;
 
-/// Most functions that are told of a trap.
+/// Most stack frames in the report of a trap.
 const FRAMES_MAX: usize = 20;
 
 /// What the code of compiled components depends on, beside the machine: engines of the same form
@@ -68,8 +68,8 @@ fn base(form: &Form) -> Config {
     config
         .cranelift_nan_canonicalization(true)
         .relaxed_simd_deterministic(true);
-    // A trap is told with the functions that it happened in, if the guest has their names. Where in
-    // them would take a map as large as the code.
+    // A trap is reported with function names, if the guest has them. Offsets within the functions
+    // would need a map as large as the code.
     config
         .wasm_backtrace_max_frames(NonZeroUsize::new(FRAMES_MAX))
         .generate_address_map(false);
@@ -83,8 +83,8 @@ fn base(form: &Form) -> Config {
     config
 }
 
-/// Core instances are counted and take nothing beforehand. A table takes address space, and memory
-/// once it is used.
+/// Configures the pool. Core instances are only counted, and reserve nothing. A table takes address
+/// space, and memory once it is used.
 fn pool(limits: &Limits) -> PoolingAllocationConfig {
     let each = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     let mut pool = PoolingAllocationConfig::new();

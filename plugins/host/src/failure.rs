@@ -28,7 +28,7 @@ pub(crate) struct Failure {
 /// Why a call gave nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CallError {
-    /// The plugin's doing: the instance is gone, the event is to be judged.
+    /// The plugin is at fault. Its instance cannot be used again.
     Failed(Failure),
     /// Every instance of the pool is in use, or the state of the plugin has changed meanwhile.
     Busy,
@@ -57,7 +57,7 @@ impl Failure {
         Self::new("plugin_contract", detail)
     }
 
-    /// What the plugin said itself of an event. A code that is none becomes `rejected`.
+    /// A failure that the plugin itself reported for an event. An invalid code becomes `rejected`.
     pub(crate) fn of_plugin(failure: contract::Failure) -> Self {
         let (reason, may_succeed) = match failure {
             contract::Failure::Reject(reason) => (reason, false),
@@ -71,15 +71,15 @@ impl Failure {
     }
 }
 
-/// A problem in the words of a plugin, which are cut, since they go into an answer. A pointer that
-/// is none would mislead more than none at all.
+/// A problem in the words of a plugin, which are cut, since they go into an answer. An invalid JSON
+/// Pointer would mislead, and is left out.
 pub(crate) fn problem(pointer: String, own: &str, detail: &str) -> Problem {
     let is_pointer = pointer.starts_with('/') && pointer.len() <= DETAIL_BYTES_MAX;
     let pointer = if is_pointer { pointer } else { String::new() };
     Problem::new(pointer, code(own), cut(detail, DETAIL_BYTES_MAX))
 }
 
-/// The code that a plugin gives; `rejected` for one that is none.
+/// The code that a plugin gives; `rejected` if the code is invalid.
 fn code(text: &str) -> &str {
     let is_code = text.len() <= CODE_BYTES_MAX
         && text.starts_with(|first: char| first.is_ascii_lowercase())
@@ -122,7 +122,7 @@ impl CallError {
         }
     }
 
-    /// Sorts what wasmtime reports. `memory_refused` tells an allocation that failed from other
+    /// Classifies an error of wasmtime. `memory_refused` tells an allocation that failed from other
     /// traps.
     pub(crate) fn sort(error: &Error, memory_refused: bool) -> Self {
         if error.is::<PoolConcurrencyLimitError>() || has_moved(error) {
@@ -149,7 +149,7 @@ impl CallError {
             let detail = format!("the plugin trapped: {trap}{}", functions(error));
             return failed("plugin_trap", detail);
         }
-        // wasmtime keeps this error's type to itself.
+        // The type of this error is private to wasmtime.
         let text = format!("{error:#}");
         if text.contains("fuel allocated for hostcalls has been exhausted") {
             return failed(

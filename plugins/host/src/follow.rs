@@ -1,4 +1,4 @@
-//! What follows from the decisions of subscriptions: deliveries, hops, parks and refusals.
+//! Turns the decisions of subscriptions into deliveries, hops, parks and refusals.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ struct Prepared<'r> {
     targets: Vec<&'r Target>,
     changed: Option<(Event, bytes::Bytes)>,
     delay_ms: Option<u64>,
-    /// What the topic keeps of it ([`decision::Edited::form`]).
+    /// The fingerprint of the output that the topic keeps ([`decision::Edited::form`]).
     form: u64,
 }
 
@@ -134,9 +134,9 @@ impl Planner<'_> {
         self.note(here, delivered)
     }
 
-    /// The outputs of one event, of which none is bad; none at all when the event passed a limit. A
-    /// plugin's outputs are bounded in bytes, but not what they come to: each may have the event's
-    /// own data.
+    /// Checks and prepares the outputs of one event. Returns no outputs when the event passed a
+    /// limit. The limit on a plugin's output does not bound the result, since each output may copy
+    /// the event's data.
     fn prepare<'h>(
         &mut self,
         here: Here<'h>,
@@ -223,7 +223,7 @@ impl Planner<'_> {
 
     /// Handles an event that a plugin failed on, as the subscription wants it.
     fn fail(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
-        // A failure behind a topic that the event went on to takes back nothing of the first plugin.
+        // A failure at a later topic does not undo the state writes of the first plugin.
         let is_first = match &self.request.scope {
             Scope::Follow(own) | Scope::Redrive(own) => own.id == here.ready.subscription.id,
             Scope::Topic => true,
@@ -241,11 +241,12 @@ impl Planner<'_> {
                 let reason = format!("{}: {}", failure.code, failure.detail);
                 self.note(here, Note::of(Word::Dropped, Some(&reason)))
             }
-            // Nobody is there to refuse to: a parked event stays parked.
+            // Only a publish can be refused. In a redrive the event stays parked.
             OnFailure::Reject if matches!(self.request.scope, Scope::Topic) => {
                 self.reject(here, failure)
             }
-            // Whoever runs a subscription over events reads from the park that its plugin failed.
+            // The cursor of a `from_events` subscription learns from the park that the plugin
+            // failed.
             OnFailure::Park | OnFailure::Reject | OnFailure::Retry | OnFailure::Stop => {
                 self.park(here, failure)
             }
@@ -283,8 +284,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Notes what the subscription did: for the topic, if it keeps events, and for the publisher, if
-    /// the request asks for an explanation.
+    /// Notes what the subscription did: for the topic, if it keeps events, and for the publisher,
+    /// if the request asks for an explanation.
     fn note(&mut self, here: Here<'_>, note: Note<'_>) -> Result<(), PlanError> {
         here.count(&self.request.events, note.outcome);
         self.is_taken |= note.outcome != Word::Filtered;
@@ -338,7 +339,7 @@ impl<'n> Note<'n> {
         }
     }
 
-    /// The same as the topic keeps it.
+    /// The note as a decision for the topic to keep.
     fn decision(self, here: Here<'_>) -> decision::Decision {
         let topic = |target: &&Target| match target {
             Target::Topic(id, _) => Some(*id),
@@ -361,7 +362,7 @@ impl<'n> Note<'n> {
         }
     }
 
-    /// The same for whoever published to the topic `asked`.
+    /// The note as an explanation for the publisher to the topic `asked`.
     fn explained(self, here: Here<'_>, asked: &Name, plugin: Option<String>) -> Explained {
         let topic = here.route.topic();
         Explained {
@@ -409,15 +410,15 @@ impl<'h> Here<'h> {
 }
 
 impl Prepared<'_> {
-    /// The same with what the topic keeps of it. That is what the plugin made: a notification says
-    /// when it was made, and would be another one each time.
+    /// Sets `form` from the plugin's output. This comes before `notified`, because a notification
+    /// has a timestamp and would differ each time.
     fn formed(self) -> Self {
         let changed = self.changed.as_ref();
         let form = changed.map_or(0, |(_, stored)| decision::Edited::form(stored));
         Self { form, ..self }
     }
 
-    /// The same in the form in which the subscription delivers events.
+    /// Wraps the output in the subscription's notification, if it has one.
     fn notified(
         mut self,
         ready: &Ready,
@@ -438,8 +439,8 @@ impl Prepared<'_> {
     }
 }
 
-/// Prepares the output at `place`, from 1 on. `id` is its own id if the event has several outputs:
-/// the first of them that leaves the event as it is *is* the event, and keeps its id.
+/// Prepares the output at `place`, from 1 on. `id` is its own id if the event has several outputs.
+/// If the first output leaves the event unchanged, it *is* the event, and keeps the event's id.
 fn prepare<'r>(
     ready: &'r Ready,
     event: &Event,

@@ -29,7 +29,7 @@ pub(crate) struct Guest {
     /// How long the call ran so far.
     ran: Duration,
     time_max: Duration,
-    /// What the host did for the guest in the first slice.
+    /// Processor time of host calls in the first slice.
     host_time: Duration,
     memory_bytes: usize,
     memory_refused: bool,
@@ -42,7 +42,7 @@ pub(crate) struct Guest {
     /// The time that clocks show.
     now: Timestamp,
     random: Random,
-    /// What the plugin remembers, while it handles an event.
+    /// The plugin's state, while it handles an event.
     memory: Option<Arc<dyn Memory>>,
 }
 
@@ -83,7 +83,7 @@ impl Guest {
         }
     }
 
-    /// Gives the plugin what it remembers, or takes it away.
+    /// Gives the plugin access to its state; `None` takes the access away.
     pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
         self.memory = memory;
     }
@@ -125,7 +125,8 @@ impl Guest {
         }
     }
 
-    /// The time that clocks show: 1970 while the guest starts, so that its start is always the same.
+    /// The time that clocks show: 1970 while the guest starts, so that its start is always the
+    /// same.
     pub(crate) fn now(&self) -> Timestamp {
         self.now
     }
@@ -196,10 +197,9 @@ impl Guest {
 
     /// A slice is over: yield, or end the call.
     ///
-    /// What counts is what the thread computed: a call that waited while the machine did something
-    /// else has not used its time. Calls that are over within the first slice ask no clock, so that
-    /// slice counts as long as it is meant to be; what the host did in it for the guest is counted
-    /// by itself.
+    /// Only the processor time of the thread counts, not time spent waiting. To keep short calls
+    /// cheap, the first slice is not measured: it counts as `FIRST_SLICE` plus the time of its host
+    /// calls.
     pub(crate) fn slice_over(
         mut store: StoreContextMut<'_, Self>,
     ) -> wasmtime::Result<UpdateDeadline> {

@@ -81,7 +81,7 @@ impl Host {
     /// is bound to subscriptions, then one more version. Forgets what was deleted; when the catalog
     /// `is_whole`, so that what is not in it does not exist, also whatever else was left on disk.
     ///
-    /// Gives whether there is more to do: then this is to be called again.
+    /// Returns whether there is more to do. If so, call this again.
     pub fn prepare<'h>(&'h self, topology: &'h Topology, is_whole: bool) -> BoxFuture<'h, bool> {
         let compiler = &self.shared.compiler;
         Box::pin(self.prepared.prepare(compiler, topology, is_whole))
@@ -113,7 +113,7 @@ impl Host {
     /// checks nothing against them. Gives what the plugin reads of each event.
     ///
     /// # Errors
-    /// [`ConfigureError`]: what the plugin has against it, with JSON Pointers into the configuration.
+    /// [`ConfigureError`]: the plugin's objections, with JSON Pointers into the configuration.
     pub async fn try_configuration(
         &self,
         version: Arc<PluginVersion>,

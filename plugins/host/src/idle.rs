@@ -47,7 +47,7 @@ impl Idle {
 
     /// Keeps an instance. When there is no room, one of the binding that was idle longest goes.
     pub(crate) fn put(&self, binding: u64, instance: Configured) {
-        // Dropped behind the lock: unmapping memory takes microseconds.
+        // Dropped after the lock is released: unmapping memory takes microseconds.
         let _evicted = {
             let mut shelves = self.shelves.lock().unwrap_or_else(PoisonError::into_inner);
             shelves.put(binding, instance);

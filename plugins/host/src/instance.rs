@@ -33,9 +33,9 @@ pub(crate) enum Decision {
     Outputs(Vec<Output>),
     /// An admission's no, with its reason.
     Refuse(millrace_model::Problem),
-    /// The outputs of a plugin that remembers, with what it remembers of the event.
+    /// The outputs of a stateful plugin, with its state writes for the event.
     Handled(Vec<Output>, Vec<Write>),
-    /// It was too large to be kept, and is gone.
+    /// No decision is kept: it was too large, or a stateful plugin stopped before this event.
     NoRoom,
 }
 
@@ -53,7 +53,7 @@ impl Decision {
         }
     }
 
-    /// What an admission says of an event: nothing if it stays as it is.
+    /// Converts the answer of an admission plugin. `Ok(None)` leaves the event as it is.
     fn admission(said: Result<Option<Change>, Refusal>) -> Self {
         match said {
             Ok(None) => Self::Keep(true),
@@ -209,7 +209,7 @@ impl Instance {
         Ok(results)
     }
 
-    /// Hands over what another version remembers. The inner error is the plugin's "no".
+    /// Passes the state of another version to the plugin. The inner error is the plugin's "no".
     /// [`Instance::write_lines`] comes after it.
     ///
     /// # Errors
@@ -240,7 +240,7 @@ impl Instance {
         }
     }
 
-    /// Gives the plugin what it remembers, or takes it away.
+    /// Gives the plugin access to its state; `None` takes the access away.
     pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
         self.store.data_mut().lend(memory);
     }

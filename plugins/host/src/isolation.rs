@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-/// Failed calls of one plan after which bad events are no longer told from good ones, and events
-/// that are tried again.
+/// Most failed calls that one run spends on bisecting batches, and most events that it retries.
 const ISOLATION_CALLS_MAX: u32 = 512;
 
-/// How much of a plan's allowance for running events again is used: to tell bad ones from good
-/// ones, or since a plugin asks for it.
+/// The remaining budget for running events again: to find the bad events of a batch, or because a
+/// plugin asks for a retry.
 pub(crate) struct Isolation {
     time_left: Duration,
     calls_left: u32,
@@ -28,7 +27,7 @@ impl Isolation {
         self.calls_left = self.calls_left.saturating_sub(1);
     }
 
-    /// Whether there is some left.
+    /// Whether any budget is left.
     pub(crate) fn goes_on(&self) -> bool {
         self.calls_left > 0 && !self.time_left.is_zero()
     }

@@ -28,10 +28,10 @@ pub(crate) type Outcome = Result<(), CompileError>;
 /// as a compilation may take.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// Most components that are remembered for it.
+/// Most failed components that are remembered.
 const REMEMBERED_MAX: usize = 1_000;
 
-/// One task for each component, whoever and how many wait for it: it ends when the work does.
+/// One task for each component, shared by all callers that wait for it.
 #[derive(Default)]
 pub(crate) struct Jobs(Arc<Mutex<HashMap<String, Job>>>);
 
@@ -43,8 +43,8 @@ struct Job {
 }
 
 impl Jobs {
-    /// Waits for the work on `digest`, which begins unless it is under way. Whoever stops waiting
-    /// stops nothing.
+    /// Waits for the work on `digest`, which begins unless it is under way. The work goes on if the
+    /// caller stops waiting.
     pub(crate) async fn join<W>(&self, digest: &str, work: impl FnOnce() -> W) -> Outcome
     where
         W: Future<Output = Outcome> + Send + 'static,
@@ -100,7 +100,7 @@ impl Job {
     fn counts(&self) -> bool {
         match self.failed {
             Some(at) => at.elapsed() < REMEMBERED,
-            // A task that is gone without a word has panicked.
+            // A task that ended without an outcome has panicked.
             None => self.outcome.has_changed().is_ok(),
         }
     }

@@ -2,8 +2,8 @@
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// One compilation at a time, in the order of arrival, but that of all uploads one is in the queue:
-/// a stored version waits for one of them at most. Compiling a large component takes a core for
+/// One compilation at a time, in the order of arrival. Only one upload is in the queue at a time,
+/// so a stored version waits for one upload at most. Compiling a large component takes a core for
 /// half a minute; there are two lanes, so that it holds up no small one.
 pub(crate) struct Lane {
     turn: Semaphore,

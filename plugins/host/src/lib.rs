@@ -2,7 +2,7 @@
 //!
 //! [`Host`] implements [`millrace_model::Router`]. A plugin is a WebAssembly component for one of
 //! the worlds of `sdk-wit/wit/plugin.wit`. It can do nothing but compute and write text to its log.
-//! What languages import of WASI is there, and reaches nothing (`wasi`).
+//! The WASI interfaces that languages import exist, but reach nothing outside (`wasi`).
 //!
 //! The way of a batch: `Planner` goes from topic to topic; each subscription's filter takes events;
 //! its `Binding` has a turn free and an idle, configured instance, or makes one; the
@@ -18,10 +18,10 @@
 //! (`idle`, `compiler`). After a failed call its instance is dropped, and the halves of the batch
 //! are run again until the bad event is alone.
 //!
-//! What a subscription uses is booked (`account`): who uses much runs in the slow lane at once. While
-//! a version is tried, the other one runs on the same events behind the answers (`comparison`); if it
-//! remembers, it runs before them, on a state of its own (`side_by_side`). Two versions can be
-//! compared on stored events as well (`backtest`).
+//! The fuel of each subscription is counted (`account`), and a heavy user runs in the slow lane at
+//! once. While a version is tried, the other one runs on the same events in the background
+//! (`comparison`); a stateful one runs before the request is answered, on a state of its own
+//! (`side_by_side`). Two versions can be compared on stored events as well (`backtest`).
 //!
 //! What bounds a plan: deliveries, parks and hops of an event, decisions about it, bytes of its
 //! changed forms (`draft`), and bytes that the plans of a request and of the node hold (`room`).

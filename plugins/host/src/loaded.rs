@@ -10,8 +10,8 @@ use tokio::sync::OnceCell;
 use crate::compiled::Compiled;
 use crate::jobs::CompileError;
 
-/// One place for each component; bounded, but that bound components stay. Bindings at work keep
-/// what they have.
+/// An LRU cache of components. Bound components are never evicted, and running instances keep
+/// theirs alive.
 pub(crate) struct Loaded {
     max: usize,
     places: Mutex<Places>,
@@ -36,8 +36,8 @@ impl Loaded {
         }
     }
 
-    /// The component with this digest, which `load` brings if it can: once for all who ask
-    /// meanwhile.
+    /// The component with this digest, loaded by `load` if need be. Concurrent callers share one
+    /// load.
     ///
     /// # Errors
     /// What `load` gives.
@@ -100,7 +100,7 @@ impl Loaded {
 }
 
 impl Places {
-    /// Drops the component that was asked for longest ago, of more than `max` that are not bound.
+    /// Drops the least recently used unbound component, if there are more than `max` unbound ones.
     fn evict(&mut self, max: usize) {
         let digests = self.of.iter().map(|(digest, _)| digest);
         let loose = digests.filter(|digest| !self.bound.contains(*digest));

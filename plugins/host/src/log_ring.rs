@@ -72,7 +72,7 @@ impl Called {
     }
 }
 
-/// Only this node ever compares it.
+/// Hashes an event id. The hash need not be stable, since it never leaves this node.
 fn hash(id: &str) -> u32 {
     let mut hasher = DefaultHasher::new();
     id.hash(&mut hasher);
@@ -179,7 +179,7 @@ impl Ring {
         }
     }
 
-    /// When the lines of the sources that are wanted were written, behind `after`.
+    /// The sorted times of the lines after `after`, of the sources that the query selects.
     fn times(&self, query: &LogQuery, after: u64) -> Vec<u64> {
         let sources = self.sources.iter();
         let wanted = sources.filter(|(source, _)| source.is_wanted(query));
@@ -192,7 +192,7 @@ impl Ring {
         times
     }
 
-    /// A line as it is told, if it is wanted. Its source is.
+    /// The line at `at`, if its level and event match the query. The caller has checked its source.
     fn show(&self, at: u64, query: &LogQuery, event: Option<u32>) -> Option<LogLine> {
         let line = &self.lines[&at];
         let is_wanted =
@@ -232,7 +232,7 @@ impl PluginLog for LogRing {
     }
 }
 
-/// The first lines, so many or so large as may be read at once, and whether these are all.
+/// The first lines, up to `limit` and `READ_BYTES_MAX`, and whether these are all.
 fn first(all: impl Iterator<Item = LogLine>, limit: u32) -> (Vec<LogLine>, bool) {
     let (mut lines, mut bytes) = (Vec::new(), 0);
     for line in all {

@@ -31,7 +31,7 @@ pub(crate) struct LogWriter {
 struct Allowance {
     lines: f64,
     at: Instant,
-    /// Lines that were lost since the last that was not.
+    /// Lines that were lost since the last written line.
     lost: u64,
 }
 
@@ -54,7 +54,8 @@ impl LogWriter {
         self.ring = None;
     }
 
-    /// Writes the lines of one call, of which `lost` more were cut off. Losses are lines, too.
+    /// Writes the lines of one call, of which `lost` more were cut off. A loss is reported in a
+    /// line of its own.
     pub(crate) fn write(&self, lines: Vec<(Level, String)>, lost: u32, events: &[&Event]) {
         let Some(ring) = &self.ring else { return };
         let called = Arc::new(Called::with(events));

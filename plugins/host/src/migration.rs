@@ -1,4 +1,4 @@
-//! The next plugin of a subscription makes its state of what the present one remembers.
+//! The next plugin of a subscription builds its state from the state of the present one.
 
 use std::sync::Arc;
 

@@ -31,12 +31,12 @@ pub(crate) struct Planner<'p> {
     shared: &'p Arc<Shared>,
     routes: &'p Routes,
     pub(crate) request: &'p PlanRequest,
-    /// One an event.
+    /// One draft for each event.
     pub(crate) drafts: Vec<Draft>,
-    /// What the drafts hold.
+    /// The memory budget of the drafts.
     pub(crate) room: Room<'p>,
-    /// Who goes on to which topic with the next hop. Ordered, so that equal requests give equal
-    /// plans.
+    /// The events that go on to each topic with the next hop. Ordered, so that equal requests give
+    /// equal plans.
     pub(crate) onward: BTreeMap<Name, Vec<Traveller>>,
     /// Whether the topic keeps events, and so what is decided about them.
     pub(crate) keeps: bool,
@@ -45,7 +45,7 @@ pub(crate) struct Planner<'p> {
     pace: Pace,
 }
 
-/// What an event takes that is to be handed to a plugin: its place, and a pointer to it.
+/// Bytes needed for each event that is passed to a plugin: its index, and a pointer to it.
 const TAKEN_BYTES: usize = size_of::<usize>() + size_of::<&Event>();
 
 /// An event at a subscription.
@@ -58,8 +58,8 @@ pub(crate) struct Here<'h> {
     pub(crate) fuel: u64,
 }
 
-/// What the plugins of a stop said, by the place of their subscription: for each event that it
-/// took, by place, in order.
+/// The verdicts of the plugins at one topic, by index of the subscription. Each has the index of
+/// its event, in ascending order.
 type Verdicts = BTreeMap<usize, Peekable<vec::IntoIter<(usize, Verdict)>>>;
 
 impl<'p> Planner<'p> {
@@ -108,8 +108,8 @@ impl<'p> Planner<'p> {
         Ok(self.drafts.into_iter().map(Draft::finish).collect())
     }
 
-    /// What the only subscription of `route` would do with an event of which its plugin said this.
-    /// What goes on to a topic is planned no further.
+    /// What the only subscription of `route` would do with an event, given this verdict. An event
+    /// that goes on to a topic is planned no further.
     ///
     /// # Errors
     /// As [`Planner::plan`].
@@ -317,8 +317,8 @@ impl<'p> Planner<'p> {
     }
 }
 
-/// Runs a plugin in a span of its own, and repeats the run now and then behind the answer, unless
-/// the plugin remembers.
+/// Runs a plugin in a span of its own, and repeats the run now and then in the background as an
+/// audit, unless the plugin is stateful.
 pub(crate) async fn decide(
     binding: &Arc<Binding>,
     events: &[&Event],
@@ -339,7 +339,7 @@ pub(crate) async fn decide(
     Ok(verdicts)
 }
 
-/// Runs a plugin that remembers beside the version that is tried, in one span.
+/// Runs a stateful plugin beside the version that is tried, in one span.
 async fn decide_both(
     both: &SideBySide<'_>,
     events: &[&Event],
@@ -365,7 +365,7 @@ fn begin(binding: &Binding, events: usize) -> Span {
     )
 }
 
-/// Says what a plugin used, and on what it failed first.
+/// Records the fuel and the code of the first failure in the span.
 fn end(span: &Span, verdicts: &[Verdict]) {
     if span.is_disabled() {
         return;
@@ -378,12 +378,12 @@ fn end(span: &Span, verdicts: &[Verdict]) {
     }
 }
 
-/// What was said of the event at `place`; nothing when the filter did not take it.
+/// The verdict for the event at `place`; nothing when the filter did not take it.
 fn verdict_at(
     said: &mut Peekable<vec::IntoIter<(usize, Verdict)>>,
     place: usize,
 ) -> Option<Verdict> {
-    // Of events that passed a limit meanwhile nobody asked.
+    // Skips the verdicts of events that passed a limit meanwhile.
     while said.next_if(|(at, _)| *at < place).is_some() {}
     said.next_if(|(at, _)| *at == place)
         .map(|(_, verdict)| verdict)

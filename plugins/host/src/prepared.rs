@@ -1,4 +1,4 @@
-//! [`Prepared`]: keeps what the catalog holds compiled, and what is bound in memory.
+//! [`Prepared`]: keeps all plugin versions of the catalog compiled, and the bound ones in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,7 +53,7 @@ impl Prepared {
         is_left | self.bring_one(compiler, loose).await
     }
 
-    /// Bound versions that are not loaded yet and will be; none any more once there were none.
+    /// Bound versions that are still being loaded. Once the list was empty, it stays empty.
     pub(crate) fn loading(&self, compiler: &Compiler, topology: &Topology) -> Vec<String> {
         if self.was_ready.load(Ordering::Relaxed) {
             return Vec::new();
@@ -84,7 +84,7 @@ impl Prepared {
             .is_some_and(|stored| stored.contains(digest))
     }
 
-    /// The first of these that is not on disk; whether there may be more.
+    /// Compiles the first of these versions that is not on disk. Returns whether there may be more.
     async fn bring_one(
         &self,
         compiler: &Arc<Compiler>,
@@ -101,7 +101,7 @@ impl Prepared {
         false
     }
 
-    /// Whether nothing is left to do for this version.
+    /// Prepares one version. Returns whether nothing is left to do for it.
     async fn bring(
         &self,
         compiler: &Arc<Compiler>,
@@ -135,7 +135,7 @@ impl Prepared {
         };
         match before {
             None => compiler.retain(stored).await,
-            // An upload that is about to be stored is in neither.
+            // An upload that is about to be stored is in neither set, so its file stays.
             Some(before) => before
                 .difference(&stored)
                 .for_each(|digest| compiler.forget(digest)),

@@ -115,7 +115,7 @@ impl CompilerProcess {
         if status.code().is_some() {
             return Err(ProcessError::Failed(format!("the compiler: {sentence}")));
         }
-        // Rust says so before it aborts.
+        // Rust prints this text when an allocation fails, and then aborts.
         if sentence.contains("memory allocation of") {
             let mib = self.memory_bytes_max >> 20;
             return Err(ProcessError::Invalid(format!(
@@ -152,7 +152,7 @@ async fn run(
         first.read_to_end(&mut sentence).await?;
         tokio::io::copy(&mut errors, &mut tokio::io::sink()).await
     };
-    // A process that ended before it read everything says why by how it ended.
+    // A write error is ignored: if the process ended early, its exit status says why.
     let (_, said) = tokio::join!(hand_over(&mut input, order, component), said);
     said?;
     let status = child.wait().await?;

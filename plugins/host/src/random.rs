@@ -28,8 +28,8 @@ impl Random {
         };
     }
 
-    /// Whether the last call drew numbers that belong to no event: its answer may depend on what
-    /// the instance was called with before, and together with.
+    /// Whether the last call drew numbers that belong to no event: its answer may depend on earlier
+    /// events, or on other events of the same call.
     pub(crate) fn is_loose(&self) -> bool {
         self.is_loose
     }

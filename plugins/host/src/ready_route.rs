@@ -47,9 +47,9 @@ pub(crate) struct ReadyRoute {
     pub(crate) subscriptions: Vec<Ready>,
     /// The subscriptions that run over the events that the topic keeps.
     pub(crate) followers: Vec<Ready>,
-    /// Places of all subscriptions, in order.
+    /// Indexes of all subscriptions, in order.
     pub(crate) all: Vec<usize>,
-    /// What the filters of all of them name of data.
+    /// The paths in the event data that any of the filters reads.
     pub(crate) places: Places,
     /// Finds the subscriptions whose filters may take an event.
     pub(crate) index: Index,
@@ -59,18 +59,18 @@ pub(crate) struct ReadyRoute {
     pub(crate) has_plugins: bool,
     /// How many events were published.
     pub(crate) seen: Seen,
-    /// What became of them, beside what subscriptions did.
+    /// Counts of the refused and unmatched events.
     pub(crate) arrivals: Arc<Arrivals>,
 }
 
-/// The routes in use. One a topic: the newest that was asked for.
+/// The routes in use. One for each topic: the newest that was asked for.
 #[derive(Default)]
 pub(crate) struct Routes(Mutex<HashMap<TopicId, Arc<ReadyRoute>>>);
 
 impl Routes {
     /// The route of a topic of `topology`. It is made once for each change of the topic or its
-    /// subscriptions, whatever else of the catalog changes: what it refers to cannot go before it, and
-    /// what changes of a queue of another account changes the topic.
+    /// subscriptions, and not for other changes of the catalog. That is safe: a destination either
+    /// cannot be deleted while it is in use, or its change counts as a change of the topic.
     /// Subscriptions that did not change are used again: a change of one must not restart the
     /// plugins of the others.
     ///
@@ -191,7 +191,8 @@ impl ReadyRoute {
         Ok(Self::of(&self.route, topology.revision, vec![ready]))
     }
 
-    /// The same for a subscription that runs over the events of the topic: what it does is counted.
+    /// As `with_only`, for a subscription that runs over the stored events. Its decisions are
+    /// counted.
     ///
     /// # Errors
     /// As [`Ready::new`].
@@ -241,8 +242,8 @@ impl ReadyRoute {
 }
 
 impl Ready {
-    /// Makes a subscription ready. What its plugin writes names the subscription, but without
-    /// `route`. `before` is its ready form at an older revision, if its configuration did not
+    /// Makes a subscription ready. With `route`, the plugin's log and metrics name the
+    /// subscription. `before` is its ready form at an older revision, if its configuration did not
     /// change.
     ///
     /// # Errors
@@ -278,7 +279,7 @@ impl Ready {
         };
         let binding = config.plugin.as_ref().map(|plugin| bind(plugin, &account));
         let canary = config.canary.as_ref().map(|canary| {
-            // Publishes do not wait for what a version uses that handles no events.
+            // A shadow has its own account, so that its fuel does not throttle publishes.
             let own = (canary.share_percent == 0).then(|| Arc::new(Account::new(None)));
             bind(&canary.plugin, own.as_ref().unwrap_or(&account))
         });

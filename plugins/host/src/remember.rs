@@ -1,4 +1,4 @@
-//! The host side of the interface `state`: what a plugin remembers.
+//! The host side of the interface `state`, the key-value store of a stateful plugin.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use wasmtime::{Error, Result, StoreContextMut};
 use crate::contract::{StateEntry, StateRefusal};
 use crate::guest::Guest;
 
-/// What the plugin remembers, while it handles an event.
+/// The plugin's state, while it handles an event.
 type Lent = Result<Arc<dyn Memory>>;
 
 /// The result of a change. The plugin is told why a change is not taken.
@@ -93,7 +93,7 @@ async fn change(memory: Lent, key: String, value: Option<Value>) -> Result<(Chan
     Ok((write(&*memory?, key, value).await?,))
 }
 
-/// Adds to a number, which stands there as text. What expires goes on to expire.
+/// Adds to a number, which is stored as text. The key keeps its time of expiry.
 async fn add(memory: Lent, key: String, more: i64) -> Result<(Changed<i64>,)> {
     let memory = memory?;
     let present = find(&*memory, &key).await?;
@@ -141,7 +141,7 @@ impl From<Refusal> for StateRefusal {
     }
 }
 
-/// Whether a call failed since its state is that of another step now.
+/// Whether a call failed because the plugin's state has changed meanwhile.
 pub(crate) fn has_moved(error: &Error) -> bool {
     error.is::<Moved>()
 }

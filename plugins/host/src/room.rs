@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use millrace_model::router::PlanError;
 
-/// Bytes in which a request takes room from the node. A request that stays below takes none: most
-/// do.
+/// A request reserves room from the node in units of this many bytes. Most requests stay below one
+/// unit, and reserve nothing.
 const PART_BYTES: usize = 64 * 1024;
 
 /// What the plans of all requests of the node may hold.
@@ -22,7 +22,7 @@ pub(crate) struct Room<'n> {
     node: &'n NodeRoom,
     bytes_max: usize,
     taken: AtomicUsize,
-    /// What of it the node counts, a multiple of [`PART_BYTES`].
+    /// The part of `taken` that is reserved from the node, a multiple of [`PART_BYTES`].
     counted: AtomicUsize,
 }
 

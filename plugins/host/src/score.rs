@@ -23,7 +23,7 @@ pub struct ScoreBoard {
 }
 
 impl ScoreBoard {
-    /// The score of a deployment, which goes on if somebody has it already.
+    /// The score of a deployment, which is shared with its present users, if there are any.
     pub(crate) fn of(&self, deployment: DeploymentId) -> Counted {
         let mut all = self.scores.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, score| score.strong_count() > 0);

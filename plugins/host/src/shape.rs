@@ -34,7 +34,7 @@ pub(crate) struct Shape {
 
 /// Why a component has no shape that is taken.
 enum Unfit {
-    /// Its bytes are none of a component.
+    /// The bytes are not a valid component.
     Malformed(BinaryReaderError),
     /// A limit; the sentence names it.
     Over(String),
@@ -51,8 +51,8 @@ impl Shape {
     /// that they are valid: the compiler does.
     ///
     /// # Errors
-    /// A sentence that says why it is no plugin, with all that it imports in vain and what to do
-    /// about that.
+    /// A sentence that says why it is no plugin, with the imports that are not allowed and what to
+    /// do about them.
     pub(crate) fn read(bytes: &[u8], limits: &Limits) -> Result<Self, String> {
         check_header(bytes)?;
         let mut reader = Reader::new(limits);
@@ -260,8 +260,8 @@ fn check_table(elements: u64, limits: &Limits) -> Result<(), Unfit> {
     )))
 }
 
-/// Wherever ways through a function meet, the compiler may have to keep a value for each local:
-/// what it takes grows with the product of the two.
+/// Where control flow joins, the compiler may have to keep a value for each local. So its memory
+/// grows with the product of locals and branches.
 fn check_function(
     body: &FunctionBody<'_>,
     number: usize,

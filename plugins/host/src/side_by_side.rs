@@ -1,8 +1,7 @@
-//! [`SideBySide`]: a plugin that remembers, and the version that is tried beside it.
+//! [`SideBySide`]: a stateful plugin, and the version that is tried beside it.
 //!
-//! Both handle each event, since their states would differ else. The state of the version that is
-//! tried is a copy, of which nothing is kept: so whichever version goes in the end, the state has
-//! all events.
+//! Both handle each event, or their states would diverge. The state of the version that is tried is
+//! a copy, and is thrown away. So the real state reflects all events, whichever version wins.
 
 use std::sync::Arc;
 
@@ -42,8 +41,8 @@ impl<'r> SideBySide<'r> {
         })
     }
 
-    /// Handles events up to the first one on which the version fails that decides about it: those
-    /// behind that one are [`Decision::NoRoom`].
+    /// Handles events up to the first one on which the deciding version fails. Later events get
+    /// [`Decision::NoRoom`].
     ///
     /// # Errors
     /// As [`Binding::handle`].
@@ -90,12 +89,12 @@ impl<'r> SideBySide<'r> {
     }
 }
 
-/// What the new version said of an event, with what the present one remembers of it.
+/// The verdict of the new version, with the state writes of the present version.
 fn with_state(new: Verdict, present: Verdict) -> Verdict {
     let writes = match present.said {
         Ok(Decision::Handled(_, writes)) => writes,
         Err(_) => Vec::new(),
-        // There was no room for what it remembers: the event comes again.
+        // There was no room for the state writes: the event comes again.
         Ok(_) => return present,
     };
     let said = new.said.map(|decision| match decision {

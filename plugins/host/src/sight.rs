@@ -9,13 +9,13 @@ use millrace_model::filter::{Filter, Values};
 
 use crate::ready_route::{Ready, ReadyRoute};
 
-/// An event with what the filters of a topic name of its data, which is read when the first of them
-/// asks.
+/// An event with the data values that the filters of a topic read. The data is parsed when the
+/// first filter needs it.
 pub(crate) struct Sight<'e> {
     event: &'e Event,
     route: &'e ReadyRoute,
     values: OnceCell<Values<'e>>,
-    /// Whether a subscription takes the event that does not wait for what others leave.
+    /// Whether any subscription without the setting `unmatched` takes the event.
     is_matched: OnceCell<bool>,
 }
 
@@ -30,7 +30,7 @@ impl<'e> Sight<'e> {
         }
     }
 
-    /// Places of the subscriptions that may take the event, in order. The filters of all others do
+    /// Indexes of the subscriptions that may take the event, in order. The filters of all others do
     /// not.
     pub(crate) fn candidates(&self) -> Cow<'e, [usize]> {
         let index = &self.route.index;
@@ -57,7 +57,8 @@ impl<'e> Sight<'e> {
         !ready.is_pending() && filter.is_none_or(takes)
     }
 
-    /// Why a subscription does not take the event, where that is not for what its filter says.
+    /// Why a subscription does not take the event, unless the reason is simply that its filter does
+    /// not match.
     pub(crate) fn reason(&self, ready: &Ready) -> Option<&'static str> {
         if self.passes(ready) {
             return Some("another subscription takes the event");

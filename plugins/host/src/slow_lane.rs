@@ -7,9 +7,9 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A call that has run for a whole slice goes on only in the slow lane, which is half as wide as
-/// the machine, a slice at a time and in turn. Short calls begin there, too, when their subscription
-/// has used much ([`crate::account::Account`]). Whoever loops delays those who loop; other calls of
-/// microseconds never come here.
+/// the machine, a slice at a time and in turn. Short calls begin there, too, when their
+/// subscription has used much ([`crate::account::Account`]). So a slow plugin delays only other
+/// slow plugins; short calls of light plugins never come here.
 #[derive(Clone)]
 pub(crate) struct SlowLane(Arc<Semaphore>);
 
@@ -49,7 +49,7 @@ impl SlowLane {
 }
 
 impl Place {
-    /// Goes on here from now on.
+    /// Takes the place, and starts to measure processor time.
     pub(crate) fn take(&self, permit: Permit) {
         self.set(Some(Taken {
             _permit: permit,
@@ -57,8 +57,8 @@ impl Place {
         }));
     }
 
-    /// Leaves the lane. The result is how long the call ran on its place, if it had one: what its
-    /// thread computed, whoever else had the processor meanwhile.
+    /// Leaves the lane. The result is how long the call ran on its place, if it had one: the
+    /// processor time of its thread.
     pub(crate) fn leave(&self) -> Option<Duration> {
         let since = self.set(None)?.since;
         Some(thread_time().saturating_sub(since))
@@ -70,7 +70,7 @@ impl Place {
     }
 }
 
-/// What this thread has computed so far.
+/// The processor time of this thread so far.
 pub(crate) fn thread_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);

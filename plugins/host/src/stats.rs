@@ -68,7 +68,7 @@ impl Stats {
         );
     }
 
-    /// This became of an event.
+    /// Counts the outcome of an event.
     pub(crate) fn decided(&self, outcome: Verdict) {
         if let Some(at) = OUTCOMES.iter().position(|one| *one == outcome) {
             self.outcomes[at].fetch_add(1, Ordering::Relaxed);
@@ -156,8 +156,8 @@ impl CompilerStats {
     }
 }
 
-/// The counters of the plugins that ran since the start. Those that nobody counts in any more go
-/// when there are too many.
+/// The counters of the plugins that ran since the start. Counters that no binding uses any more are
+/// dropped when there are too many.
 #[derive(Debug, Default)]
 pub(crate) struct AllStats(Mutex<BTreeMap<Labels, Arc<Stats>>>);
 

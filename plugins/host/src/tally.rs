@@ -1,4 +1,5 @@
-//! [`Tallies`]: what subscriptions did with published events, and what topics did not bring on.
+//! [`Tallies`]: what subscriptions did with published events, and how many events topics refused or
+//! left unmatched.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,8 +13,8 @@ use millrace_model::{SubscriptionId, TopicId};
 /// How many events came to a topic.
 pub(crate) type Seen = Arc<AtomicU64>;
 
-/// What a subscription did since somebody first published to its topic. Whatever it did not take was
-/// filtered: so events cost nothing where an index says that nobody wants them.
+/// What a subscription did since somebody first published to its topic. The filtered events are
+/// computed as the remainder, so an event that the index skips needs no counting.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     delivered: AtomicU64,
@@ -26,7 +27,7 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    /// This became of an event.
+    /// Counts the outcome of an event.
     pub(crate) fn decided(&self, outcome: Verdict) {
         let count = match outcome {
             Verdict::Delivered => &self.delivered,
@@ -82,12 +83,13 @@ impl Arrivals {
     }
 }
 
-/// Counts by thing, of which the other nodes are told. They are not told of those past the limit.
+/// Counters by id, which are reported to the other nodes. Counters beyond `REPORT_COUNTS_MAX` are
+/// not reported.
 #[derive(Debug, Default)]
 struct Told<K, C>(Mutex<BTreeMap<K, Arc<C>>>);
 
 impl<K: Copy + Ord, C> Told<K, C> {
-    /// The counts of a thing, which go on if there are some.
+    /// The counters of `id`: the existing ones, or else new ones.
     fn of(&self, id: K, fresh: impl FnOnce() -> C) -> Arc<C> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(counts) = all.get(&id) {
@@ -121,7 +123,7 @@ pub(crate) struct Tallies {
 }
 
 impl Tallies {
-    /// How many events came to a topic: goes on if somebody has the count already.
+    /// How many events came to a topic: the existing counter, if it is still in use.
     pub(crate) fn seen(&self, id: TopicId) -> Seen {
         let mut all = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(seen) = all.get(&id).and_then(Weak::upgrade) {
@@ -138,7 +140,7 @@ impl Tallies {
         self.arrivals.of(id, Arrivals::default)
     }
 
-    /// The tally of a subscription, which goes on if there is one.
+    /// The tally of a subscription: the existing one, or else a new one.
     pub(crate) fn of(&self, id: SubscriptionId, seen: &Seen) -> Arc<Tally> {
         self.subscriptions.of(id, || Tally {
             before: seen.load(Ordering::Relaxed),
@@ -147,7 +149,8 @@ impl Tallies {
         })
     }
 
-    /// The tally of a subscription that runs over events, with the count of those that it came to.
+    /// The tally of a subscription that runs over events, with the count of the events that it has
+    /// read.
     pub(crate) fn follower(&self, id: SubscriptionId) -> (Seen, Arc<Tally>) {
         let tally = self.followers.of(id, Tally::default);
         (Arc::clone(&tally.seen), tally)

@@ -76,8 +76,8 @@ impl Targets {
     /// The destinations that a plugin named, each once; all of them if it named none.
     ///
     /// # Errors
-    /// A [`Failure`]: `unknown_destination` when the subscription declares one of them not, and
-    /// `destination_denied` when one of them takes nothing of the topic, and [`QUEUE_GONE`].
+    /// A [`Failure`]: `unknown_destination` when the subscription does not declare one of them,
+    /// `destination_denied` when one of them does not accept the topic, or [`QUEUE_GONE`].
     pub(crate) fn chosen(&self, names: &[String]) -> Result<Vec<&Target>, Failure> {
         let chosen = match names {
             [] => self.0.iter().map(|(_, target)| target).collect(),

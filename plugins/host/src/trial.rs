@@ -1,4 +1,4 @@
-//! Trials: a plugin runs on events, and what it answers is told and not carried out.
+//! Trials: a plugin runs on events, and its answers are reported but not carried out.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use crate::failure::Failure;
 use crate::instance::Decision;
 use crate::shared::Shared;
 
-/// Runs a plugin on all events at once, and again on each alone. The second time the last event comes
-/// first: a plugin that remembers the events before would else answer the same.
+/// Runs a plugin on all events at once, and again on each alone. The second time the last event
+/// comes first: a plugin that remembers the events before would else answer the same.
 ///
 /// # Errors
 /// [`PlanError`] when there is no instance or no component now.
@@ -61,7 +61,7 @@ pub(crate) async fn run(
     Ok(tried)
 }
 
-/// Has the plugin migrate what another version remembers. Why it failed, if it did.
+/// Lets the plugin migrate the state of another version. Returns the failure, if there is one.
 async fn migrate(
     binding: &Binding,
     request: &TrialRequest,

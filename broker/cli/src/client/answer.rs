@@ -1,4 +1,4 @@
-//! What came back.
+//! The response to a request.
 
 use anyhow::{Context, Result};
 use bytes::Bytes;

@@ -18,7 +18,7 @@ const PIECE_MAX: Duration = Duration::from_secs(120);
 #[derive(Debug)]
 pub struct Download {
     body: Incoming,
-    /// The connection ends with it.
+    /// Keeps the connection open until the download is dropped.
     _connection: SendRequest<Payload>,
 }
 
@@ -30,7 +30,7 @@ impl Download {
         }
     }
 
-    /// The next piece; `None` behind the last one.
+    /// The next piece; `None` after the last one.
     ///
     /// # Errors
     /// The connection broke, or nothing comes any more.

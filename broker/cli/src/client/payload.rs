@@ -1,4 +1,4 @@
-//! What is sent.
+//! The body of a request.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -38,7 +38,7 @@ impl Payload {
         Self::bytes(value.to_string())
     }
 
-    /// The same, moving this bar (whose length is in bytes) as the connection takes the pieces.
+    /// Advances this progress bar, whose length is in bytes, while the body is sent.
     pub fn with_progress(mut self, progress: ProgressBar) -> Self {
         self.progress = Some(progress);
         self

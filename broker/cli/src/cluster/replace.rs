@@ -13,14 +13,15 @@ use crate::address::member;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Problem, Usage};
 
-/// How often it is tried again to remove or add the node.
+/// The pause between two tries to remove or add the node.
 const TRY_EVERY: Duration = Duration::from_secs(1);
 
 /// How long to wait for another leader: the node that is gone may have been the last one.
 const ELECTION: Duration = Duration::from_secs(10);
 
-/// What a broker keeps for itself, and makes anew. Keys, tokens and whatever else lies beside stay.
-/// The identity goes last: until then it says whose the rest is, and no broker starts on that.
+/// The entries of a data directory that are deleted; the broker makes them anew. Keys, tokens and
+/// other files stay. `identity` is deleted last: until then it names the node that owns the rest,
+/// and keeps a broker from starting on a half-emptied directory.
 const OWN: [&str; 5] = ["log", "tables", "compiled", "history", "identity"];
 
 #[derive(Debug, Args)]
@@ -113,7 +114,7 @@ fn lock(data: &Path, node: u64) -> Result<Option<File>> {
     }
     let identity = fs::read_to_string(data.join("identity")).unwrap_or_default();
     let identity = identity.lines().next().unwrap_or_default();
-    // One that cannot be read is damaged, as the rest may be.
+    // An unreadable identity is no obstacle: the directory may be damaged.
     let owner = serde_json::from_str::<serde_json::Value>(identity).ok();
     let owner = owner.and_then(|identity| identity["node"].as_u64());
     if let Some(owner) = owner.filter(|owner| *owner != node) {

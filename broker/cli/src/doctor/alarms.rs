@@ -8,13 +8,13 @@ use serde_json::Value;
 use super::finding::{Finding, Severity};
 use crate::client::{Client, Endpoint};
 
-/// So many of the objects of an alarm are named.
+/// Most objects that the finding of one alarm names.
 const NAMED_MAX: usize = 3;
 
-/// Tells of alarms that fire for what no finding is about yet.
+/// Reports firing alarms, except for objects that a `known` finding already covers.
 pub(super) async fn look(client: &mut Client, known: &[Finding]) -> Vec<Finding> {
     let states = Endpoint::of(["v1", "alarm-states"]).query("state", Some("firing"));
-    // Whoever may not see alarms is told the rest.
+    // A user who may not see alarms still gets the other findings.
     let Ok(states) = client.get(states.query("limit", Some(1_000))).await else {
         return Vec::new();
     };

@@ -45,7 +45,8 @@ impl BundleArgs {
         out: Output,
     ) -> Result<()> {
         let cluster = client.get(Endpoint::of(["v1", "cluster"])).await?;
-        // The rest is told by a majority of the nodes, without which a bundle is needed most.
+        // Reading the configuration needs a quorum, and a bundle is needed most when there is none.
+        // So an error is recorded, and is not fatal.
         let configuration = match config::all(&mut client).await {
             Ok(mut configuration) => {
                 let things = configuration.values_mut().flat_map(BTreeMap::values_mut);
@@ -84,7 +85,7 @@ impl BundleArgs {
     }
 }
 
-/// Only their owner may read such files, those that were there before as well.
+/// Writes the bundle so that only its owner can read it, even if the file existed before.
 fn save(file: &Path, bundle: &Value) -> Result<()> {
     let mut options = fs::OpenOptions::new();
     let options = options.write(true).create(true).truncate(true).mode(0o600);
@@ -157,7 +158,7 @@ pub(super) fn mask(config: &mut Value) {
     }
 }
 
-/// Leaves of a URL where it leads to: many web hooks have their key in the path.
+/// Masks the path and query of a URL: many web hooks have their key in the path.
 fn mask_url(value: &mut Value) {
     if let Value::String(url) = value
         && let Some((scheme @ ("http" | "https"), rest)) = url.split_once("://")

@@ -10,7 +10,7 @@ use crate::client::{Client, Endpoint};
 /// With a smaller part of its disk free, a node soon refuses events.
 const DISK_FREE_MIN: f64 = 0.05;
 
-/// Asks a node for the members of its cluster, which it has told before.
+/// Asks a node for the figures of the members that `cluster`, its earlier answer, lists.
 pub(super) async fn look(client: &mut Client, cluster: &Value) -> Vec<Finding> {
     let nodes = cluster["nodes"].as_array().into_iter().flatten();
     let nodes: Vec<_> = nodes.map(|node| format!("node:{}", node["node"])).collect();
@@ -27,8 +27,8 @@ pub(super) async fn look(client: &mut Client, cluster: &Value) -> Vec<Finding> {
     members.flat_map(judge).collect()
 }
 
-/// What the figures of a member say. Clock and certificate of the one that is asked are looked at
-/// from here.
+/// The findings for one member. The clock and certificate of the node that was asked are left out:
+/// `node.rs` checks them.
 fn judge(name: &str, figures: &Value, is_asked: bool) -> Vec<Finding> {
     let figure = |series: &str| figures[series].as_f64();
     if figure("up") != Some(1.0) {

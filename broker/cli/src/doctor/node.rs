@@ -32,7 +32,7 @@ pub(super) struct View {
     metrics: String,
 }
 
-/// Asks a node for all of it.
+/// Asks a node for its readiness, clock, version and metrics.
 pub(super) async fn look(client: &mut Client) -> Result<View> {
     let ready = ask(client, "readyz").await?;
     let clock = ready.date.context("the answer has no date")?;

@@ -8,17 +8,17 @@ use serde_json::Value;
 use super::finding::{Finding, Severity};
 use crate::client::{Client, Endpoint};
 
-/// A queue whose messages have waited so long, in seconds, is looked at: from then on the broker says
-/// that nobody receives.
+/// A queue is diagnosed when its oldest message has waited this many seconds: from then on the
+/// broker reports that nobody receives.
 const WAITED_MIN: u64 = 45;
 
 /// A queue that is fuller than this is looked at.
 const FILL_MIN: f64 = 0.8;
 
-/// Queues that are told of when nobody asked about one.
+/// Most queues that are diagnosed.
 const WORST_MAX: usize = 5;
 
-/// Most queues of one answer, and most answers: what is behind them is not looked at.
+/// The page size and the most pages when queues are listed. Further queues are ignored.
 const PAGE: u32 = 1_000;
 const PAGES_MAX: usize = 100;
 
@@ -53,7 +53,7 @@ pub(super) async fn worst(client: &mut Client) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// What is said instead when the broker does not tell.
+/// The finding for queues that cannot be listed or diagnosed.
 pub(super) fn unseen(error: &anyhow::Error) -> Finding {
     let reason = format!("{error:#}");
     let reason = reason.lines().next().unwrap_or_default();
@@ -81,7 +81,7 @@ async fn suspects(client: &mut Client) -> Result<Vec<String>> {
     Ok(names.take(WORST_MAX).collect())
 }
 
-/// The name of a queue that should be looked at, behind what sorts the worst first.
+/// For a queue that should be diagnosed: a key that sorts the worst first, and its name.
 fn suspicion(queue: &Value) -> Option<(Reverse<(bool, u64)>, String)> {
     let count = |name: &str| queue["counters"][name].as_u64().unwrap_or(0);
     let share = |used: u64, most: &Value| most.as_f64().map_or(0.0, |most| used as f64 / most);

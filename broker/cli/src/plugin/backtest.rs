@@ -23,7 +23,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// When a backtest is looked at first: most of them are short. Each pause is twice the one before.
 const LOOK_SOON: Duration = Duration::from_millis(50);
 
-/// After this time it is told how to stop a backtest.
+/// After this time the command prints how to cancel the backtest.
 const LONG: Duration = Duration::from_secs(5);
 
 /// What the conditions mean, for the help of commands that take them.

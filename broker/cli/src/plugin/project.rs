@@ -22,7 +22,7 @@ enum Tools {
     Python,
 }
 
-/// What a directory has, by which its tools are known.
+/// The files by which the tools of a directory are recognized.
 const MARKS: [(&str, Tools); 4] = [
     ("Cargo.toml", Tools::Cargo),
     ("Makefile", Tools::Make),

@@ -15,7 +15,7 @@ use crate::output::{Output, progress};
 /// How often a redo is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// After so many looks it is told how to stop a redo: most of them are short.
+/// After this many polls the command prints how to cancel the redo. Most redos end sooner.
 const LOOKS: u32 = 20;
 
 #[derive(Debug, Args)]

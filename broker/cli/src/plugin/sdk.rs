@@ -16,8 +16,7 @@ macro_rules! packed {
     };
 }
 
-/// What plugins are made with: the contract, and for each language what speaks it. It finds the
-/// contract beside its own folder.
+/// The WIT contract, and the SDK of each language. An SDK finds the contract beside its own folder.
 const FILES: &[(&str, &[u8])] = packed![
     "README.md",
     "wit/plugin.wit",

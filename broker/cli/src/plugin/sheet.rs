@@ -65,7 +65,7 @@ fn reads(may: &Value) -> Value {
     attributes.iter().cloned().chain(data).collect()
 }
 
-/// What the version names itself, or that its configuration does.
+/// The names that the version declares, or "as configured" if it declares none.
 fn configured(names: Value) -> Value {
     let is_named = names.as_array().is_some_and(|all| !all.is_empty());
     if is_named {

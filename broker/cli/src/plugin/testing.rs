@@ -99,8 +99,8 @@ fn found(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Has a broker of its own run the component on the cases of all files. An answer for each case,
-/// with the name of its file.
+/// Starts a temporary broker, and runs the component there on the cases of all files. Returns the
+/// result of each case, with the name of its file.
 async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Vec<Value>> {
     let trials = files.iter().map(|file| trial::read(file));
     let trials = trials.collect::<Result<Vec<_>>>()?;

@@ -49,7 +49,7 @@ enum Format {
 }
 
 impl PushConfig {
-    /// The setting; what is not given stays as it is `present`, or `null`.
+    /// The `push` setting: the given options on top of `present`, which is `null` without push.
     ///
     /// # Errors
     /// [`Usage`] without an endpoint, or when the file of the secret cannot be read.

@@ -1,4 +1,4 @@
-//! Subscriptions that run from events: when they do, how far they are, and their way back.
+//! Subscriptions that run from stored events: their options, their cursor, and replay.
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
@@ -49,7 +49,8 @@ pub(super) struct ReplayArgs {
     /// Last event that comes again [default: all that were done]
     #[arg(long, value_name = "SEQUENCE")]
     to: Option<u64>,
-    /// Give other ids to what comes of the events, so that consumers do not take them for known ones
+    /// Give other ids to what comes of the events, so that consumers do not take them for known
+    /// ones
     #[arg(long)]
     new_ids: bool,
 }

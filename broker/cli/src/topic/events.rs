@@ -45,7 +45,7 @@ impl EventsArgs {
             let answer = client.get(self.endpoint()).await?;
             let items = answer["items"].as_array();
             match answer["next"].as_str() {
-                // The broker looks for an id for a while only, and says how far it came.
+                // The search for an id is limited in each request; `next` says where to go on.
                 Some(next) if items.is_some_and(Vec::is_empty) => {
                     self.after = Some(next.to_owned());
                 }

@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 /// Name of the file that lists the others.
 const MANIFEST: &str = "manifest.json";
 
-/// The form of the folder. Another one is for a newer broker.
+/// The format version of the folder. This broker refuses any other version.
 const FORM: u32 = 1;
 
 /// Why there is no backup, or none that can be used.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// It is not what was written.
+    /// The contents differ from what was written.
     #[error("the backup is damaged: {0}")]
     Damaged(String),
     /// It was broken off, or files are missing.
@@ -131,7 +131,7 @@ impl BackupWriter {
         self.groups.iter().map(|group| group.bytes).sum::<u64>() + open
     }
 
-    /// Everything came: makes it durable, and writes down what there is.
+    /// Ends the backup: checks that all groups have arrived, then writes and syncs the manifest.
     ///
     /// # Errors
     /// [`BackupError`]; there is no backup then.
@@ -154,7 +154,7 @@ impl BackupWriter {
             File::open(&self.folder)?.sync_all()
         });
         if let Err(error) = written {
-            // Half a list must not stay either; the rest goes as `self` does.
+            // Remove the partial manifest. Dropping `self` removes the other files.
             let _ = fs::remove_file(&path);
             return Err(BackupError::Io(path, error));
         }
@@ -208,7 +208,7 @@ impl BackupWriter {
 }
 
 impl Drop for BackupWriter {
-    /// Removes what is no backup.
+    /// Removes the files of an unfinished backup.
     fn drop(&mut self) {
         let whole = self.groups.iter();
         let whole = whole.map(|group| file_of(&self.folder, group.group));
@@ -225,7 +225,7 @@ impl Drop for BackupWriter {
 pub(super) fn make_empty(folder: &Path) -> Result<(), BackupError> {
     fs::create_dir_all(folder).map_err(BackupError::at(folder))?;
     let mut entries = fs::read_dir(folder).map_err(BackupError::at(folder))?;
-    // What a file system of its own begins with.
+    // The root of a new file system already has `lost+found`.
     let is_foreign = |entry: io::Result<fs::DirEntry>| {
         entry.is_ok_and(|entry| entry.file_name() != "lost+found")
     };
@@ -249,7 +249,7 @@ pub fn verify(folder: &Path) -> Result<Manifest, BackupError> {
     Ok(manifest)
 }
 
-/// The list of what must be there.
+/// Reads and checks the manifest.
 pub(super) fn manifest(folder: &Path) -> Result<Manifest, BackupError> {
     let path = folder.join(MANIFEST);
     let text = match fs::read_to_string(&path) {
@@ -277,7 +277,7 @@ pub(super) fn manifest(folder: &Path) -> Result<Manifest, BackupError> {
     Ok(manifest)
 }
 
-/// Gives the chunks of a group one by one; how many bytes they have.
+/// Passes the chunks of a group to `take`, one by one. Returns their total size in bytes.
 pub(super) fn each_chunk(
     folder: &Path,
     group: u32,

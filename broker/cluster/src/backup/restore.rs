@@ -19,7 +19,7 @@ use crate::{codec, node, position};
 /// Makes the data of a node from the backup in `folder`. The node is the only member of a new
 /// cluster, so nodes of the old one have nothing to do with it.
 ///
-/// The identity of the node is written last: no broker starts on what was broken off.
+/// The identity of the node is written last, so no broker starts on an interrupted restore.
 ///
 /// # Errors
 /// [`BackupError`]: the backup is damaged, the data directory is not empty, or the disk refused.

@@ -1,4 +1,5 @@
-//! Appends that only tell what is committed wait a moment for entries, which tell the same.
+//! An append that only announces the commit index waits a moment, since the next append with
+//! entries announces it too.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -38,7 +39,7 @@ impl Held {
         }
     }
 
-    /// Takes the next append of a stream, or its end; gives what is to be sent now.
+    /// Takes the next append of a stream, or `None` at its end. Returns the append to send now.
     pub(super) fn pass(&mut self, next: Option<Append>) -> Option<Append> {
         let Some(append) = next else {
             return self.append.take();

@@ -28,7 +28,7 @@ pub(crate) enum Verb {
     StreamAppend,
     /// A candidate asks for a vote.
     Vote,
-    /// It asks whether it would get it.
+    /// A candidate asks whether it would get the vote.
     PreVote,
     /// The leader hands over.
     Transfer,
@@ -109,7 +109,7 @@ impl From<VoteForm> for Vote {
     }
 }
 
-/// A head with its length, to be sent before what it speaks of.
+/// Encodes a head with its length prefix. The rest of the message follows it.
 pub(crate) fn head<T: Serialize>(head: &T) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_u32_le(0);
@@ -120,7 +120,7 @@ pub(crate) fn head<T: Serialize>(head: &T) -> Bytes {
     bytes.freeze()
 }
 
-/// Parts a message into its head and what is behind it.
+/// Splits a message into its head and the bytes after the head.
 ///
 /// # Errors
 /// `InvalidData` for what is no such message.
@@ -243,9 +243,9 @@ pub(crate) fn open_append(
 /// The answer to an append.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum AppendReply {
-    /// All up to here is there.
+    /// The follower's log matches up to this position.
     Matches(Option<At>),
-    /// This is not there: look further back.
+    /// The follower's log lacks this position: try an earlier one.
     Conflict(At),
     /// There is a newer leader or candidate.
     HigherVote(VoteForm),

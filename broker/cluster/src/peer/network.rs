@@ -260,7 +260,7 @@ where
         }
     }
 
-    /// Takes what openraft wants to be sent; gives what is to be sent now.
+    /// Takes openraft's next append. Returns the append to send now, if any.
     fn take(
         &mut self,
         append: Option<AppendEntriesRequest<TypeConfig>>,

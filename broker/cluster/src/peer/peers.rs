@@ -48,8 +48,8 @@ pub(crate) struct Links {
     pub(crate) control: Link,
     pub(crate) entries: Link,
     pub(crate) snapshots: Link,
-    /// Held by who sends a snapshot: the other side takes one at a time over a connection, and two
-    /// of two groups would push each other out, again and again.
+    /// Held while a snapshot is sent. The receiver takes one snapshot at a time on a connection, so
+    /// the snapshots of two groups would keep aborting each other.
     pub(crate) snapshot_turn: tokio::sync::Mutex<()>,
     pub(crate) requests: Link,
 }

@@ -32,14 +32,14 @@ const INSTALL_WAIT_MAX: Duration = Duration::from_secs(300);
 
 const _: () = assert!(CHUNK_MAX < BODY_BYTES_MAX);
 
-/// What a begin says, and an end again.
+/// The body of a begin message and of an end message.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotHead {
     pub(crate) group: u32,
     pub(crate) vote: VoteForm,
 }
 
-/// What an end is answered with: the vote of the other side, which may be newer.
+/// The answer to an end message: the receiver's vote, which may be newer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Installed(VoteForm);
 
@@ -55,7 +55,7 @@ fn unreachable(node: u64) -> Error {
     Unreachable::from_string(format!("no connection to node {node}")).into()
 }
 
-/// Sends a snapshot and waits until it is installed; before that, until those of other groups are.
+/// Sends a snapshot and waits until it is installed. Snapshots to one peer are sent one at a time.
 ///
 /// # Errors
 /// What went wrong here, on the way or there.

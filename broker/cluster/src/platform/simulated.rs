@@ -42,7 +42,7 @@ pub(crate) fn waiting<R>(work: impl FnOnce() -> R) -> R {
     work()
 }
 
-/// Never: `work` runs at once, on the one thread of the simulation.
+/// Runs `work` at once, on the only thread of the simulation.
 pub(crate) fn blocking<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> Ready<Result<R, Infallible>> {

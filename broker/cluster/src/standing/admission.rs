@@ -1,5 +1,5 @@
-//! Which nodes are let in: members with the data that they are known with, and before there is a
-//! cluster, those of the same list.
+//! Which nodes are let in: members with their known incarnation and, before there is a cluster,
+//! nodes with the same list of first members.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +63,8 @@ impl Standing {
         }
     }
 
-    /// A cluster greets this node, which is in none: it takes it in, if it knows it by its data.
+    /// A member of a cluster greets this node, which is in no cluster. This node joins if the hello
+    /// names its incarnation.
     fn admit_cluster(&self, hello: &Hello, theirs: ClusterId) -> Result<(), Refused> {
         if hello.data_groups != self.own.data_groups {
             let reason = format!(
@@ -79,8 +80,8 @@ impl Standing {
         if hello.to_incarnation != Some(self.own.incarnation) {
             return Err(Refused::new(replaced(self.own.node)));
         }
-        // Before anything of it comes. What this node does not support is not raised to while it is
-        // a member.
+        // Record the format version before any data in that format arrives. The cluster does not
+        // raise its version past this node's maximum while this node is a member.
         let version = hello.versions.needed().min(self.formats.max);
         self.formats
             .record(version)

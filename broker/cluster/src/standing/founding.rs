@@ -11,8 +11,8 @@ use super::lock;
 use super::own::Own;
 use crate::types::{Incarnation, Member};
 
-/// How long a node counts as there after it was heard, while there is no cluster yet. Then it may have
-/// begun anew, with other data.
+/// How long a node counts as present after it was heard, while there is no cluster yet. After that
+/// it may have restarted with other data.
 const HEARD_FOR: Duration = Duration::from_secs(10);
 
 /// Who the first members are to be, and which of them were heard.

@@ -31,7 +31,7 @@ impl Members {
         self.removed.load(Ordering::Relaxed)
     }
 
-    /// Notes whether this node was removed; whether that is new.
+    /// Records whether this node was removed. Returns whether that changed.
     pub(crate) fn set_removed(&self, is_removed: bool) -> bool {
         self.removed.swap(is_removed, Ordering::Relaxed) != is_removed
     }

@@ -36,7 +36,7 @@ impl Objections {
         lock(&self.last).take();
     }
 
-    /// Whether `sentence` was not said for a while.
+    /// Whether `sentence` was not logged recently. If so, it counts as logged from now on.
     pub(super) fn is_news(&self, sentence: &str) -> bool {
         let mut said = lock(&self.said);
         said.retain(|_, at| at.elapsed() < SAY_AGAIN);

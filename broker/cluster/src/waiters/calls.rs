@@ -7,7 +7,8 @@ use std::time::Duration;
 use millrace_model::metric::ReceiverFigures;
 use tokio::time::Instant;
 
-/// Whoever waits beside messages is woken within milliseconds. So long nobody waits by accident.
+/// A receiver is woken within milliseconds when messages are ready. One that waits this long is
+/// stuck.
 const STUCK_MIN: Duration = Duration::from_secs(30);
 
 /// Receives of a queue that this node has answered.
@@ -17,8 +18,8 @@ pub(super) struct Calls {
     batch_receives: AtomicU64,
     empty_receives: AtomicU64,
     batch_empty_receives: AtomicU64,
-    /// Since when each look has found that somebody waits beside messages and nobody gets any, and
-    /// how many had got some then.
+    /// Since when every check has found receivers waiting while messages were ready, and how many
+    /// receives had been served at that time.
     in_vain: Mutex<Option<(Instant, u64)>>,
     /// Whether other nodes are told of the queue, if there is room for it.
     pub(super) is_listed: AtomicBool,
@@ -56,8 +57,7 @@ impl Calls {
         }
     }
 
-    /// Whether it has been so for [`STUCK_MIN`] that somebody waits beside messages, and nobody got
-    /// any meanwhile.
+    /// Whether receivers have waited for [`STUCK_MIN`] while messages were ready, and none got any.
     fn is_stuck(&self, is_so: bool, served: u64) -> bool {
         let mut in_vain = self.in_vain.lock().unwrap_or_else(PoisonError::into_inner);
         *in_vain = in_vain.filter(|(_, before)| is_so && *before == served);

@@ -1,4 +1,4 @@
-//! Who sleeps until something comes into a queue.
+//! The receivers that sleep until a queue gets entries.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use crate::backlog::Answered;
 use crate::returns::{Awaited, Returns};
 
-/// After a receive that was proposed in vain, so long none is proposed for a receiver that sleeps.
-/// Arrivals are foretold from commands: that a queue delays them, or that an event came twice, is
+/// After a receive proposed for a sleeper has leased nothing, no more are proposed for this long.
+/// Arrivals are predicted from commands: that a queue delays them, or that an event came twice, is
 /// known only when they are applied.
 const REST: Duration = Duration::from_secs(1);
 
@@ -66,8 +66,8 @@ impl Sleepers {
         }
     }
 
-    /// Takes off the list who came first, as many as `entries` are enough for, if each gets what it
-    /// asked for, and at most `room`.
+    /// Moves the oldest sleepers to `taken`: at most `room`, and only as many as `entries` can
+    /// serve if each gets the number that it asked for.
     pub(super) fn take(&self, entries: u64, room: usize, taken: &mut Vec<Sleeper>) {
         if self.count() == 0 {
             return;
@@ -87,7 +87,7 @@ impl Sleepers {
         self.recount(&list);
     }
 
-    /// Nobody is taken for a while.
+    /// Makes `take` return no sleepers for a while.
     pub(super) fn rest(&self) {
         self.lock().rests_until = Some(Instant::now() + REST);
     }

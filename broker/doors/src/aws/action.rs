@@ -12,7 +12,7 @@ use super::fault::Fault;
 pub(crate) struct Action {
     /// Service and name, as metrics have them: `sqs:SendMessage`.
     pub(crate) name: &'static str,
-    /// Answers.
+    /// Handles a request.
     pub(crate) run: for<'a> fn(&'a Call) -> BoxFuture<'a, Result<Output, Fault>>,
 }
 
@@ -30,12 +30,12 @@ impl Output {
         )
     }
 
-    /// The same with the room that it takes.
+    /// Ties a memory charge to the answer, until the answer is dropped.
     pub(crate) fn held(self, charge: Charge) -> Self {
         Self(charge.hold(self.0))
     }
 
-    /// The answer of an action that tells nothing.
+    /// An empty answer.
     pub(crate) fn nothing() -> Self {
         Self(Bytes::from_static(b"{}"))
     }

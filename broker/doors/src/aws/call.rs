@@ -16,39 +16,39 @@ use crate::settings::Settings;
 
 /// The parameters of a request, in the shapes of JSON.
 pub(crate) enum Input {
-    /// As they came.
+    /// The JSON body, not yet parsed.
     Json(Bytes),
     /// From the query protocol.
     Form(Map<String, Value>),
 }
 
-/// What the head of a request says about places. The head itself is let go: while a long poll waits,
+/// The parts of a request's head that actions need. The head itself is dropped: during a long poll
 /// it would keep the buffer of its connection in memory.
 pub(crate) struct Place {
     /// The path, which old clients put the name of a queue into.
     path: String,
     /// Where the client reaches the broker: scheme and host.
     pub(crate) base_url: String,
-    /// The region that the client thinks of. Queues and topics are the same in all.
+    /// The region that the client signed for. Queues and topics are the same in all regions.
     pub(crate) region: String,
-    /// What the request is traced with, as AWS writes it.
+    /// The trace header of AWS.
     pub(crate) trace: Option<String>,
-    /// What is the same in all tries of one request.
+    /// The SDK's invocation id, which is the same in all retries of one request.
     invocation: Option<String>,
 }
 
 /// The header with which requests are traced.
 const TRACE: &str = "x-amzn-trace-id";
 
-/// The attribute of queues and topics that accept a message once, however often an SDK tries. AWS
-/// has no such attribute.
+/// The attribute that makes a queue or topic deduplicate the retries of an SDK. AWS has no such
+/// attribute.
 pub(crate) const RETRIES: &str = "Millrace.RetryDeduplication";
 
-/// The header by which a request can be known that an SDK tries again.
+/// The header that identifies a request across the retries of an SDK.
 const INVOCATION: &str = "amz-sdk-invocation-id";
 
 impl Place {
-    /// The place that a request asks at.
+    /// Copies these parts from the head of a request.
     pub(crate) fn new(settings: &Settings, visit: &Visit) -> Self {
         let head = &visit.head;
         let host = head.headers.get(HOST).and_then(|host| host.to_str().ok());
@@ -83,7 +83,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// What is asked of.
+    /// The service that handles the request.
     pub(crate) fn service(&self) -> &Service {
         self.visit.service()
     }
@@ -117,7 +117,7 @@ impl Call {
         format!("{}/{}/{name}", self.asked.base_url, self.settings.account)
     }
 
-    /// The name of a queue for AWS.
+    /// The ARN of a queue.
     pub(crate) fn queue_arn(&self, name: &str) -> String {
         format!(
             "arn:aws:sqs:{}:{}:{name}",
@@ -125,8 +125,8 @@ impl Call {
         )
     }
 
-    /// The name of the queue that `url` is of. Old clients ask at the URL itself, and others give
-    /// the name alone.
+    /// The name of the queue in `url`. Old clients send the request to the URL of the queue
+    /// instead, and some clients give only the name.
     ///
     /// # Errors
     /// When there is no name, or it is of another account.

@@ -127,9 +127,9 @@ impl Kind {
 /// Why a request, or one entry of a batch, is refused.
 #[derive(Debug)]
 pub(crate) struct Fault {
-    /// What is told.
+    /// The kind of error.
     pub(crate) kind: &'static Kind,
-    /// A sentence.
+    /// The message for the client.
     pub(crate) message: String,
     /// The code of the broker, for its metrics.
     pub(crate) problem: String,
@@ -172,7 +172,7 @@ impl Fault {
         self.kind.status < 500
     }
 
-    /// The code with whom to blame, as the header of answers in JSON has it.
+    /// The value of the header `x-amzn-query-error`: the code, and `Sender` or `Receiver`.
     pub(crate) fn query_error(&self) -> String {
         let whose = if self.is_senders() {
             "Sender"

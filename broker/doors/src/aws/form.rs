@@ -45,7 +45,7 @@ struct Node {
 /// # Errors
 /// What is wrong with them.
 pub(crate) fn read(parameters: &[u8]) -> Result<Map<String, Value>, String> {
-    // The parser puts other letters in place of wrong bytes. No message may be changed so.
+    // The parser replaces invalid UTF-8 silently, which would change a message.
     if percent_decode(parameters).decode_utf8().is_err() {
         return Err("parameters are texts in UTF-8".to_owned());
     }
@@ -76,7 +76,7 @@ impl Node {
         if parts.is_empty() {
             return text.into();
         }
-        // SNS: one level that only says what follows.
+        // SNS wraps the items in a level `member` or `entry`, which is skipped.
         if parts.len() == 1
             && let Some(inner) = parts.remove("member").or_else(|| parts.remove("entry"))
         {
@@ -116,7 +116,7 @@ fn list(items: Vec<Value>) -> Value {
         (value.is_some() || item.len() == 1).then(|| (name, value.cloned().unwrap_or("".into())))
     };
     let pairs: Option<Map<_, _>> = items.iter().map(pair).collect();
-    // A tag that comes twice stays so, for whoever reads tags to see.
+    // Tags with a repeated key stay a list, so that `list::read` can refuse them.
     let is_whole = |pairs: &Map<_, _>| pairs.len() == items.len() || !has_keys(&items);
     match pairs {
         Some(pairs) if !items.is_empty() && is_whole(&pairs) => Value::Object(pairs),

@@ -1,4 +1,4 @@
-//! Lists and maps of requests, of which an empty one comes as an empty text.
+//! Reads lists and maps in requests. An empty one arrives as an empty string.
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize as _, Deserializer};

@@ -70,8 +70,8 @@ pub(crate) fn attributes(event: &Event) -> Attributes {
     attributes.collect()
 }
 
-/// Whether a text has the characters of XML 1.0 alone, in which older clients read messages. All
-/// bytes are looked at without a stop on the way: several at a time.
+/// Whether a text has only characters of XML 1.0, in which older clients read messages. The loop
+/// has no early exit, so that the compiler can vectorize it.
 pub(crate) fn is_xml(text: &str) -> bool {
     let is_wrong = |byte: u8| byte < b' ' && !matches!(byte, b'\t' | b'\n' | b'\r');
     let has_wrong = text.bytes().fold(false, |any, byte| any | is_wrong(byte));

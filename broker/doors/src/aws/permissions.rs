@@ -17,7 +17,7 @@ use super::list;
 /// The attribute with the policy.
 pub(crate) const POLICY: &str = "Policy";
 
-/// Most tries of a change that meets other changes.
+/// Most attempts at a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 8;
 
 /// What `AddPermission` and `RemovePermission` ask for.
@@ -35,17 +35,17 @@ pub(crate) struct Request {
 
 /// What differs between SQS and SNS.
 pub(crate) struct Words {
-    /// What the actions begin with.
+    /// The prefix of action names: `SQS` or `SNS`.
     pub(crate) prefix: &'static str,
     /// The actions that may be given to others.
     pub(crate) shared: &'static [&'static str],
-    /// An action is none of those.
+    /// The error for an action that is not in `shared`.
     pub(crate) unknown: fn(&str) -> Fault,
-    /// The label is in use.
+    /// The error for a label that is in use.
     pub(crate) exists: fn(&str) -> Fault,
-    /// No statement has the label, if that is an error.
+    /// The error for a label that no statement has; `None` if the service accepts that.
     pub(crate) missing: Option<fn(&str) -> Fault>,
-    /// The document is refused for this reason.
+    /// The error for a document that is refused, given the reason.
     pub(crate) wrong: fn(&str) -> Fault,
     /// The document of a queue or topic that has none, by its ARN.
     pub(crate) empty: fn(&Call, &str) -> Value,
@@ -60,10 +60,10 @@ pub(crate) struct Guarded<'a> {
 }
 
 impl Guarded<'_> {
-    /// Reads what the policy is to be, for whoever may set it. An empty text takes it away.
+    /// Checks that the caller may set the policy, and parses it. An empty text means no policy.
     ///
     /// # Errors
-    /// What the broker has no equal for, by its name.
+    /// When the caller lacks the right, or the document is invalid or has an unsupported element.
     pub(crate) async fn read(&self, text: &str) -> Result<ResourcePolicyConfig, Fault> {
         let service = self.call.service();
         service
@@ -87,7 +87,7 @@ impl Guarded<'_> {
         })
     }
 
-    /// Sets the policy to what was read.
+    /// Stores a policy that `read` returned. An empty one deletes the present policy.
     pub(crate) async fn set(&self, config: ResourcePolicyConfig) -> Result<(), Fault> {
         let (service, principal) = (self.call.service(), self.call.principal);
         let (owner, any) = (self.owner.clone(), Precondition::default());
@@ -103,8 +103,8 @@ impl Guarded<'_> {
         }
     }
 
-    /// The document that the policy was made of. One that was set in the words of the broker has
-    /// none.
+    /// The AWS document that the policy was made from. A policy that was set through the broker's
+    /// own API has none.
     pub(crate) fn shown(&self, policy: &ResourcePolicy) -> Option<String> {
         let config = &policy.settings.config;
         let text = config.document.clone()?;
@@ -143,7 +143,7 @@ impl Guarded<'_> {
         .await
     }
 
-    /// Changes the statements of the document, again if somebody else does so at the same time.
+    /// Changes the statements of the document, and retries after a concurrent change.
     async fn edit(
         &self,
         change: impl Fn(&mut Vec<Value>) -> Result<(), Fault>,
@@ -221,7 +221,7 @@ fn unchanged(present: Option<&ResourcePolicy>) -> Precondition {
     }
 }
 
-/// AWS writes a list of one as the one.
+/// AWS writes a list with one item as that item alone.
 fn one_or_all(mut all: Vec<String>) -> Value {
     match all.len() {
         1 => all.remove(0).into(),

@@ -149,7 +149,7 @@ pub(crate) fn element(text: &mut String, name: &str, value: &str) {
             '<' => text.push_str("&lt;"),
             '>' => text.push_str("&gt;"),
             '"' => text.push_str("&quot;"),
-            // Readers make a line end of it, unless it is written so.
+            // XML parsers turn an unescaped carriage return into a line feed.
             '\r' => text.push_str("&#xD;"),
             letter => text.push(letter),
         }

@@ -16,15 +16,15 @@ const KEPT: &str = "qcs:";
 /// Prefix of the labels that keep settings of AWS.
 const OF_AWS: &str = "aws:";
 
-/// Whether the way of a message is to be recorded. The broker always tells (`millrace explain`).
+/// Whether messages are traced. It is only stored: `millrace explain` always works.
 const TRACE: &str = "trace";
 
-/// Most entries of a queue.
+/// The range and the default of `maxMsgHeapNum`, the most entries of a queue.
 const HEAP_MIN: u64 = 1_000_000;
 const HEAP_MAX: u64 = 1_000_000_000;
 const HEAP_DEFAULT: u64 = 100_000_000;
 
-/// Largest message, in bytes.
+/// The minimum and the default of `maxMsgSize`, in bytes.
 pub(super) const SIZE_MIN: u64 = 1_024;
 pub(super) const SIZE_DEFAULT: u64 = 65_536;
 
@@ -167,7 +167,7 @@ pub(super) fn tags(labels: &Labels) -> Value {
     tags.collect()
 }
 
-/// Whether the way of messages is to be recorded.
+/// Whether the client has turned tracing on.
 pub(super) fn trace(labels: &Labels) -> bool {
     labels.get(&label(TRACE)).is_some()
 }

@@ -12,7 +12,7 @@ use super::fault::{Fault, Kind};
 use super::parameters::Parameters;
 use crate::settings::Settings;
 
-/// Most tries of a change that meets other changes.
+/// Most attempts at a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 8;
 
 /// Longest name of a queue, a topic or a subscription, in bytes.
@@ -33,7 +33,7 @@ pub(super) enum Api {
 pub(super) struct Action {
     /// Service and name, as metrics have them: `cmq:SendMessage`.
     pub(super) name: &'static str,
-    /// Answers.
+    /// Handles a request.
     pub(super) run: for<'a> fn(&'a Call) -> BoxFuture<'a, Result<Output, Fault>>,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct Action {
 #[derive(Debug)]
 pub(super) struct Output {
     pub(super) text: Vec<u8>,
-    /// The room that a large one takes.
+    /// The memory charge of a large answer.
     charge: Option<Charge>,
 }
 
@@ -55,17 +55,17 @@ impl Output {
         }
     }
 
-    /// The answer of an action that tells nothing.
+    /// An empty answer.
     pub(super) fn nothing() -> Self {
         Self::of(&serde_json::json!({}))
     }
 
-    /// The same with the room that it takes.
+    /// Ties a memory charge to the answer.
     pub(super) fn held(self, charge: Option<Charge>) -> Self {
         Self { charge, ..self }
     }
 
-    /// The text inside of a larger one, with the room for both.
+    /// Puts the text between `before` and `after`. The result keeps the memory charge.
     pub(super) fn within(self, before: &str, after: &str) -> Bytes {
         let whole = [before.as_bytes(), &self.text, after.as_bytes()].concat();
         match self.charge {
@@ -86,7 +86,7 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// What is asked of.
+    /// The service that handles the request.
     pub(super) fn service(&self) -> &Service {
         self.visit.service()
     }
@@ -146,7 +146,7 @@ pub(super) fn absent() -> Precondition {
     }
 }
 
-/// Nobody else may have changed it.
+/// The precondition that a resource is still at this version.
 pub(super) fn unchanged(version: Revision) -> Precondition {
     Precondition {
         matches: vec![Tag::Version(version)],
@@ -154,7 +154,7 @@ pub(super) fn unchanged(version: Revision) -> Precondition {
     }
 }
 
-/// Tries a change again that has met another one.
+/// Makes a change, and retries after a conflict with a concurrent change.
 pub(super) async fn persistently<'a, T>(
     attempt: impl Fn() -> BoxFuture<'a, Result<T, Fault>>,
 ) -> Result<T, Fault> {

@@ -40,7 +40,7 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
     Err(fault)
 }
 
-/// Deletes messages; gives the places of those that are not, and why.
+/// Deletes messages. Returns the index and the refusal of each receipt that failed.
 async fn settled(call: &Call, handles: &[&str]) -> Result<Vec<(u32, Refusal)>, Fault> {
     let queue = call.parameters.required("queueName")?;
     let receipts = handles.iter().map(|handle| handle.parse::<Receipt>().ok());

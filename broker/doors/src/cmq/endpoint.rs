@@ -23,7 +23,7 @@ const DECAY: [u64; 10] = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512];
 /// What a message is sent as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Content {
-    /// Its body with what is known of it, as JSON.
+    /// The body and its metadata, as JSON.
     Json,
     /// Its body alone.
     Simplified,
@@ -110,7 +110,7 @@ pub(super) fn set(
         Content::Json => "cmq",
         Content::Simplified => "cmq-simplified",
     };
-    // As a client of ours would write it.
+    // Built from JSON, so that the other fields get the defaults of the broker's own API.
     let push = serde_json::from_value(json!({ "url": url, "format": format }));
     config.push = Some(push.expect("a push has a URL and a format"));
     config.retention_seconds = Some(RETENTION_SECONDS);

@@ -140,7 +140,7 @@ impl Kind {
 /// Why a request is refused.
 #[derive(Debug)]
 pub(super) struct Fault {
-    /// What is told.
+    /// The kind of error.
     pub(super) kind: &'static Kind,
     /// The code of the broker, for its metrics.
     pub(super) problem: String,
@@ -178,7 +178,7 @@ impl Fault {
         }
     }
 
-    /// The same of another kind, which says more.
+    /// The same fault with a more specific kind.
     pub(super) fn with_kind(self, kind: &'static Kind) -> Self {
         Self { kind, ..self }
     }
@@ -202,7 +202,7 @@ impl From<Denied> for Fault {
     fn from(denied: Denied) -> Self {
         let told = denied.told();
         let kind = match told.code.as_str() {
-            // What cannot be a name is the name of nothing.
+            // An invalid name is reported as a missing resource.
             "invalid_name" => match told.pointer.as_deref() {
                 Some("topic") => &Kind::TOPIC_MISSING,
                 Some("subscription") => &Kind::SUBSCRIPTION_MISSING,

@@ -34,8 +34,8 @@ pub(super) struct Page<T> {
 }
 
 impl<T> Page<T> {
-    /// The page that a request asks for, of items whose names have what it searches for.
-    /// `parameter` is what a client calls such a name.
+    /// The requested page of the items whose names match the search. `parameter` is the request's
+    /// parameter for such a name, as in `queueName`.
     ///
     /// # Errors
     /// 10350, or 10360.

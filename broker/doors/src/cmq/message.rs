@@ -104,10 +104,10 @@ pub(super) fn id(event: &Event) -> &str {
     &event.id
 }
 
-/// Tags as the event has them.
+/// Checks the tags of a message or of a filter.
 ///
 /// # Errors
-/// This kind when there are too many, or 10350.
+/// `too_many` when there are too many tags, or 10350.
 pub(super) fn check_tags(
     call: &Call,
     name: &str,

@@ -52,7 +52,7 @@ async fn published(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault>
     Err(Fault::new(kind, advice))
 }
 
-/// What filters look at.
+/// The extensions that filters match on: the tags and the routing key.
 fn marks(call: &Call, topic: &Topic) -> Result<Vec<(&'static str, String)>, Fault> {
     let given = &call.parameters;
     let (tags, key) = (given.list("msgTag")?, given.text("routingKey"));

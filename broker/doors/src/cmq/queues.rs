@@ -16,7 +16,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let name = call.new_name("queueName", &Kind::QUEUE_NAME)?;
     let mut config = attributes::defaults();
     attributes::set(&mut config, &call.parameters)?;
-    // Other protocols tell `Orders` from `orders`.
+    // CMQ refuses a name that differs from an existing one only in case; other protocols do not.
     let new = Precondition {
         matches: Vec::new(),
         matches_none: vec![Tag::Like],
@@ -55,7 +55,7 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
     put(call, &queue, config).await
 }
 
-/// `UnbindDeadLetter`: messages of the queue are dead letters no more.
+/// `UnbindDeadLetter`: removes the dead-letter policy of a queue.
 pub(super) async fn unbind(call: &Call) -> Result<Output, Fault> {
     persistently(|| Box::pin(unbind_once(call))).await
 }

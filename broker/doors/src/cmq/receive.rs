@@ -23,7 +23,7 @@ struct Message {
     first_dequeue_time: u64,
     next_visible_time: u64,
     dequeue_count: u32,
-    /// What the message was published with: SDKs know the field, and the service leaves it out.
+    /// The tags of the message. SDKs know this field, though Tencent's service omits it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     msg_tag: Vec<String>,
 }

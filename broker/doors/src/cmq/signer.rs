@@ -42,7 +42,7 @@ pub(super) async fn principal(
     Ok(visit.recognized(who)?)
 }
 
-/// Whoever has signed the headers and the body.
+/// Verifies a TC3 signature, which covers headers and body, and returns the signer.
 async fn new_signer(
     visit: &Visit,
     read: Result<tc3::Authorization<'_>, Wrong>,
@@ -67,7 +67,7 @@ async fn new_signer(
     Ok(signer.who)
 }
 
-/// Whoever has signed the parameters.
+/// Verifies a signature of the older kind, which covers the parameters, and returns the signer.
 async fn old_signer(visit: &Visit, key: &str, parameters: &Parameters) -> Result<Who, Fault> {
     let (head, service) = (&visit.head, visit.service());
     if !key.starts_with(SECRET_ID) {

@@ -49,7 +49,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     Ok(Output::of(&json!({ "subscriptionId": id })))
 }
 
-/// A subscription to a queue, as clients of ours would write it.
+/// A subscription to a queue, with the defaults of the broker's own API.
 fn config(
     to: &Name,
     filter: Option<&FilterConfig>,
@@ -184,7 +184,7 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
     let (topic, subscription) = (topic(call).await?, subscription(call).await?);
     let mut config = subscription.settings.config.clone();
     config.filter = match filter(call, &topic) {
-        // A topic of routing keys may keep those of its subscriptions.
+        // The request names no binding keys, so the subscription keeps its present ones.
         Err(fault) if fault.kind == &Kind::BINDING_KEY => config.filter,
         filter => filter?.or(config.filter),
     };
@@ -292,7 +292,7 @@ fn check_content_of_queue(call: &Call) -> Result<(), Fault> {
     }
 }
 
-/// The filter that a request asks for: by what the topic filters.
+/// The filter that a request asks for: binding keys or tags, depending on the topic.
 fn filter(call: &Call, topic: &Topic) -> Result<Option<FilterConfig>, Fault> {
     let given = &call.parameters;
     let owned = |all: Vec<&str>| all.into_iter().map(str::to_owned).collect::<Vec<_>>();

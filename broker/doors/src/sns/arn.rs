@@ -6,17 +6,17 @@ use super::fault;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 
-/// Parts of the name of a topic.
+/// The number of parts in the ARN of a topic.
 const PARTS: usize = 6;
 
 impl Call {
-    /// The name of a topic for AWS.
+    /// The ARN of a topic.
     pub(super) fn topic_arn(&self, name: &str) -> String {
         let (region, account) = (&self.asked.region, &self.settings.account);
         format!("arn:aws:sns:{region}:{account}:{name}")
     }
 
-    /// The name of a subscription for AWS.
+    /// The ARN of a subscription.
     pub(super) fn subscription_arn(&self, topic: &str, name: &str) -> String {
         format!("{}:{name}", self.topic_arn(topic))
     }

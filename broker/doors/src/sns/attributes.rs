@@ -17,7 +17,7 @@ const KEPT: &str = "aws:sns:";
 /// The attribute with the largest size of a message, in bytes.
 const SIZE: &str = "MaximumMessageSize";
 
-/// The attribute that says among which messages of a FIFO topic a deduplication id is known again.
+/// The attribute with the scope of deduplication ids in a FIFO topic: topic or message group.
 const SCOPE: &str = "FifoThroughputScope";
 
 /// The largest size of a message when the topic names none, in bytes.
@@ -37,7 +37,7 @@ const KEPT_NAMES: [&str; 10] = [
     "DataProtectionPolicy",
 ];
 
-/// What a topic without these attributes has anyway.
+/// The default values of attributes.
 const DEFAULTS: [(&str, &str); 5] = [
     (RETRIES, "false"),
     (SCOPE, "Topic"),
@@ -58,7 +58,7 @@ pub(super) fn label(name: &str) -> String {
     [KEPT, name].concat()
 }
 
-/// Whether a topic has this value without a setting.
+/// Whether the attribute is not set, and `value` is its default.
 pub(super) fn is_default(config: &TopicConfig, name: &str, value: &str) -> bool {
     config.labels.get(&label(name)).is_none() && DEFAULTS.contains(&(name, value))
 }
@@ -122,20 +122,20 @@ pub(super) fn set_one(config: &mut TopicConfig, name: &str, value: &str) -> Resu
     Ok(())
 }
 
-/// The largest message of a topic, in bytes: text, subject and attributes.
+/// The largest message of a topic, in bytes: text and attributes.
 pub(super) fn message_bytes_max(config: &TopicConfig) -> usize {
     let own = config.labels.get(&label(SIZE));
     own.and_then(|size| size.parse().ok())
         .unwrap_or(SIZE_DEFAULT)
 }
 
-/// Whether a topic accepts a message once that an SDK publishes again.
+/// Whether a topic deduplicates a message that an SDK publishes again in a retry.
 pub(super) fn knows_retries(config: &TopicConfig) -> bool {
     config.labels.get(&label(RETRIES)) == Some("true")
 }
 
-/// The policy of a topic as its client wrote it, or that of a new one. One that was set in the words
-/// of the broker is not shown.
+/// The policy of a topic as its client wrote it, or the default policy if it has none. A policy
+/// that was set through the broker's own API is not shown.
 pub(super) fn policy(call: &Call, topic: &Topic) -> Option<String> {
     let guarded = permissions::of(call, topic.name.clone());
     match &topic.policy {

@@ -1,4 +1,4 @@
-//! `ConfirmSubscription` and `Unsubscribe`, which are links as well.
+//! `ConfirmSubscription` and `Unsubscribe`, which can also be called by following a link.
 
 use millrace_model::Name;
 use millrace_service::{Precondition, Principal, Who};
@@ -47,7 +47,7 @@ pub(super) async fn confirm(call: &Call) -> Result<Output, Fault> {
     Ok(Output::of(&json!({ "SubscriptionArn": arn })))
 }
 
-/// `Unsubscribe`. What is gone already is no error.
+/// `Unsubscribe`. A missing subscription is not an error.
 pub(super) async fn unsubscribe(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let names = call.subscription_of(request.subscription_arn.as_deref())?;
@@ -85,7 +85,8 @@ async fn end(call: &Call, principal: Principal, names: &(Name, Name)) -> Result<
     endpoint::remove(call, &names.0, &names.1).await
 }
 
-/// Ends a subscription for whoever follows its link. An endpoint is told, and can take it back.
+/// Ends a subscription through its unsubscribe link. The subscription of an HTTP endpoint only
+/// becomes pending, and the endpoint gets a link that restores it.
 async fn by_link(call: &Call, names: &(Name, Name), token: &str) -> Result<(), Fault> {
     let (topic, name) = names;
     let text = settings::unsubscribing(topic.as_str(), name);

@@ -1,4 +1,4 @@
-//! `DeliveryPolicy`: how often and how fast an endpoint of the web is tried.
+//! `DeliveryPolicy`: the retries and the rate limit of deliveries to an HTTP endpoint.
 
 use millrace_model::TopicConfig;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ const RETRIES_MAX: u32 = 100;
 /// Longest delay between two tries, in seconds.
 const DELAY_SECONDS_MAX: u32 = 3_600;
 
-/// Retries for which a queue has a delay each.
+/// Most retries that get a delay of their own in the `retry_seconds` of a queue.
 const DELAYS_MAX: usize = 31;
 
 /// How long an event rests after each try past the retries of its policy, in seconds. SNS drops the
@@ -153,7 +153,7 @@ impl Policy {
         Ok(policy)
     }
 
-    /// The policy in force, where this is that of the subscription.
+    /// The effective policy: this policy of a subscription, merged with the topic's defaults.
     pub(super) fn at(self, topic: &TopicConfig) -> Self {
         let defaults = defaults(topic);
         let own = match defaults.disable_subscription_overrides {
@@ -187,7 +187,7 @@ impl Policy {
         self.request_policy.as_ref()?.header_content_type.clone()
     }
 
-    /// The policy with what holds where it says nothing.
+    /// The policy with defaults for the parts that it leaves out.
     pub(super) fn complete(self) -> Self {
         let content_type = self.content_type().unwrap_or_else(|| TEXT.to_owned());
         Self {

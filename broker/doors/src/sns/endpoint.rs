@@ -1,8 +1,8 @@
-//! Endpoints of the web: each has a queue of its own, which posts what comes into it.
+//! HTTP endpoints: each has a queue of its own, which pushes its messages to the endpoint.
 //!
-//! An endpoint is asked first whether it wants the messages. Its subscription takes none until the
-//! endpoint follows the link of the question. The link has a token that the broker knows again, so
-//! that nothing is stored of the question.
+//! An endpoint first gets a confirmation request, the *question*. Its subscription takes no
+//! messages until the endpoint follows the link in the question. The link has a signed token, so
+//! the broker stores nothing about the question.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use super::{fault, settings, subscriptions};
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 
-/// What the names of the queues begin with.
+/// The prefix of the names of these queues.
 const QUEUE: &str = "sns-";
 
 /// How long an endpoint may take to confirm, in milliseconds: two days.
@@ -55,8 +55,8 @@ pub(super) fn queue_name(subscription: &Name) -> Result<Name, Fault> {
     Name::new(&name).map_err(|_| fault::parameter("SubscriptionArn"))
 }
 
-/// Whether a subscription leads to an endpoint by a queue of its own. Its name tells: nobody can
-/// make up a subscription that has the queue of another one.
+/// Whether a subscription leads to an endpoint through a queue of its own. Its name must be the
+/// digest of topic, protocol and URL, so a forged subscription cannot claim another one's queue.
 pub(super) fn has_own_queue(call: &Call, topic: &Topic, subscription: &Subscription) -> bool {
     let (protocol, url) = settings::consumer(call, &subscription.settings.config);
     let name = subscriptions::name_of(topic, &protocol, &url);
@@ -85,8 +85,8 @@ pub(super) async fn certificate(service: &Service, id: Uuid) -> Option<String> {
     Notary::new(&key)?.certificate()
 }
 
-/// A new key for the notifications of an endpoint. Without shared secrets there is none, and no
-/// question either (`token`).
+/// A new key that signs the notifications of an endpoint. `None` without shared secrets; `token`
+/// fails then too, so no question is sent.
 async fn new_key(service: &Service) -> Option<SigningKey> {
     let sealing = *service.sealing_keys().first()?;
     let key = tokio::task::spawn_blocking(Notary::new_key).await;
@@ -124,8 +124,7 @@ pub(super) async fn put(
     }
 }
 
-/// Posts again what waits for an endpoint that once answered 410 Gone: somebody has subscribed it
-/// anew.
+/// Resumes the queue of an endpoint that answered 410 Gone, when it is subscribed again.
 pub(super) async fn resume(call: &Call, subscription: &Name) -> Result<(), Fault> {
     let own = queue_name(subscription)?;
     let Some(queue) = call.service().known_queue(own.as_str()) else {
@@ -178,8 +177,8 @@ fn queue_config(
     }
 }
 
-/// Deletes the queue of a subscription that is gone, if it had one. The subscription may be gone
-/// since an earlier request that was broken off.
+/// Deletes the queue of a deleted subscription, if it had one. An earlier, interrupted request may
+/// have deleted the subscription.
 pub(super) async fn remove(call: &Call, topic: &Name, subscription: &Name) -> Result<(), Fault> {
     let own = [QUEUE, subscription.as_str()].concat();
     match call.service().known_queue(&own) {
@@ -311,8 +310,8 @@ fn event(
     }
 }
 
-/// A token that says which subscription is confirmed with it, and until when: digits alone, as
-/// those of AWS.
+/// A token that names the subscription to confirm and its own expiry time. It has only hex digits,
+/// like the tokens of AWS.
 fn token(call: &Call, topic: &str, name: &Name) -> Result<String, Fault> {
     let service = call.service();
     let until = service.clock().now().plus_ms(CONFIRM_MS).0;
@@ -328,7 +327,7 @@ fn confirming(topic: &str, name: &Name, until: u64) -> String {
 /// The subscription of a topic that a token confirms.
 ///
 /// # Errors
-/// `InvalidParameter` when the token is none, is of another topic, or has expired.
+/// `InvalidParameter` when the token is malformed, is for another topic, or has expired.
 pub(super) fn confirmed(call: &Call, topic: &str, token: &str) -> Result<Name, Fault> {
     let is_token =
         token.len() > ID_DIGITS + TIME_DIGITS && token.bytes().all(|it| it.is_ascii_hexdigit());

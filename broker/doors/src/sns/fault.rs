@@ -29,7 +29,7 @@ pub(super) fn parameter(what: impl AsRef<str>) -> Fault {
     Fault::new(PARAMETER, ["Invalid parameter: ", what.as_ref()].concat())
 }
 
-/// The same without what AWS puts in front of most sentences.
+/// A parameter is wrong, and the message lacks the usual prefix `Invalid parameter:`.
 pub(super) fn plain(message: impl Into<String>) -> Fault {
     Fault::new(PARAMETER, message)
 }
@@ -39,7 +39,7 @@ pub(super) fn attribute(message: impl Into<String>) -> Fault {
     Fault::new(ATTRIBUTE, message)
 }
 
-/// What a request names is not there.
+/// The resource that a request names does not exist.
 pub(super) fn missing(message: &str) -> Fault {
     Fault::new(MISSING, message)
 }
@@ -54,12 +54,12 @@ pub(super) fn no_subscription() -> Fault {
     missing("Subscription does not exist")
 }
 
-/// There is nothing that has tags.
+/// The resource of a request about tags does not exist.
 pub(super) fn no_resource() -> Fault {
     Fault::new(RESOURCE, "Resource does not exist")
 }
 
-/// Somebody else may do this.
+/// The caller is not authorized.
 pub(super) fn denied(message: impl Into<String>) -> Fault {
     Fault::new(DENIED, message)
 }
@@ -70,7 +70,7 @@ pub(super) fn too_many_tags() -> Fault {
     Fault::new(TAGS, message)
 }
 
-/// What is wrong with a batch as a whole.
+/// The batch is empty. Like the errors below, this one fails the whole batch.
 pub(super) fn batch_is_empty() -> Fault {
     let message = "The batch request doesn't contain any entries.";
     Fault::new(BATCH_EMPTY, message)
@@ -100,7 +100,7 @@ pub(super) fn batch_has_wrong_id() -> Fault {
     Fault::new(BATCH_ID, message)
 }
 
-/// The same fault in the words of SNS: what the broker says has those of SQS.
+/// Translates a fault to the codes of SNS. Refusals of the broker arrive with the codes of SQS.
 pub(super) fn told(fault: Fault) -> Fault {
     let problem = fault.problem.as_str();
     let own = match (problem, fault.kind.code) {

@@ -1,4 +1,4 @@
-//! Lists: pages of a hundred, and lists of requests.
+//! Pagination of answers, and reading of lists in requests.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -11,12 +11,12 @@ pub(super) use crate::aws::list::read;
 /// Items of a page.
 pub(super) const PAGE: usize = 100;
 
-/// The token of the page behind this name.
+/// The token of the page that begins after this name.
 pub(super) fn token(name: &str) -> String {
     URL_SAFE_NO_PAD.encode(name)
 }
 
-/// The name behind which a page begins.
+/// The name after which a page begins.
 ///
 /// # Errors
 /// `InvalidParameter` when this is no token.

@@ -23,10 +23,10 @@ const ATTRIBUTES_MAX: usize = 50;
 /// Longest subject, in characters.
 const SUBJECT_MAX: usize = 99;
 
-/// Longest id of a group, and of a duplicate.
+/// Longest `MessageGroupId` and `MessageDeduplicationId`, in bytes.
 const ID_BYTES_MAX: usize = 128;
 
-/// Numbers of one millisecond.
+/// How many sequence numbers each millisecond has.
 const NUMBERS_A_MS: u64 = 1_000_000;
 
 /// A message to be published.
@@ -168,7 +168,7 @@ fn sequence(now_ms: u64) -> String {
     format!("{number:020}")
 }
 
-/// The text for all protocols, and those for some as JSON.
+/// Parses a message with `MessageStructure`: the default text, and the texts per protocol as JSON.
 fn texts(message: &str, structure: &str) -> Result<(String, Option<String>), Fault> {
     if structure != "json" {
         let message = "MessageStructure must be 'json' if provided";

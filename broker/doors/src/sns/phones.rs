@@ -1,5 +1,5 @@
-//! Phones and their apps. The broker reaches none of them: so nobody has opted out, and there are
-//! no apps. What would change that is no action here.
+//! Phones and mobile apps. The broker delivers to neither, so no number has opted out and there are
+//! no apps. Actions that create apps or endpoints are not served.
 
 use serde::Deserialize;
 use serde_json::json;
@@ -21,7 +21,8 @@ struct Request {
     endpoint_arn: Option<String>,
 }
 
-/// Whether a text is the number of a phone with its country. Single marks may part the digits.
+/// Whether a text is a phone number with a country code. A single `-`, `.` or `/` may separate
+/// digits.
 pub(super) fn is_number(text: &str) -> bool {
     let number = text.strip_prefix('+').unwrap_or(text);
     let mut parts = number.split(['-', '.', '/']);

@@ -88,8 +88,8 @@ async fn topic(call: &Call, arn: Option<&str>) -> Result<Arc<Topic>, Fault> {
     Ok(topic.await?)
 }
 
-/// `PublishBatch`. What is wrong with one message refuses all, as SNS has it; only the broker may
-/// refuse some.
+/// `PublishBatch`. One invalid message fails the whole request, as in SNS. Only refusals of the
+/// broker fail single entries.
 pub(super) async fn publish_batch(call: &Call) -> Result<Output, Fault> {
     let several: Several = call.input()?;
     let topic = topic(call, several.topic_arn.as_deref()).await?;

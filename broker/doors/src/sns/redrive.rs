@@ -1,4 +1,4 @@
-//! `RedrivePolicy`: where events go that an endpoint of the web does not take.
+//! `RedrivePolicy`: the dead-letter queue of a subscription.
 
 use millrace_model::Name;
 use serde::Deserialize;

@@ -33,7 +33,7 @@ const KEPT_NAMES: [&str; 5] = [
     "SubscriptionRoleArn",
 ];
 
-/// Who asks to set attributes: an error names its place.
+/// The action that sets the attributes. The error messages of the two differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum By {
     Subscribe,
@@ -50,7 +50,7 @@ pub(super) fn new(
     let mut labels = Labels::default();
     labels.0.insert(label(ENDPOINT), endpoint.to_owned());
     let notification = Notification {
-        // Whoever needs a queue of its own to be posted from keeps it.
+        // An SQS subscription outlives its queue. An HTTP subscription needs its own queue.
         loose: protocol == QUEUES,
         ..notification(call, topic, name, protocol)
     };
@@ -141,7 +141,7 @@ pub(super) fn set(
             _ => return Err(fault::parameter("AttributeName")),
         }
         match value.as_str() {
-            // The scope that a policy has anyway is no setting.
+            // The default scope is not stored.
             "" | filter::ATTRIBUTES => config.labels.0.remove(&label(attribute)),
             value => config.labels.0.insert(label(attribute), value.to_owned()),
         };
@@ -191,8 +191,8 @@ pub(super) fn is_guarded(config: &SubscriptionConfig) -> bool {
     config.labels.get(&label(GUARDED)).is_some()
 }
 
-/// The protocol of a subscription, and what clients call the consumer. One that was not made here
-/// leads to queues and topics of the broker.
+/// The `Protocol` and `Endpoint` of a subscription. For a subscription that was not made through
+/// SNS, they are derived from its destinations.
 pub(super) fn consumer(call: &Call, config: &SubscriptionConfig) -> (String, String) {
     let protocol = config.notification.as_ref().map(|it| it.protocol.clone());
     let endpoint = config.labels.get(&label(ENDPOINT)).map(str::to_owned);
@@ -215,7 +215,7 @@ pub(super) fn delivery_policy(topic: &Topic, config: &SubscriptionConfig) -> del
     own.unwrap_or_default().at(&topic.settings.config)
 }
 
-/// The queue for what the consumer does not take.
+/// The dead-letter queue that the `RedrivePolicy` of a subscription names.
 pub(super) fn dead_letters(call: &Call, config: &SubscriptionConfig) -> Option<Name> {
     let policy = config.labels.get(&label(redrive::NAME))?;
     redrive::queue(call, policy, false).ok()

@@ -103,7 +103,7 @@ async fn subscribe_queue(
     put(call, (topic, &name), config, request).await
 }
 
-/// A queue that a topic is to bring messages to, for whoever may have it do so.
+/// Checks that the caller may subscribe the queue to the topic, and returns the queue if it exists.
 async fn known_queue(
     call: &Call,
     topic: &Topic,
@@ -149,7 +149,8 @@ async fn subscribe_abroad(
             .delete_subscription(call.principal, own, name.clone(), &any)
             .await?;
     }
-    // The default account may have another number for AWS: then nobody has its own one.
+    // AWS clients may know the default account by another number. Its native number then names no
+    // other account.
     if let Ok(full) = Name::new(&format!("{account}:{queue}"))
         && full.account() != Some(service.account())
     {
@@ -167,7 +168,7 @@ async fn subscribe_abroad(
     put(call, (topic, &name), config, request).await
 }
 
-/// Subscribes an endpoint of the web, and asks it whether it wants the messages.
+/// Subscribes an HTTP endpoint, and sends it a confirmation request.
 async fn subscribe_endpoint(
     call: &Call,
     topic: &Topic,
@@ -180,7 +181,7 @@ async fn subscribe_endpoint(
     }
     let name = subscriptions::name_of(topic, protocol, url)?;
     let resource = Resource::Subscription(topic.name.as_str(), name.as_str());
-    // Before anything of others is taken away.
+    // Authorize first: the next step deletes expired subscriptions that others have made.
     call.service()
         .authorize(call.principal, Action::Put, resource)
         .await?;

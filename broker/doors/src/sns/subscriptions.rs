@@ -15,7 +15,7 @@ use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 
-/// Most tries of a change that meets other changes.
+/// Most attempts at a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 8;
 
 #[derive(Default, Deserialize)]
@@ -23,14 +23,14 @@ const ATTEMPTS_MAX: usize = 8;
 struct Request {
     topic_arn: Option<String>,
     subscription_arn: Option<String>,
-    // Called so in requests of SQS, which have several.
+    // `aws::form` renames `AttributeName` to the plural, because it is a list in SQS.
     #[serde(alias = "AttributeNames")]
     attribute_name: String,
     attribute_value: String,
     next_token: Option<String>,
 }
 
-/// What cannot be found is gone, whichever part of its name is wrong.
+/// Reports both a missing topic and a missing subscription as a missing subscription.
 pub(super) fn gone(denied: Denied) -> Fault {
     match denied.code() {
         "topic_not_found" | "subscription_not_found" => fault::no_subscription(),
@@ -48,8 +48,8 @@ pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     Ok(Output::of(&json!({ "Attributes": shown })))
 }
 
-/// The name of a subscription, so that whoever subscribes a consumer at the same time meets the
-/// same one.
+/// The name of a subscription: a digest of topic, protocol and consumer. So concurrent requests to
+/// subscribe one consumer create only one subscription.
 pub(super) fn name_of(topic: &Topic, protocol: &str, consumer: &str) -> Result<Name, Fault> {
     let text = format!("{}\n{protocol}\n{consumer}", topic.id.0);
     let digest = digest::of(text.as_bytes()).0;
@@ -90,7 +90,7 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
     Ok(Output::nothing())
 }
 
-/// Changes a part of a subscription, again if somebody else does so at the same time.
+/// Changes a part of a subscription, and retries after a concurrent change.
 pub(super) async fn edit(
     call: &Call,
     principal: Principal,
@@ -133,7 +133,7 @@ fn shown(call: &Call, topic: &str, subscription: &Subscription) -> Value {
     })
 }
 
-/// Subscriptions behind this name, one more than a page has if there is one.
+/// A page of the subscriptions after this name, plus one more if another page follows.
 async fn of_topic(
     call: &Call,
     topic: &str,

@@ -30,7 +30,7 @@ impl Request {
     }
 }
 
-/// A topic that is gone has no tags.
+/// Reports a missing topic as `ResourceNotFound`, as the actions on tags do.
 fn untold(fault: Fault) -> Fault {
     match fault.problem.as_str() {
         "topic_not_found" | "invalid_name" => fault::no_resource(),

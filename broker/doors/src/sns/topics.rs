@@ -15,10 +15,10 @@ use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 use crate::aws::permissions::POLICY;
 
-/// Most tries of a change that meets other changes.
+/// Most attempts at a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 8;
 
-/// What the names of FIFO topics end with.
+/// The suffix of the names of FIFO topics.
 const FIFO: &str = ".fifo";
 
 #[derive(Default, Deserialize)]
@@ -30,7 +30,7 @@ struct Request {
     attributes: BTreeMap<String, String>,
     #[serde(deserialize_with = "list::read")]
     tags: BTreeMap<String, String>,
-    // Called so in requests of SQS, which have several.
+    // `aws::form` renames `AttributeName` to the plural, because it is a list in SQS.
     #[serde(alias = "AttributeNames")]
     attribute_name: String,
     attribute_value: String,
@@ -43,7 +43,7 @@ impl Request {
     }
 }
 
-/// What must be so when a thing is made.
+/// The precondition for creating a resource: it does not exist yet.
 pub(super) fn absent() -> Precondition {
     Precondition {
         matches: Vec::new(),
@@ -51,7 +51,7 @@ pub(super) fn absent() -> Precondition {
     }
 }
 
-/// `CreateTopic`. A topic that is there already must be as it is asked for.
+/// `CreateTopic`. If the topic exists already, it must have the requested attributes and tags.
 pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let is_fifo = request.attributes.get("FifoTopic");
@@ -107,7 +107,7 @@ fn topic_name(name: &str, is_fifo: bool) -> Result<Name, Fault> {
     })
 }
 
-/// Checks that a topic is as somebody wants to create it.
+/// Checks that an existing topic has the attributes and tags of a `CreateTopic` request.
 fn check_same(call: &Call, topic: &Topic, is_fifo: bool, request: &Request) -> Result<(), Fault> {
     let present = &topic.settings.config;
     let mut config = present.clone();
@@ -174,7 +174,7 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
     Ok(Output::nothing())
 }
 
-/// Changes a part of the configuration of a topic, again if somebody else does so at the same time.
+/// Changes a part of the configuration of a topic, and retries after a concurrent change.
 pub(super) async fn edit(
     call: &Call,
     name: &str,
@@ -222,7 +222,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     Ok(Output::of(&page))
 }
 
-/// `DeleteTopic`, with its subscriptions. What is gone already is no error.
+/// `DeleteTopic`, with its subscriptions. A missing topic is not an error.
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;

@@ -11,7 +11,7 @@ use crate::aws::call::{Call, RETRIES};
 use crate::aws::fault::{Fault, Kind};
 use crate::aws::permissions::POLICY;
 
-/// What a client wants of a queue, by the names of AWS.
+/// Attributes of a queue that a client sets, under their AWS names.
 pub(super) type Attributes = BTreeMap<String, String>;
 
 /// Prefix of the labels that keep settings of SQS which the broker does not follow.
@@ -20,10 +20,10 @@ const KEPT: &str = "aws:sqs:";
 /// Attributes that are kept for clients to read again.
 const KEPT_NAMES: [&str; 5] = [LIMIT, KMS_SECONDS, KMS_KEY, SSE, RETRIES];
 
-/// For what AWS counts the messages of a FIFO queue that it takes in a second.
+/// Whether AWS limits the throughput of a FIFO queue per queue or per message group.
 const LIMIT: &str = "FifoThroughputLimit";
 
-/// Among which messages of a FIFO queue a deduplication id is known again.
+/// The scope of deduplication ids in a FIFO queue: the whole queue, or one message group.
 const SCOPE: &str = "DeduplicationScope";
 
 /// The key of AWS that encrypts a queue.
@@ -38,7 +38,7 @@ const SSE: &str = "SqsManagedSseEnabled";
 /// The [`SCOPE`] in which each group of messages has ids of its own.
 const BY_GROUP: &str = "messageGroup";
 
-/// The [`LIMIT`] of queues that have no other one.
+/// The default of [`LIMIT`].
 const PER_QUEUE: &str = "perQueue";
 
 /// Attributes that only the broker sets.
@@ -71,12 +71,12 @@ pub(super) fn label(name: &str) -> String {
     [KEPT, name].concat()
 }
 
-/// Whether a queue accepts a message once that an SDK sends again.
+/// Whether a queue deduplicates a message that an SDK sends again in a retry.
 pub(super) fn knows_retries(config: &QueueConfig) -> bool {
     config.labels.get(&label(RETRIES)) == Some("true")
 }
 
-/// Whether an attribute is shown to whoever asks for all.
+/// Whether AWS has this attribute. Only such attributes are returned for `All`.
 pub(super) fn is_of_aws(name: &str) -> bool {
     name != RETRIES
 }
@@ -90,7 +90,7 @@ pub(super) fn set(
     config: &mut QueueConfig,
     attributes: &Attributes,
 ) -> Result<(), Fault> {
-    // The kind says which of the others there may be.
+    // The kind comes first: it decides which other attributes are allowed.
     let is_fifo = attributes.get("FifoQueue").map(|value| value == "true");
     if is_fifo == Some(true) {
         config.kind = QueueKind::Fifo;
@@ -118,7 +118,7 @@ fn check_encryption(config: &mut QueueConfig, attributes: &Attributes) -> Result
     }
 }
 
-/// Checks that a change leaves a queue of the kind that it is.
+/// Checks that a change keeps the kind of the queue: standard or FIFO.
 ///
 /// # Errors
 /// `InvalidAttributeName`, or `InvalidAttributeValue`.
@@ -145,7 +145,7 @@ fn set_one(call: &Call, config: &mut QueueConfig, given: (&str, &str)) -> Result
         _ => {}
     }
     if KEPT_NAMES.contains(&name) {
-        // What a queue has anyway is no setting: whoever creates it again may leave that out.
+        // A default value is not stored, so a repeated `CreateQueue` may leave it out.
         match value {
             "" | PER_QUEUE | "false" => config.labels.0.remove(&label(name)),
             value => config.labels.0.insert(label(name), value.to_owned()),
@@ -161,7 +161,8 @@ fn set_one(call: &Call, config: &mut QueueConfig, given: (&str, &str)) -> Result
         "ReceiveMessageWaitTimeSeconds" => config.wait_seconds = number(given, 0, 20)?,
         "MaximumMessageSize" => {
             let most: u64 = number(given, 1_024, 1_048_576)?;
-            // Whoever creates a queue again may name the limit that it has without a setting.
+            // The limit in force is not stored again, so a repeated `CreateQueue` may name the
+            // default.
             if usize::try_from(most).ok() != Some(config.event_bytes_max()) {
                 config.max_message_bytes = Some(most);
             }
@@ -172,8 +173,8 @@ fn set_one(call: &Call, config: &mut QueueConfig, given: (&str, &str)) -> Result
             config.content_deduplication = value == "true";
         }
         SCOPE => config.deduplication_by_key = value == BY_GROUP,
-        // The kind was set before; its other values are those of a standard queue. The policy is no
-        // part of the configuration: `queues` sets it.
+        // `set` has handled `FifoQueue` already. The policy is not part of the configuration:
+        // `queues` sets it.
         "FifoQueue" | POLICY => {}
         name => return Err(unknown(name)),
     }

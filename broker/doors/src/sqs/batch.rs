@@ -14,7 +14,7 @@ pub(crate) struct Done<T> {
     pub(crate) failed: Vec<Failed>,
 }
 
-/// An entry that was done, of which nothing else is told.
+/// A successful entry whose result is only its id.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Id {
@@ -43,7 +43,7 @@ impl Failed {
     }
 }
 
-/// Parts what was done from what failed.
+/// Splits the results into successful and failed entries.
 pub(crate) fn done<T>(results: impl IntoIterator<Item = Result<T, Failed>>) -> Done<T> {
     let (mut successful, mut failed) = (Vec::new(), Vec::new());
     for result in results {
@@ -58,7 +58,7 @@ pub(crate) fn done<T>(results: impl IntoIterator<Item = Result<T, Failed>>) -> D
 /// Checks the ids of a batch. `entry` is the name of its entries.
 ///
 /// # Errors
-/// When there is none, or there are too many, or one is wrong or repeated.
+/// When the batch is empty or too long, or an id is invalid or repeated.
 pub(crate) fn check(entry: &str, ids: &[&str]) -> Result<(), Fault> {
     if ids.is_empty() {
         let message = format!("There should be at least one {entry} in the request.");

@@ -1,4 +1,5 @@
-//! Where the dead letters of a queue go, and which a queue takes, as AWS writes it.
+//! `RedrivePolicy` and `RedriveAllowPolicy`: where the dead letters of a queue go, and from which
+//! queues it accepts dead letters.
 
 use millrace_model::queue::DeadLetter;
 use millrace_model::{Name, QueueConfig, limit};
@@ -12,7 +13,7 @@ use crate::aws::number;
 /// The attribute that says where dead letters go.
 pub(super) const REDRIVE: &str = "RedrivePolicy";
 
-/// Why a `RedrivePolicy` is refused whose queue is not there.
+/// The reason for refusing a `RedrivePolicy` whose target queue does not exist.
 pub(super) const NO_TARGET: &str = "Dead letter target does not exist.";
 
 /// `RedrivePolicy`.

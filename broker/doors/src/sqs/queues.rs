@@ -21,7 +21,7 @@ use crate::aws::fault::{Fault, Kind};
 use crate::aws::number;
 use crate::aws::permissions::POLICY;
 
-/// Most tries of a change that meets other changes.
+/// Most attempts at a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 8;
 
 /// Longest name of a queue, in bytes.
@@ -30,7 +30,7 @@ const NAME_BYTES_MAX: usize = 80;
 /// Most queues of one page.
 const PAGE_MAX: i64 = 1_000;
 
-/// What the names of FIFO queues end with.
+/// The suffix of the names of FIFO queues.
 const FIFO: &str = ".fifo";
 
 #[derive(Default, Deserialize)]
@@ -50,7 +50,7 @@ struct Request {
     next_token: Option<String>,
 }
 
-/// `CreateQueue`. A queue that is there already must be as it is asked for.
+/// `CreateQueue`. If the queue exists already, it must have the requested attributes.
 pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let given = request.queue_name.as_deref().unwrap_or("");
@@ -156,7 +156,7 @@ fn has_policy(call: &Call, queue: &Queue, wanted: &str) -> bool {
     own.and_then(|text| read(&text)) == read(wanted)
 }
 
-/// What the broker says of a configuration with these attributes, in the words of AWS.
+/// Translates the broker's refusal of a configuration with these attributes to an AWS error.
 fn config_fault(denied: Denied, attributes: &Attributes) -> Fault {
     let why = match denied.code() {
         "kinds_differ" | "dead_letter_cycle" | "dead_letter_not_allowed" => denied.to_string(),
@@ -185,7 +185,7 @@ pub(super) async fn find(call: &Call) -> Result<Output, Fault> {
     ))
 }
 
-/// What cannot be a name is the name of no queue.
+/// Reports an invalid name as a missing queue.
 fn unnamed(denied: Denied) -> Fault {
     match denied.code() {
         "invalid_name" => missing_queue(),
@@ -228,8 +228,8 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
     Ok(Output::nothing())
 }
 
-/// Changes a part of the configuration of a queue, again if somebody else does so at the same time.
-/// `attributes` are those that the client sets.
+/// Changes a part of the configuration of a queue, and retries after a concurrent change.
+/// `attributes` are the attributes that the client sets, for error messages.
 pub(super) async fn edit(
     call: &Call,
     name: &str,
@@ -295,7 +295,7 @@ fn limit_of(max: Option<i64>) -> u32 {
     u32::try_from(max.unwrap_or(PAGE_MAX)).unwrap_or(1)
 }
 
-/// Where a list goes on.
+/// Decodes a `NextToken`: the name after which the next page begins.
 fn after(token: Option<&str>) -> Result<String, Fault> {
     let Some(token) = token else {
         return Ok(String::new());
@@ -307,7 +307,7 @@ fn after(token: Option<&str>) -> Result<String, Fault> {
     name.ok_or_else(|| Fault::parameter("Invalid or expired next token."))
 }
 
-/// A page of URLs. What is empty is left out.
+/// A page of URLs. An empty list and a missing token are left out.
 fn page_of(name: &str, urls: Vec<String>, next: Option<String>) -> Value {
     let mut page = json!({});
     if !urls.is_empty() {
@@ -358,8 +358,8 @@ pub(super) async fn purge(call: &Call) -> Result<Output, Fault> {
     Ok(Output::nothing())
 }
 
-/// `DeleteQueue`. Whatever leads to the queue is taken away with it: AWS never says that a queue is
-/// in use.
+/// `DeleteQueue`. Subscriptions and redrive policies that would block the deletion are removed too:
+/// AWS never says that a queue is in use.
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;

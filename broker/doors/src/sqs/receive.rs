@@ -76,11 +76,11 @@ fn map<S: Serializer>(pairs: &[(&'static str, String)], to: S) -> Result<S::Ok, 
     to.collect_map(pairs.iter().map(|(name, value)| (name, value)))
 }
 
-/// The id of a message. It follows from the place of the message, so that whoever sends a message
-/// twice gets the id of the first one.
+/// The id of a message. It is derived from the queue and the sequence number, so a deduplicated
+/// message gets the id of the first one.
 pub(crate) fn message_id(queue: QueueId, sequence: u64) -> String {
     let mut bytes = [0; 16];
-    // A UUID of version 8 has six bits of its own, in the bytes that stay free here.
+    // A UUID of version 8 overwrites six bits, which lie in the bytes that stay free here.
     bytes[..4].copy_from_slice(&queue.0.to_be_bytes());
     let sequence = sequence.to_be_bytes();
     bytes[4..6].copy_from_slice(&sequence[..2]);
@@ -203,7 +203,7 @@ impl Wanted {
         }
     }
 
-    /// Whether an attribute is wanted: by its name, by `All`, or by a beginning as in `shop.*`.
+    /// Whether an attribute is wanted: by its name, by `All`, or by a prefix as in `shop.*`.
     fn wants(&self, name: &str) -> bool {
         self.own.iter().any(|own| match own.strip_suffix(".*") {
             Some(beginning) => name.starts_with(beginning),
@@ -236,7 +236,7 @@ impl Wanted {
         let content = || message::hex(&Sha256::digest(body.as_bytes()));
         // The digest takes longer than all the rest.
         let has_digest = self.is_fifo && is_wanted("MessageDeduplicationId");
-        // A queue that keeps no order does not tell the groups and ids of a topic that does.
+        // A standard queue hides the group id and the deduplication id of a FIFO topic's messages.
         let is_told = self.is_fifo || event.extension(SEQUENCE).is_none();
         let own = |name: &str| attribute(name).filter(|_| is_told);
         let duplicate = own("deduplicationid").or_else(|| has_digest.then(content));

@@ -32,7 +32,7 @@ struct Request {
     task_handle: Option<String>,
 }
 
-/// What clients name a task by, in base64.
+/// The content of a `TaskHandle`. Clients get it as JSON in base64.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Handle {
@@ -112,7 +112,7 @@ pub(super) async fn cancel(call: &Call) -> Result<Output, Fault> {
     let handle =
         handle.ok_or_else(|| Fault::parameter("Value for parameter TaskHandle is invalid."))?;
     let queue = name(call, &handle.source_arn)?;
-    // What is no number of ours is no task.
+    // An id that is not a number becomes 0, which no task has.
     let id = handle.task_id.parse().unwrap_or(0);
     let task = call.service().stop_redrive(call.principal, queue, id).await;
     let moved = task.map_err(resource)?.moved;
@@ -159,7 +159,7 @@ fn not_found(parameter: &str) -> Fault {
     Fault::new(&Kind::NOT_FOUND, message)
 }
 
-/// These actions speak of resources, where others speak of queues.
+/// Translates a refusal. These actions report a missing resource instead of a missing queue.
 fn resource(denied: Denied) -> Fault {
     match denied.code() {
         "queue_not_found" | "invalid_name" => no_queue(),
@@ -207,7 +207,7 @@ fn shown(call: &Call, queue: &str, task: &RedriveTask) -> Value {
         let to = task.to.as_ref();
         let is_there = to.map(|(_, to)| call.service().known_queue(to.as_str()).is_some());
         let why = match is_there {
-            // A message was sent here by somebody, or its queue is gone.
+            // The message was sent directly to the dead-letter queue, or its source queue is gone.
             None => "CouldNotDetermineMessageSource",
             Some(true) => "The queue takes no more messages.",
             Some(false) => Kind::QUEUE_MISSING.code,

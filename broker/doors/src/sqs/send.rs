@@ -21,13 +21,13 @@ use crate::sqs::receive::message_id;
 /// Longest delay of a message, in seconds.
 const DELAY_SECONDS_MAX: i64 = 900;
 
-/// Why a parameter is refused that only other queues take, in the words of SQS.
+/// The reason that SQS gives for a parameter that only the other kind of queue accepts.
 const NOT_HERE: &str = "The request include parameter that is not valid for this queue type.";
 
 /// Most attributes of a message.
 const ATTRIBUTES_MAX: usize = 10;
 
-/// Longest id of a group, and of a duplicate.
+/// Longest `MessageGroupId` and `MessageDeduplicationId`, in bytes.
 const ID_BYTES_MAX: usize = 128;
 
 /// The system attribute that a sender can set.
@@ -37,7 +37,7 @@ const TRACE: &str = "AWSTraceHeader";
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Message {
-    /// Where a single message goes. A batch says it once.
+    /// The queue of a single message. In a batch, the request names the queue instead.
     queue_url: Option<String>,
     id: Option<String>,
     message_body: Option<String>,
@@ -82,7 +82,7 @@ struct Sent {
     sequence_number: Option<String>,
 }
 
-/// A message on its way, with what is answered.
+/// A message that is ready to be sent, with its prepared answer.
 struct Going {
     event: Event,
     /// The bytes of body and attributes.
@@ -140,7 +140,7 @@ pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
     Ok(Output::of(&batch::done(results)))
 }
 
-/// The name of the user who sends, if it is one.
+/// The name of the sender, if the sender is a user.
 fn sender(call: &Call) -> Option<String> {
     let user = match call.principal.who {
         Who::Key(_) => call.service().me(call.principal).user,
@@ -198,7 +198,7 @@ async fn sent(call: &Call, queue: &Queue, all: Vec<Going>) -> Vec<Result<Sent, (
 }
 
 impl Sent {
-    /// The same with the place of the message in its queue.
+    /// Completes the answer with the message id and, in a FIFO queue, the sequence number.
     fn with(mut self, queue: &Queue, result: &EventResult) -> Result<Self, (String, Fault)> {
         match &result.result {
             Ok(accepted) => {
@@ -248,7 +248,7 @@ impl Message {
         let trace = self.message_system_attributes.get(TRACE);
         let trace = trace.and_then(|trace| trace.string_value.clone());
         let trace = trace.or_else(|| call.asked.trace.clone());
-        // In order, a message cannot ask for less than the delay of its queue.
+        // In a FIFO queue, a message cannot override the delay of the queue.
         let is_fifo = queue.settings.config.kind == QueueKind::Fifo;
         let delay_seconds = self.delay_seconds.filter(|_| !is_fifo);
         for (name, value) in [
@@ -332,7 +332,7 @@ impl Message {
         }
     }
 
-    /// Checks what FIFO queues must know. In a batch, one wrong message refuses all.
+    /// Checks the group id and the deduplication id. In a batch, one error fails the request.
     fn check_order(&self, queue: &Queue) -> Result<(), Fault> {
         for (name, id) in [
             ("MessageDeduplicationId", &self.message_deduplication_id),
@@ -349,7 +349,7 @@ impl Message {
             }
         }
         let config = &queue.settings.config;
-        // Within a batch, SQS passes over it.
+        // In a batch, SQS ignores a deduplication id for a standard queue.
         if let Some(id) = &self.message_deduplication_id
             && config.kind == QueueKind::Standard
             && self.id.is_none()

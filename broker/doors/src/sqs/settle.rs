@@ -1,7 +1,7 @@
 //! Consumers delete the messages that they received, or keep them for longer.
 //!
-//! In standard queues of AWS any receipt of a message counts, also when its lease has ended: so all
-//! of this is asked as *late*, which FIFO queues do not heed.
+//! Standard queues of AWS accept any receipt of a message, even after its lease has ended. So every
+//! request here sets `is_late`, which FIFO queues ignore.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +15,14 @@ use crate::aws::call::Call;
 use crate::aws::fault::{Fault, Kind};
 use crate::aws::number;
 
-/// Why a message that is deleted cannot be kept longer.
+/// The reason for refusing to change the visibility of a deleted message.
 const GONE: &str = "Message does not exist or is not available for visibility timeout change";
 
 /// A message that was received.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Entry {
-    /// The queue of a single message. A batch says it once.
+    /// The queue of a single message. In a batch, the request names the queue instead.
     queue_url: Option<String>,
     id: String,
     receipt_handle: Option<String>,
@@ -77,7 +77,7 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
     Ok(Output::of(&batch::done(results)))
 }
 
-/// `ChangeMessageVisibilityBatch`: one command for those that are kept equally long.
+/// `ChangeMessageVisibilityBatch`: one command for all entries with the same timeout.
 pub(super) async fn extend_batch(call: &Call) -> Result<Output, Fault> {
     let several: Several = call.input()?;
     several.check("ChangeMessageVisibilityBatchRequestEntry")?;
@@ -90,7 +90,7 @@ pub(super) async fn extend_batch(call: &Call) -> Result<Output, Fault> {
         }
     }
     if by_seconds.is_empty() {
-        // The queue must be there all the same, and open to whoever asks.
+        // Call the service anyway, to check that the queue exists and that the caller may use it.
         by_seconds.insert(0, Vec::new());
     }
     for (seconds, entries) in by_seconds {
@@ -102,7 +102,7 @@ pub(super) async fn extend_batch(call: &Call) -> Result<Output, Fault> {
         for (at, refusal) in settled.await?.failed {
             let (place, entry) = entries[at as usize];
             let fault = match refusal {
-                // In a batch, SQS has another code for it.
+                // In a batch, SQS reports an expired receipt with another code.
                 Refusal::ReceiptExpired if !is_fifo(call, queue) => {
                     Fault::new(&Kind::RECEIPT, GONE)
                 }
@@ -151,7 +151,7 @@ impl Entry {
         };
         let receipt = self.receipt();
         let receipts = vec![receipt.as_ref().ok().copied()];
-        // Asked in any case: an unknown queue is told before a wrong receipt.
+        // Called even with an invalid receipt: an unknown queue is reported first.
         let service = call.service();
         let settled = service
             .settle(call.principal, queue, receipts, settling)
@@ -196,7 +196,7 @@ impl Entry {
     }
 }
 
-/// Whether receipts of a queue count no more once their time is over.
+/// Whether the queue is a FIFO queue, whose receipts expire with their lease.
 fn is_fifo(call: &Call, queue: &str) -> bool {
     let queue = call.service().known_queue(queue);
     queue.is_some_and(|queue| queue.settings.config.kind == QueueKind::Fifo)

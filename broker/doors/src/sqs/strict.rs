@@ -1,5 +1,5 @@
-//! What SQS refuses for a minute, and the broker only with `aws_strict`: for programs that are
-//! tested against the broker, and run against SQS.
+//! Requests that SQS refuses for a minute after a purge or a deletion. The broker refuses them only
+//! with `aws_strict`, for programs that are tested against the broker and run against SQS.
 
 use millrace_model::access::{Action, Resource};
 use millrace_model::{Name, Timestamp};
@@ -9,10 +9,10 @@ use super::attributes::label;
 use crate::aws::call::Call;
 use crate::aws::fault::{Fault, Kind};
 
-/// How long a purge and a deletion hold others up, in milliseconds.
+/// How long a purge blocks the next purge, and a deletion blocks the name, in milliseconds.
 const PAUSE_MS: u64 = 60_000;
 
-/// Changes among which a deletion is looked for, the last ones.
+/// How many of the latest changes are searched for a deletion.
 const CHANGES: u32 = 1_000;
 
 /// The setting with the time of the last purge, in milliseconds since 1970.

@@ -5,7 +5,7 @@ use http::StatusCode;
 use crate::problem::PROBLEM_JSON;
 use crate::{Gateway, request};
 
-/// No answer of hyper's own is longer, in bytes. Nearly all of ours are.
+/// No answer of hyper's own is longer, in bytes. Nearly all of our answers are longer.
 pub(super) const BARE_BYTES_MAX: usize = 160;
 
 /// The line that every answer of hyper's own has, and none of ours with a body.
@@ -18,8 +18,8 @@ pub(super) struct Instead {
 }
 
 impl Instead {
-    /// The answer in place of `bytes`, if they are one of hyper's own. hyper does not know when a
-    /// head `is_too_large` for whoever has sent it.
+    /// The answer in place of `bytes`, if they are one of hyper's own. `is_too_large` says that the
+    /// head exceeded the limit for strangers, which hyper does not know.
     pub(super) fn of(bytes: &[u8], gateway: &Gateway, is_too_large: bool) -> Option<Self> {
         let (head, status) = bare(bytes)?;
         if !is_too_large {

@@ -1,4 +1,4 @@
-//! Reads the heads of strangers, who get less room than others.
+//! Reads the request heads of strangers (unauthenticated clients), which have a lower size limit.
 
 use std::io;
 use std::pin::Pin;
@@ -13,7 +13,7 @@ use crate::strangers::HEAD_BYTES_MAX;
 /// So many bytes are read at a time.
 const STEP_BYTES: usize = 4 * 1024;
 
-/// The end of a head that is none, since none may have a zero: hyper refuses the request.
+/// Ends a head with a NUL byte, which is invalid there, so that hyper refuses the request.
 const NONSENSE: &[u8] = b"\0\r\n\r\n";
 
 /// How much of a head has come.

@@ -8,8 +8,8 @@ use millrace_trust::Secured;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// No request is so short as what ends a connection with TLS: type, version and length of a record,
-/// a warning of two bytes, and what proves that nobody has changed them.
+/// Largest payload of a TLS record with a `close_notify` alert, in bytes: the alert's two bytes and
+/// the overhead of encryption. No request is that short.
 const FAREWELL_BYTES_MAX: u16 = 26;
 
 /// The bytes of a connection.

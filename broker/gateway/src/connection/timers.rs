@@ -50,7 +50,7 @@ impl HeadTimer {
         self.stage = Stage::Nothing;
     }
 
-    /// Something was read. Asks no clock, since the head is whole nearly always.
+    /// Something was read. Does not read the clock, since the head is nearly always complete.
     pub(super) fn bytes(&mut self) {
         if self.stage == Stage::Nothing {
             self.stage = Stage::Bytes;

@@ -19,7 +19,7 @@ use crate::problem::Failure;
 pub(super) struct Instructions {
     /// `Idempotency-Key`.
     pub(super) key: Option<String>,
-    /// The same, digested with the request, and `Millrace-Delay-Seconds`.
+    /// The digests of the key and the request, and `Millrace-Delay-Seconds`.
     pub(super) options: Options,
     /// The trace that the request belongs to.
     pub(super) trace: Option<Trace>,
@@ -62,7 +62,7 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Failure> {
     Ok(Some(text.to_owned()))
 }
 
-/// Digests of the key and of all that makes the request what it is.
+/// Digests of the key, and of the request's `Content-Type`, `ce-` headers and body.
 fn deduplication(place: &str, key: &str, headers: &HeaderMap, body: &Bytes) -> DeduplicationKey {
     let key = digest::of(format!("{place}\n{key}").as_bytes()).0;
     let mut request = digest::Digester::default();
@@ -108,7 +108,8 @@ fn invalid(name: &HeaderName, detail: &str) -> Failure {
     Failure::new("invalid_header", format!("{name} {detail}")).at(name.as_str())
 }
 
-/// Whether the text holds a member of that name, such as one that is null: then it is written anew.
+/// Whether the JSON text may have a member of that name, even a null one. If so, the caller must
+/// serialize the event again instead of appending the member.
 pub(super) fn mentions(text: &[u8], name: &str) -> bool {
     let is_written = text.windows(name.len()).any(|part| part == name.as_bytes());
     // A name may be written with escapes, which few events have at all.

@@ -78,7 +78,7 @@ pub(crate) async fn read(call: &mut Call, place: &str) -> Result<Intake, Failure
     })
 }
 
-/// The event with the trace of its request, which does not count as published.
+/// Adds the request's trace to the event. The trace does not count as part of the published event.
 fn traced(event: Event, instructions: &Instructions) -> Incoming {
     let mut incoming = Incoming::new(event);
     if let Some(trace) = &instructions.trace {

@@ -27,8 +27,8 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    /// The trace that the headers name. A malformed one is none, and a state without it means
-    /// nothing.
+    /// The trace that the headers name. `None` if `traceparent` is missing or malformed;
+    /// `tracestate` is ignored then.
     pub(super) fn read(headers: &HeaderMap) -> Option<Self> {
         let mut parents = headers.get_all(TRACEPARENT).iter();
         let (Some(parent), None) = (parents.next(), parents.next()) else {

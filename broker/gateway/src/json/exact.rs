@@ -40,7 +40,7 @@ fn numbers(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// What follows a string, of which the first quote is gone.
+/// The text after a JSON string. `text` begins behind the opening quote.
 fn after_string(text: &str) -> &str {
     let mut bytes = text.bytes().enumerate();
     while let Some((at, byte)) = bytes.next() {

@@ -1,5 +1,5 @@
-//! The keys of identity providers: whoever looks at them sees that a provider cannot be reached, before
-//! its tokens are refused.
+//! The keys of identity providers: whoever looks at them sees that a provider cannot be reached,
+//! before its tokens are refused.
 
 use std::fmt;
 use std::sync::Arc;

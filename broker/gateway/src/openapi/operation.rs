@@ -228,7 +228,7 @@ fn responses(route: &Route) -> Vec<(u16, RefOr<Response>)> {
 fn given(route: &Route, gives: Gives) -> Option<(u16, ResponseBuilder)> {
     let content = |schema: RefOr<Schema>| ContentBuilder::new().schema(Some(schema)).build();
     let (status, mut response) = match gives {
-        // It is a second form of the answer before it.
+        // These are further media types of the route's JSON answer, and are added to it below.
         Gives::Component | Gives::Stream => return None,
         Gives::Nothing(status) => (status, described("Done.")),
         Gives::Object(status) => {

@@ -336,8 +336,8 @@ pub const CODES: &[Code] = &[
         .fix("Free space on the disk of the node. Receives and acks go on meanwhile."),
 ];
 
-/// Why an event did not arrive, or a state was not migrated, in words of the broker and its SDKs. All
-/// other reasons come from plugins.
+/// Why an event did not arrive, or a state was not migrated, in words of the broker and its SDKs.
+/// All other reasons come from plugins.
 #[rustfmt::skip]
 pub const REASONS: &[Code] = &[
     code(0, "bad_key", "The plugin used a key for its state that is empty or has more than 256 bytes.")

@@ -87,8 +87,8 @@ impl From<Denied> for Failure {
     }
 }
 
-/// Logs which request was refused, by the id that its client was told. Of a bug a line before says
-/// more.
+/// Logs which request was refused, by the id that its client was told. For a bug, an earlier log
+/// line has the details.
 pub(crate) fn tell(code: &str, request: &HeaderValue) {
     match code {
         BUG => tracing::error!(?request, "a request was answered with `internal`"),
@@ -170,7 +170,7 @@ impl Failure {
         self
     }
 
-    /// The same as the service tells it.
+    /// Converts the failure to the error type of the service.
     pub(crate) fn into_denied(self) -> Denied {
         let Cause { code, detail, .. } = *self.0;
         Denied::problem("", &code, detail)

@@ -29,7 +29,8 @@ pub(super) struct ProviderConfig {
     /// The file that has its keys, in place of the URL.
     #[serde(default)]
     pub(super) jwks_file: Option<PathBuf>,
-    /// The authority that the server of the URL is trusted by (PEM), in place of those of the system.
+    /// The authority that the server of the URL is trusted by (PEM), in place of those of the
+    /// system.
     #[serde(default)]
     pub(super) ca: Option<PathBuf>,
     /// Whether the URL may lead to an address that is not public.

@@ -52,7 +52,7 @@ struct State {
     fetched_at: Option<(Instant, SystemTime)>,
     /// How many fetches have ended, in whatever way.
     fetches: u64,
-    /// Whether there may be another one.
+    /// Whether `FETCH_EVERY_MIN` has passed, so that another fetch is allowed.
     may_fetch: bool,
 }
 

@@ -42,7 +42,8 @@ impl Logins {
     }
 
     fn lock(&self) -> MutexGuard<'_, Remembered> {
-        // A token that is in one of the two alone is checked again, or forgotten early.
+        // Poisoning is harmless: a token that is in only one of the two collections is checked
+        // again, or forgotten early.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -34,8 +34,8 @@ pub(crate) struct ReceiveBody {
     #[schema(minimum = 0, maximum = 43_200)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     visibility_seconds: Option<u32>,
-    /// A name of yours for this attempt, 1 to 128 bytes. When the answer is lost, ask again with the
-    /// same name, and you get the messages that were leased.
+    /// A name of yours for this attempt, 1 to 128 bytes. When the answer is lost, ask again with
+    /// the same name, and you get the messages that were leased.
     attempt: Option<String>,
 }
 
@@ -92,7 +92,7 @@ pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
     call.keep_path_only();
     let begun = Instant::now();
     let left = || left(&call.exchange, begun);
-    // Names of this block are gone when a long poll waits.
+    // The block drops its locals before a long poll waits, which keeps the future small.
     let received = {
         let (request, attempt) = request(body)?;
         let (service, who, queue) = (call.service(), &call.principal, call.param("queue"));

@@ -59,7 +59,7 @@ pub(crate) async fn stream(call: Call) -> Result<Response, Failure> {
     };
     let queue = call.param("queue");
     if call.head.method == Method::HEAD {
-        // Who asks for the head alone would get no message.
+        // A `HEAD` request must not lease messages: its client would never get them.
         call.service().queue(call.principal, queue).await?;
         return Ok(headed(Body::default()));
     }
@@ -127,8 +127,8 @@ fn text(received: Received) -> Bytes {
     charge.hold(text)
 }
 
-/// JSON may have line breaks between its parts, never within them: a space is as good, and does not
-/// end a line of the stream.
+/// Replaces line breaks, which would end the `data` line, with spaces. This is safe: JSON has raw
+/// line breaks only between tokens.
 fn one_line(json: &mut [u8]) {
     for byte in json {
         if matches!(byte, b'\n' | b'\r') {

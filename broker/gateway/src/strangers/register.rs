@@ -43,8 +43,8 @@ impl Register {
         }
     }
 
-    /// Notes a new connection, and gives its number. If it is one too many, the first one is closed:
-    /// of its network, or of all.
+    /// Notes a new connection, and gives its number. If it is one too many, the first one is
+    /// closed: of its network, or of all.
     pub(super) fn enter(&self, network: Network) -> u64 {
         let mut present = self.lock();
         let own = present.of.get(&network);

@@ -75,7 +75,7 @@ impl Tally {
     }
 
     fn minute(&self) -> MutexGuard<'_, Minute> {
-        // Whole between any two statements under the lock.
+        // The value is valid after every statement under the lock, so poisoning is harmless.
         let mut minute = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if minute.began.elapsed() >= WINDOW {
             minute.began = Instant::now();

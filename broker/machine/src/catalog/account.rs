@@ -1,6 +1,6 @@
 //! Accounts of the catalog, and who works in them from other ones.
 //!
-//! What an account has is known by its full name, so everything in it stands together.
+//! The full names of an account's things start with its number, so they sort together.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl Plain for AccountConfig {
         Ok(())
     }
 
-    /// Whoever deletes an account has emptied it: events are never lost by the way.
+    /// An account must be emptied before it is deleted, so that no event is lost as a side effect.
     fn check_unused(name: &Name, topology: &Topology) -> Result<(), Refusal> {
         let first = [
             ("topic", first_of(&topology.topics, name)),

@@ -125,12 +125,13 @@ impl Plain for SilenceConfig {
     }
 }
 
-/// Refuses one more in an account that has its part, so that none takes the room of another one.
+/// Refuses one more in an account that has used up its share, so that no account crowds out
+/// another.
 fn room_in_account<C: Plain>(name: &Name, all: &ByName<C>) -> Result<(), Refusal> {
     let (what, most) = C::MOST;
     let account = name.account();
     let own = all.values().filter(|it| it.name.account() == account);
-    // Nobody has made those that every account has.
+    // The built-in alarms, which have version 0, do not count.
     let own = own.filter(|it| it.settings.version > Revision(0)).count();
     let Some(account) = account else {
         return super::limit(what, own, most);
@@ -167,7 +168,7 @@ impl Changing<'_> {
         Ok(Outcome::AlarmNoted(last))
     }
 
-    /// Deletes an alarm: it fires no more. One that every broker has is as it was at first.
+    /// Deletes an alarm, and clears it if it fires. A built-in alarm returns to its default.
     pub(super) fn delete_alarm(&mut self, name: &Name, expect: Expect) -> Changed {
         let before = self.topology.alarms.get(name).cloned();
         let is_own = |alarm: &Arc<Alarm>| alarm.settings.version == Revision(0);
@@ -214,7 +215,8 @@ impl Changing<'_> {
             .for_each(|record| self.forget_record(record));
     }
 
-    /// Tells whoever knows that an alarm fires that it does no more.
+    /// Forgets the state of an alarm, and logs that it has cleared if notifiers were told that it
+    /// fires.
     fn clear(&mut self, alarm: &Alarm) {
         let Some(standing) = self.topology.standing.get(&alarm.name).cloned() else {
             return;
@@ -232,7 +234,7 @@ impl Changing<'_> {
         self.stand(&alarm.name, None);
     }
 
-    /// Has a notifier told that somebody tries it.
+    /// Logs a test notification for a notifier.
     pub(super) fn test_notifier(&mut self, name: &Name) -> Changed {
         if !self.topology.notifiers.contains_key(name) {
             return Err(NotifierConfig::not_found(name.to_string()));
@@ -243,8 +245,8 @@ impl Changing<'_> {
         Ok(Outcome::AlarmNoted(number))
     }
 
-    /// Notes that a notifier was told of a record, or given up. Nothing changes if that is known, or
-    /// if the record is forgotten.
+    /// Notes that a notifier was told of a record, or given up. Nothing changes if that is known,
+    /// or if the record is forgotten.
     pub(super) fn end_telling(
         &mut self,
         number: u64,
@@ -341,8 +343,8 @@ impl Changing<'_> {
     }
 }
 
-/// The record that makes room for a new one: the oldest that nobody waits for, if there is one, of
-/// the account that has most.
+/// The record to drop when the log is full. It is from the account with the most records: the
+/// oldest that no notifier waits for, or else the oldest.
 fn superfluous(log: &SharedMap<u64, Arc<Record>>) -> Option<u64> {
     let mut counts = BTreeMap::<_, usize>::new();
     for record in log.values() {

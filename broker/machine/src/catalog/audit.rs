@@ -1,4 +1,4 @@
-//! What does not hold of the catalog.
+//! Checks the invariants of the catalog.
 
 use std::collections::BTreeMap;
 

@@ -248,7 +248,7 @@ impl Changing<'_> {
         revision
     }
 
-    /// Tells the group that a change concerns of it. Belongs to the present revision.
+    /// Adds a change to the news for a data group, under the present revision.
     fn tell(&mut self, group: GroupId, change: Change) {
         let key = keys::news(self.state.revision, self.news);
         self.news += 1;
@@ -263,7 +263,7 @@ impl Changing<'_> {
     /// Configuration at the revision that begins now, in place of `before`.
     fn versioned<C>(&mut self, before: Option<&Versioned<C>>, config: C) -> Versioned<C> {
         let at = self.at();
-        // What every broker has was never created.
+        // A built-in thing has version 0, and no time of creation to keep.
         let before = before.filter(|before| before.version > Revision(0));
         Versioned {
             version: self.revise(),

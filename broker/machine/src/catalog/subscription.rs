@@ -154,8 +154,8 @@ impl Changing<'_> {
         self.tables.put(&key, row::encode(&since));
     }
 
-    /// Has the topics planned anew that lead to a queue and do not keep it: it is gone, or another
-    /// one now, or takes in others.
+    /// Invalidates the plans of the topics that lead to a queue without keeping it from being
+    /// deleted. Called when the queue is created or deleted, or its policy changes.
     pub(super) fn tell_visitors(&mut self, queue: &Name) {
         let topics: Vec<_> = self.topology.uses.visitors_of(queue).cloned().collect();
         for topic in topics {

@@ -30,7 +30,7 @@ pub(super) fn open(tables: &dyn Tables) -> Result<FormatVersion, Fault> {
     Ok(version)
 }
 
-/// A machine that would go on in a version that it does not know would differ from those that do.
+/// Fails on an unknown version: a machine that went on would diverge from those that know it.
 fn check(version: FormatVersion) -> Result<(), Fault> {
     if version <= FormatVersion::REHEARSAL {
         return Ok(());

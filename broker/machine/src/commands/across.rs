@@ -167,7 +167,8 @@ impl Machine<dyn Tables> {
             .room(away.chain(moved).collect::<BTreeSet<_>>())
     }
 
-    /// Follows a new plan of a stored event if all of it fits, and says where that brought the event.
+    /// Follows a new plan of a stored event if all of it fits, and says where that brought the
+    /// event.
     pub(crate) fn replan(
         &mut self,
         (deliveries, parks): (&[Delivery], &[Park]),
@@ -183,7 +184,8 @@ impl Machine<dyn Tables> {
             .map(Ok)
     }
 
-    /// The same of a plan that is known to fit: these deliveries and parks, parted.
+    /// Like `replan`, for a plan that is known to fit. `plan` has the same deliveries and parks,
+    /// split by group.
     pub(crate) fn carry_out(
         &mut self,
         plan: &Parted<'_>,

@@ -8,8 +8,8 @@ use crate::machine::Machine;
 use crate::queue::{Queue, Settings};
 
 impl Machine<dyn Tables> {
-    /// Takes over all changes up to a revision. An older one changes nothing, nor do changes of
-    /// which some are known: whoever proposed them asks what the group is now.
+    /// Adopts all changes up to a revision. Does nothing unless the changes start exactly at the
+    /// group's revision. The outcome tells the proposer the group's revision.
     pub(crate) fn adopt(&mut self, adopt: Adopt) -> Result<Outcome, Fault> {
         self.topics.write_fresh(&mut self.tables);
         let have = self.state.revision;

@@ -1,4 +1,4 @@
-//! What waits for other groups is carried to them, and dropped when they have taken it in.
+//! Reads the outboxes for other groups, and drops the rows that those groups have taken in.
 
 use millrace_model::command::{Deliver, Delivered};
 use millrace_model::{Fault, GroupId, Outcome, Revision, Tables, limit};

@@ -10,7 +10,7 @@ use crate::deduplication::Deduplications;
 use crate::machine::Machine;
 
 impl Machine<dyn Tables> {
-    /// Ends a transaction, once: who asks for the same end again gets the same answer.
+    /// Ends a transaction. A repeated request for the same end gets the same answer.
     pub(crate) fn conclude(
         &mut self,
         conclude: &Conclude,
@@ -43,7 +43,7 @@ impl Machine<dyn Tables> {
             accepted.push(result);
         }
         if accepted.is_empty() {
-            // What is remembered has a result.
+            // A request is remembered only if it has a result, so add one.
             accepted.push(Ok(Accepted {
                 sequence,
                 deliveries: 0,
@@ -74,7 +74,7 @@ impl Machine<dyn Tables> {
         stale.or_else(|| self.fits(&all).err())
     }
 
-    /// Takes the transaction out of its queue, whoever has it.
+    /// Takes the transaction out of its queue, even if it is leased.
     fn take_transaction(
         &mut self,
         id: QueueId,

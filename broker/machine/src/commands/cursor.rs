@@ -10,8 +10,8 @@ use super::publish::take_payloads;
 use crate::machine::Machine;
 
 impl Machine<dyn Tables> {
-    /// A subscription runs over the events of a topic from now on. No event is left out or comes
-    /// twice with the next one as its beginning: the plans of publishes follow the same revision.
+    /// Creates the cursor of a subscription. If it starts at the next event, no event is skipped or
+    /// delivered twice, because the plans of publishes follow the same revision.
     pub(crate) fn begin_cursor(
         &mut self,
         id: SubscriptionId,
@@ -39,7 +39,7 @@ impl Machine<dyn Tables> {
         self.set_cursor(id, cursor)
     }
 
-    /// A subscription is deleted.
+    /// Drops the cursor and the state of a deleted subscription.
     pub(crate) fn drop_cursor(&mut self, id: SubscriptionId) {
         if let Some(cursor) = self.cursors.remove(&mut self.tables, id) {
             self.topics.need(cursor.topic, id, None);
@@ -102,7 +102,8 @@ impl Machine<dyn Tables> {
         Ok(Outcome::Cursor(cursor.clone()))
     }
 
-    /// Delivers events in turn. The last one that is done, and why the next has no room.
+    /// Delivers events in order. Returns the last finished sequence, and the refusal if the next
+    /// event has no room.
     fn run_events(
         &mut self,
         advance: &Advance,
@@ -148,8 +149,7 @@ impl Machine<dyn Tables> {
         Ok((done, refused))
     }
 
-    /// Has a subscription go through a part of the past again, as far as that is kept; or pass over
-    /// events.
+    /// Moves a cursor back to replay events that the topic still keeps, or forward to skip events.
     pub(crate) fn replay(&mut self, replay: &Replay) -> Result<Outcome, Fault> {
         let Some(mut cursor) = self.cursors.get(replay.subscription).cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
@@ -167,7 +167,7 @@ impl Machine<dyn Tables> {
             then,
             has_new_ids: replay.has_new_ids,
         });
-        // Nothing of the part is kept any more if it ends before what is.
+        // If `from` is past `to` there is nothing to replay, and the cursor does not go back.
         cursor.next = if from <= to { from } else { from.max(then) };
         cursor.obstacle = None;
         self.set_cursor(replay.subscription, cursor)?;
@@ -175,7 +175,7 @@ impl Machine<dyn Tables> {
         Ok(Outcome::Cursor(cursor.expect("it was just set").clone()))
     }
 
-    /// Moves the cursors on whose next events these topics have dropped.
+    /// Moves cursors forward past the events that these topics have dropped.
     pub(crate) fn pass_dropped(&mut self, topics: &[TopicId]) -> Result<(), Fault> {
         for topic in topics {
             for id in self.topics.late(*topic) {

@@ -6,7 +6,8 @@ use millrace_model::{Fault, Outcome, Tables};
 use crate::machine::Machine;
 
 impl Machine<dyn Tables> {
-    /// Drops one parked event of a subscription, or all. Those of all are swept by ticks.
+    /// Drops one parked event of a subscription, or all of them. In the second case, later ticks
+    /// remove the rows.
     pub(crate) fn discard(&mut self, discard: Discard) -> Result<Outcome, Fault> {
         let subscription = discard.subscription;
         let Some(sequence) = discard.sequence else {

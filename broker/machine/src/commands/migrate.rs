@@ -1,5 +1,5 @@
-//! The next plugin of a subscription makes its state of the present one, in a space of its own. The
-//! entry with which the plugin takes over exchanges the two.
+//! Migration of a plugin's state: the next plugin of a subscription builds its state from the
+//! present one, in a separate space. The log entry with which it takes over swaps the two states.
 
 use millrace_model::command::Migrate;
 use millrace_model::query::EventsWanted;
@@ -46,7 +46,8 @@ impl Machine<dyn Tables> {
         Ok(Outcome::Cursor(cursor.clone()))
     }
 
-    /// A migration ends: the next plugin has its state from here on, or nothing is left of that.
+    /// Ends a migration. If the next plugin takes over and the migration is done, the new state
+    /// replaces the old one. Otherwise the new state is dropped.
     pub(crate) fn end_migration(
         &mut self,
         id: SubscriptionId,

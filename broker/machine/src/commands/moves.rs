@@ -23,7 +23,7 @@ impl Machine<dyn Tables> {
             return Ok(());
         };
         queue.freeze(&mut self.tables)?;
-        // What is still to move is handed over as it is.
+        // A running redrive ends here. The dead letters that it has not moved are handed over.
         self.redrives.remove(&mut self.tables, id);
         let onward = Onward {
             to,
@@ -76,7 +76,7 @@ impl Machine<dyn Tables> {
         self.moves.put(&mut self.tables, id, away);
     }
 
-    /// A queue is deleted that does not live here.
+    /// Cleans up after a deleted queue that has left this group or is awaited here.
     pub(crate) fn forget_move(&mut self, id: QueueId) {
         let away = self.moves.take(&mut self.tables, id);
         if let Some(frozen) = away.and_then(|away| away.frozen) {
@@ -121,7 +121,7 @@ impl Machine<dyn Tables> {
     ) {
         let outgoing = Outgoing {
             payload,
-            // There it must be known that the queue is there.
+            // The target group must have adopted this revision, so that it knows the queue.
             revision: self.state.revision,
             accepted_at,
             to: place,

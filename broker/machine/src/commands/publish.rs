@@ -53,7 +53,7 @@ impl Machine<dyn Tables> {
         self.remembered_whole(scope, publish.deduplication.as_ref(), accepted)
     }
 
-    /// What a request with a key came to before.
+    /// The earlier outcome of a request with this idempotency key, if there is one.
     fn recalled(
         &self,
         scope: KeyScope,
@@ -64,7 +64,8 @@ impl Machine<dyn Tables> {
         Ok(recalled.map(|recalled| recalled.map_or_else(Outcome::Refused, Outcome::Accepted)))
     }
 
-    /// The outcome of a request. One with a key is told of all its events, and is remembered.
+    /// The outcome of a request. With an idempotency key, the outcome includes the events that were
+    /// declined earlier, and is remembered.
     fn remembered_whole(
         &mut self,
         scope: KeyScope,
@@ -201,8 +202,8 @@ impl Machine<dyn Tables> {
         }))
     }
 
-    /// Counts the references of an event, also that of its topic if that keeps it: neighbours to
-    /// the same payload, which is nearly all of a fan-out, at once.
+    /// Counts the references to an event's payloads, including the topic's if it keeps the event.
+    /// Consecutive references to one payload, as in most fan-outs, are counted in one call.
     fn retain_all(
         &mut self,
         event: &Routed,
@@ -223,8 +224,8 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
-    /// Whether all of `deliveries` fit into their queues. One that is sent on was acknowledged by
-    /// then: it fits.
+    /// Whether all of `deliveries` fit into their queues. A delivery to a queue that has moved away
+    /// always fits: it is acknowledged before it arrives there.
     pub(crate) fn room(&self, deliveries: &[Delivery]) -> Result<(), Refusal> {
         let all = deliveries.len() as u64;
         let fits = |delivery: &Delivery| {

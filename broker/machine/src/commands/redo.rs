@@ -1,4 +1,4 @@
-//! Redos: what was made of events is put right, step by step.
+//! Redos: correct the deliveries that a subscription made of past events, step by step.
 
 use millrace_model::command::{Delivery, Difference, Park, Redo, Replanned, StartRedo, StopRedo};
 use millrace_model::cursor::Obstacle;
@@ -26,7 +26,7 @@ enum Fate {
     Leased,
     /// It is not in its queue any more.
     Gone,
-    /// It went to another group, where whoever takes the redo on looks for it.
+    /// It is in another group, where the node that runs the redo looks for it.
     Away,
 }
 
@@ -39,7 +39,7 @@ struct Done {
     is_left: bool,
 }
 
-/// What a look at an event shows.
+/// The result of comparing the deliveries of an event with those wanted now.
 enum Judged<'r> {
     /// Everything is as it should be, or nobody knows of the event any more.
     Right,
@@ -86,7 +86,7 @@ impl Corrected<'_> {
         missing
     }
 
-    /// The wrong deliveries of which this became.
+    /// The wrong deliveries that have this fate.
     fn with(&self, fate: Fate) -> impl Iterator<Item = (QueueId, u64)> {
         let wrong = self.difference.wrong.iter().zip(&self.fates);
         let wrong = wrong.filter(move |(_, own)| **own == fate);
@@ -98,7 +98,7 @@ impl Corrected<'_> {
         self.fates.contains(&Fate::Away)
     }
 
-    /// Whether the redo has to come back for these.
+    /// Whether the redo has to come back for the wrong messages in other groups.
     fn is_left(&self) -> bool {
         self.takes_two_steps() && !self.redo.settled.contains(&self.event.sequence)
     }
@@ -125,9 +125,9 @@ impl Corrected<'_> {
         }
     }
 
-    /// What the topic keeps of the event from now on. Of the wrong deliveries it has those that a
-    /// consumer may still give back, for the next redo; and all that were not taken back while
-    /// something is left to do. `sent` has the missing ones.
+    /// The decisions that the topic keeps for the event from now on. Wrong deliveries that are
+    /// leased stay listed, for the next redo. While the redo has to come back, so do all that were
+    /// not taken back. `sent` has the deliveries that were missing.
     fn decisions(&self, plugin: String, sent: Decisions) -> Decisions {
         let Made {
             decision, entries, ..
@@ -249,9 +249,9 @@ impl Machine<dyn Tables> {
         Outcome::Redo(Box::new(task))
     }
 
-    /// Puts right what was made of the next events, up to the first one that has no room. Of those
-    /// behind it only such have their turn that have messages in other groups. What was planned for
-    /// another place of the redo is refused: so nothing happens twice, whoever leads.
+    /// Corrects the deliveries of the next events, up to the first event that has no room. Later
+    /// events are handled only if they have messages in other groups. A step that was planned for
+    /// another position of the redo is refused, so nothing happens twice after a change of leader.
     pub(crate) fn redo(&mut self, redo: &Redo, places: &[PayloadRef]) -> Result<Outcome, Fault> {
         let deliveries = redo.events.iter().flat_map(|event| &event.deliveries);
         let stale = self.stale(redo.since..=redo.revision, deliveries, &redo.elsewhere);
@@ -308,9 +308,9 @@ impl Machine<dyn Tables> {
         Ok(self.keep_redo(redo.subscription, task))
     }
 
-    /// Puts right what was made of one event, or says why the event has to wait. When the redo
-    /// comes back to it anyway, only those have their turn that take two steps: nobody is to look
-    /// twice for the same messages in other groups.
+    /// Corrects the deliveries of one event, or says why it has to wait. If the redo will come back
+    /// to the event anyway, it is handled now only if it has wrong messages in other groups, so
+    /// that those are not searched for twice.
     fn redo_event(
         &mut self,
         (redo, event): (&Redo, &Replanned),
@@ -433,7 +433,8 @@ impl Machine<dyn Tables> {
         Ok(Ok(fates))
     }
 
-    /// Takes the wrong deliveries of an event back that wait, and the event out of the parked list.
+    /// Deletes the wrong deliveries of an event that still wait in their queues, and takes the
+    /// event out of the parked list.
     fn take_back(&mut self, corrected: &Corrected<'_>) -> Result<(), Fault> {
         for (id, sequence) in corrected.with(Fate::Waits) {
             let queue = self.queues.touch(id).expect("it was found");

@@ -40,7 +40,7 @@ impl Machine<dyn Tables> {
             if !self.redrive_one(redrive, event, (&parked, own))? {
                 outcome.parked += 1;
                 if cursor.is_some() {
-                    // Its plugin remembers, and the next events were planned behind this one.
+                    // The plugin is stateful, and the plans of the next events depend on this one.
                     break;
                 }
                 continue;

@@ -12,7 +12,7 @@ impl Machine<dyn Tables> {
         };
         let at = self.state.at;
         let leases = queue.receive(&mut self.tables, at, receive)?;
-        // Leases without length are over when their consumer hears of them.
+        // A lease of zero length ends at once.
         let over = leases.iter().filter(|lease| lease.visible_at <= at);
         let over = over.map(|lease| lease.receipt.sequence);
         let dead = queue.end_at_once(&mut self.tables, at, over)?;

@@ -1,4 +1,4 @@
-//! What the plugins of subscriptions remember: with events, and as somebody sets it.
+//! Changes to the state of stateful plugins: by events, and by requests.
 
 use millrace_model::command::SetState;
 use millrace_model::state::{Size, Write};
@@ -42,8 +42,7 @@ impl Machine<dyn Tables> {
         self.set_cursor(id, cursor)
     }
 
-    /// Changes what the plugin of a subscription remembers. What was planned before does not count
-    /// any more.
+    /// Changes the state of a subscription's plugin. Plans that were made before become stale.
     pub(crate) fn set_state(&mut self, set: &SetState) -> Result<Outcome, Fault> {
         let cursor = self.cursors.get(set.subscription);
         let Some(mut cursor) = cursor.filter(|it| it.migration.is_none()).cloned() else {

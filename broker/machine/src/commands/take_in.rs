@@ -11,9 +11,9 @@ use crate::parked::Parked;
 use crate::queue::Arrival;
 
 impl Machine<dyn Tables> {
-    /// Takes in what another group accepted. What it has already is left out; behind a gap nothing
-    /// is taken in, nor behind what is sent on by the group that hands a queue over, before the
-    /// queue has begun here.
+    /// Takes in the deliveries that another group accepted. Skips those taken in before, and takes
+    /// none after a gap in the sequences. Stops at a delivery for a queue that the source is
+    /// handing over, until that queue has begun here.
     pub(crate) fn take_in(
         &mut self,
         deliver: Deliver,
@@ -50,14 +50,15 @@ impl Machine<dyn Tables> {
         }
     }
 
-    /// Where something is sent on to: after a queue that was here, or to the group that hands a
-    /// queue over, which sends it back in time.
+    /// The group to forward a delivery to: the one that the queue moved to, or the one that is
+    /// handing the queue over, which sends the delivery back later.
     fn sent_on_to(&self, queue: QueueId) -> Option<GroupId> {
         let onward = self.moves.onward(queue);
         onward.or_else(|| self.moves.awaited_from(queue))
     }
 
-    /// Whether it had a place to go. A full queue or list takes it: it was acknowledged.
+    /// Takes in one item. Returns false if its queue or subscription is gone. A full queue or list
+    /// takes it anyway, because it was already acknowledged.
     fn take_in_one(&mut self, carried: Carried, payload: PayloadRef) -> Result<bool, Fault> {
         // The clock of the other leader may be ahead.
         let at = carried.accepted_at.min(self.state.at);

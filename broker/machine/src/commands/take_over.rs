@@ -10,7 +10,8 @@ use crate::moves::read_settings;
 use crate::queue::{Chunk, Queue};
 
 impl Machine<dyn Tables> {
-    /// Takes over a part. What it has already is left out; behind a gap nothing is taken over.
+    /// Takes over one part of a move. Skips what arrived before, and ignores a part that follows a
+    /// gap.
     pub(crate) fn take_over(
         &mut self,
         take_over: TakeOver,
@@ -26,7 +27,7 @@ impl Machine<dyn Tables> {
                 taken.collect()
             }
             Part::Begin(queues) => {
-                // From here on this group may have entries of another one's times.
+                // From here on, entries of this group may have times from another group's clock.
                 self.inboxes.touch(take_over.source);
                 self.begin_queues(revision, &queues)?
             }

@@ -6,8 +6,8 @@ use crate::machine::Machine;
 use crate::topics::ROW_WORK_MAX;
 
 /// Shares of a tick, so that no kind of work keeps the others waiting: half for queues, a quarter
-/// for deduplication windows, an eighth for what topics keep, the rest for sweeps. What is left then
-/// is for redrives, and for queues and topics again.
+/// for deduplication windows, an eighth for what topics keep, the rest for sweeps. What is left
+/// then is for redrives, and for queues and topics again.
 const QUEUES_SHARE: usize = limit::TICK_WORK_MAX / 2;
 const WINDOWS_SHARE: usize = limit::TICK_WORK_MAX / 4;
 const TOPICS_SHARE: usize = limit::TICK_WORK_MAX / 8;

@@ -12,14 +12,14 @@ use super::entry::Entry;
 use crate::keys;
 use crate::scan::damaged;
 
-/// What a queue knows of its acked entries.
+/// The counters and cursors of a queue's acked entries.
 ///
 /// Invariant: there are `count` rows of them from the sequence `from` on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Acked {
     pub(super) count: u64,
     pub(super) from: u64,
-    /// The first of them was accepted then, or later.
+    /// The first acked entry was accepted at this time or later.
     oldest: Timestamp,
 }
 
@@ -112,7 +112,7 @@ impl Queue {
         rows.collect()
     }
 
-    /// Takes the row of an acked entry away. The reference is the caller's then.
+    /// Removes the row of an acked entry. The caller takes over its reference to the payload.
     fn take_acked(&mut self, tables: &mut dyn Tables, sequence: u64) {
         tables.remove(&keys::sequenced(keys::ACKED, self.id.0, sequence));
         let acked = &mut self.row.acked;
@@ -127,8 +127,8 @@ impl Queue {
         }
     }
 
-    /// Brings acked entries back, as new ones behind all others, in their order. They count as
-    /// accepted when they were first. Looks at a bounded number of them, and says where to go on.
+    /// Appends acked entries to the queue again, in their order. They keep their original time of
+    /// acceptance. Examines a bounded number of them, and returns where to continue.
     pub(crate) fn rewind(
         &mut self,
         tables: &mut dyn Tables,
@@ -163,12 +163,12 @@ impl Queue {
             moved += 1;
         }
         self.row.was_rewound |= moved > 0;
-        // The first one may be another by now.
+        // The first acked entry may have changed: the next tick finds its time.
         self.row.acked.oldest = Timestamp(0);
         Ok(Rewound { moved, next })
     }
 
-    /// What does not hold of the acked entries.
+    /// Checks the count of acked entries against their rows, and returns the violation, if any.
     pub(super) fn audit_acked(&self, tables: &dyn Tables) -> Result<Option<String>, Fault> {
         let acked = self.row.acked;
         if acked.count == 0 {

@@ -8,7 +8,7 @@ use super::Queue;
 use super::entry::Entry;
 use crate::keys;
 
-/// What joins a queue.
+/// An event that is about to be appended to a queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Arrival {
     /// The stored event.
@@ -20,9 +20,9 @@ pub(crate) struct Arrival {
     /// When it was accepted, if that was in another group, and so earlier than now. Delay and
     /// retention count from it.
     pub(crate) accepted_at: Option<Timestamp>,
-    /// What is known of the event.
+    /// The lane and the expiry time of the event.
     pub(crate) marks: Marks,
-    /// How it comes.
+    /// The way in which the event arrives, for the totals.
     pub(crate) how: Entrance,
 }
 

@@ -1,4 +1,4 @@
-//! What does not hold of a queue.
+//! Checks the invariants of a queue.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

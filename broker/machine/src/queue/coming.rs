@@ -1,4 +1,4 @@
-//! A queue that was begun here and whose entries are still coming from the group that it left.
+//! A queue that moves to this group, while its entries are still arriving from the old group.
 
 use millrace_model::command::{Leaving, Moved};
 use millrace_model::outcome::Taken;
@@ -11,7 +11,7 @@ use super::row::QueueRow;
 use super::rules::Rules;
 use crate::keys;
 
-/// What is still to come of a queue.
+/// The part of a moving queue that has not arrived yet.
 ///
 /// Invariants: `next <= until`, and nothing of what came with the move has a sequence from `next`
 /// to before `until`; the counts are 0 when they are equal. Entries from `until` on joined the
@@ -36,7 +36,7 @@ pub(crate) struct Coming {
     keys_after: Option<[u8; 16]>,
 }
 
-/// Entries that come at once.
+/// Entries that arrive in one command.
 pub(crate) struct Chunk<'a> {
     /// The chunk has every entry from this sequence …
     pub(crate) from: u64,
@@ -73,7 +73,7 @@ impl Coming {
         self.bytes -= entry.bytes();
     }
 
-    /// Nothing of it comes any more.
+    /// Stops waiting for the remaining entries.
     fn drop_rest(&mut self) {
         self.next = self.until;
         (self.ready, self.leased, self.delayed, self.bytes) = (0, 0, 0, 0);
@@ -107,7 +107,7 @@ impl Queue {
         queue
     }
 
-    /// Where no entry is to come, nothing is waited for.
+    /// Closes the gap if no more entries are expected.
     fn skip_gap(&mut self) {
         if let Some(coming) = &mut self.coming
             && coming.entries() == 0
@@ -116,7 +116,7 @@ impl Queue {
         }
     }
 
-    /// Where it stands: what it would be handed over with.
+    /// The cursors and counts with which the queue would be handed over.
     pub(crate) fn cursors(&self) -> Leaving {
         Leaving {
             queue: self.id,
@@ -150,7 +150,7 @@ impl Queue {
         }
     }
 
-    /// Whether entries are still to come below `until`.
+    /// The state of the move, while entries below `until` are still missing.
     pub(super) fn gap(&self) -> Option<&Coming> {
         self.coming().filter(|coming| coming.next < coming.until)
     }
@@ -183,8 +183,8 @@ impl Queue {
         self.gap().is_some_and(|coming| sequence >= coming.until)
     }
 
-    /// Takes in entries that come; those that came before are left out, and behind a gap there are
-    /// none.
+    /// Takes in a chunk of entries. Skips those that arrived before, and ignores a chunk that
+    /// starts after the next expected sequence.
     pub(crate) fn take_over(
         &mut self,
         tables: &mut dyn Tables,
@@ -296,7 +296,8 @@ impl Queue {
         }
     }
 
-    /// Remembered requests came up to a key; all of them, if they are the last.
+    /// Notes that remembered requests have arrived up to the key `last`. With `is_last` the move is
+    /// complete.
     pub(crate) fn keys_came(
         &mut self,
         tables: &mut dyn Tables,

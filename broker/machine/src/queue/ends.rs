@@ -7,7 +7,7 @@ use millrace_model::Timestamp;
 /// Most entries of a list in memory. The next ones are read from their rows when these have passed.
 pub(crate) const ENDS_MAX: usize = 4_096;
 
-/// A time and the entry that it is of.
+/// A time, and the sequence of the entry that it belongs to.
 pub(crate) type End = (Timestamp, u64);
 
 /// The entries whose times come first.

@@ -36,7 +36,7 @@ pub(crate) struct Entry {
     pub(crate) expires_at: Option<Timestamp>,
 }
 
-/// What a lease is made of.
+/// The nonce and the end of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Term {
     /// The nonce of the receive.
@@ -86,7 +86,8 @@ impl Entry {
         }
     }
 
-    /// When it has to be listed, if it has.
+    /// The time under which the entry is in the list of expiries; `None` while it is leased or if
+    /// it never expires.
     pub(crate) fn expiry(&self) -> Option<Timestamp> {
         self.expires_at.filter(|_| self.lease.is_none())
     }

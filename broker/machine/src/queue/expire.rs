@@ -1,5 +1,5 @@
-//! What time does to a queue: leases and delays end, and what expired or is older than the
-//! retention goes.
+//! The timed work of a queue: ends leases and delays, and drops entries that have expired or are
+//! older than the retention.
 
 use millrace_model::letter::Death;
 use millrace_model::totals::Exit;
@@ -11,8 +11,8 @@ use super::settle::Dead;
 use crate::keys;
 
 impl Queue {
-    /// Does what is due at `at`, at most `budget` entries of it. Gives how many that were, and the
-    /// dead.
+    /// Does the work that is due at `at`, for at most `budget` entries. Returns the number of
+    /// entries handled, and the dead letters.
     pub(crate) fn expire(
         &mut self,
         tables: &mut dyn Tables,
@@ -29,7 +29,7 @@ impl Queue {
         Ok((work, dead))
     }
 
-    /// Ends leases that were given a moment ago. Gives the dead.
+    /// Ends leases of zero length right after their receive. Returns the dead letters.
     pub(crate) fn end_at_once(
         &mut self,
         tables: &mut dyn Tables,
@@ -217,8 +217,8 @@ impl Queue {
         }
     }
 
-    /// Deletes an entry, unless a move keeps it from being found: whether it was there. One that is
-    /// leased goes only `with_lease`.
+    /// Deletes an entry, and returns whether it was there. Refused if a move hides the entry, or if
+    /// it is leased and `with_lease` is false.
     pub(crate) fn cancel(
         &mut self,
         tables: &mut dyn Tables,

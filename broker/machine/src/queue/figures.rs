@@ -1,11 +1,11 @@
-//! What others know of a queue without asking for it.
+//! The figures of a queue, which are published for metrics and history.
 
 use millrace_model::metric::{QueueFigures, QueueState};
 use millrace_model::{Fault, Tables, Timestamp};
 
 use super::Queue;
 
-/// A full queue.
+/// The fill ratio of a full queue, in millionths.
 const FULL: u64 = 1_000_000;
 
 impl Queue {
@@ -68,7 +68,7 @@ impl Queue {
         Ok(())
     }
 
-    /// When an entry was accepted; that of the last look is known.
+    /// When an entry was accepted. Reads no row if the entry is the one cached in `next`.
     fn accepted_at(&self, tables: &dyn Tables, sequence: u64) -> Result<Timestamp, Fault> {
         match self.next {
             Some((known, accepted_at)) if known == sequence => Ok(accepted_at),

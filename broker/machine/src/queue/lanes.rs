@@ -92,7 +92,7 @@ impl Lanes {
         self.held += 1;
     }
 
-    /// Gives where the waiting entries of the lane begin.
+    /// Releases a held entry. Returns the sequence from which entries of the lane may wait.
     fn release(&mut self, lane: Lane, sequence: u64) -> u64 {
         let lock = self.locks.get_mut(&lane);
         let lock = lock.expect("a held entry locks its lane");
@@ -128,7 +128,7 @@ impl Queue {
         })
     }
 
-    /// An entry can be received as soon as its lane lets it.
+    /// Adds a ready entry to its lane, and opens the lane unless an earlier entry is held.
     pub(super) fn wait_in_lane(
         &mut self,
         tables: &mut dyn Tables,
@@ -227,7 +227,7 @@ impl Queue {
     fn opened(&self, tables: &dyn Tables, lane: Lane) -> Result<Option<Open>, Fault> {
         let value = tables.get(&keys::open_lane(self.id, lane))?;
         let open = value.map(|value| Open::decode(&value)).transpose()?;
-        // Others were purged, and wait to be swept.
+        // A lane with an earlier turn was purged, and its row waits to be swept.
         Ok(open.filter(|open| open.turn >= self.row.turns.first))
     }
 

@@ -50,8 +50,8 @@ impl Queue {
         tables.remove(&keys::timed(keys::LATE, self.id, end));
     }
 
-    /// Reads what comes next by its time, where nothing of it is left in memory, and where a
-    /// queue with lanes begins.
+    /// Refills the lists of delays, expiries and late entries that are empty in memory. In a queue
+    /// with lanes, also finds the head.
     pub(crate) fn look_ahead(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         if self.rules.kind.has_lanes() {
             self.find_head(tables)?;
@@ -61,7 +61,7 @@ impl Queue {
         self.read_late(tables)
     }
 
-    /// The same of late entries.
+    /// Reads the next late entries, if none is left in memory.
     pub(super) fn read_late(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         let head = self.row.head;
         self.read_ends(
@@ -100,7 +100,7 @@ impl Queue {
         )
     }
 
-    /// The same of delays.
+    /// Reads the next delays, if none is left in memory.
     pub(super) fn read_delays(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         let is_live = |queue: &Self, sequence| queue.delays.contains(sequence);
         self.read_ends(tables, keys::DELAY, |queue| &mut queue.delays.ends, is_live)
@@ -121,7 +121,7 @@ impl Queue {
             let mut ends = ends.ok_or_else(|| damaged("an entry by its time"))?;
             let last = ends.last().filter(|_| rows.len() == SCAN);
             let beyond = last.map(|(at, sequence)| (*at, sequence + 1));
-            // Others were purged, and wait to be swept.
+            // Entries that are not live were purged, and wait to be swept.
             ends.retain(|(_, sequence)| is_live(self, *sequence));
             list(self).read(ends, beyond);
         }

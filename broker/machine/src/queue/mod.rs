@@ -44,7 +44,7 @@ use leases::Leases;
 use row::QueueRow;
 use window::Window;
 
-/// Behind the last key of an entry by a time.
+/// An upper bound for all keys of entries that are listed by a time.
 const END: End = (Timestamp::MAX, u64::MAX);
 
 /// What a purge dropped.
@@ -70,7 +70,7 @@ pub enum Receivable {
 }
 
 impl Receivable {
-    /// The number, of whatever.
+    /// The number of entries or keys.
     #[must_use]
     pub const fn count(self) -> u64 {
         match self {
@@ -119,7 +119,7 @@ pub(crate) struct Queue {
     next: Option<(u64, Timestamp)>,
     /// Whether a command of this batch may have changed the queue.
     pub(crate) touched: bool,
-    /// When the index of what is due has it.
+    /// The time under which the queue is listed in the index of due work.
     pub(crate) listed: Option<Timestamp>,
 }
 
@@ -346,14 +346,15 @@ impl Queue {
         most.saturating_sub(self.row.entries + self.missing())
     }
 
-    /// The refusal of what does not fit.
+    /// The refusal for an event that does not fit.
     pub(crate) fn full(&self) -> Refusal {
         Refusal::QueueFull(self.rules.name.to_string())
     }
 
-    /// When a tick has work here: a lease or delay ends, or retention may.
+    /// When a tick next has work here: a lease or delay ends, or an entry may expire or pass its
+    /// retention.
     pub(crate) fn due(&self) -> Option<Timestamp> {
-        // The oldest may be among those that are to come: it is looked for when they have.
+        // The oldest entry may still be on its way here, so retention waits for the move.
         let has_oldest = self.row.entries > 0 && self.gap().is_none();
         let retention = self.rules.retention_ms.filter(|_| has_oldest);
         let late = self.late.next_at().unwrap_or(Timestamp::MAX);
@@ -414,7 +415,7 @@ impl Queue {
         self.row.purged_to
     }
 
-    /// Nothing is left in front of an entry of a queue with lanes.
+    /// Moves the head of a queue with lanes to `sequence`. No entry is left before it.
     fn begin_at(&mut self, sequence: u64) {
         (self.row.head, self.row.fresh) = (sequence, sequence);
         self.window = Window::new(sequence);

@@ -14,7 +14,7 @@ use crate::scan::damaged;
 /// The leases of one receive.
 pub(super) struct Handful {
     pub(super) at: Timestamp,
-    /// How many there may be.
+    /// The most leases that the receive may take.
     most: u64,
     /// The sum of their sizes.
     bytes: u64,
@@ -22,12 +22,13 @@ pub(super) struct Handful {
 }
 
 impl Handful {
-    /// How many more it may have.
+    /// How many more leases the receive may take.
     pub(super) fn room(&self) -> usize {
         usize::try_from(self.most).unwrap_or(usize::MAX) - self.leases.len()
     }
 
-    /// Counts one more entry, if an answer may be so large.
+    /// Adds the size of an entry, and returns whether the answer stays within its limit of bytes.
+    /// The first entry always fits.
     pub(super) fn fits(&mut self, entry: &Entry) -> bool {
         self.bytes += entry.bytes();
         self.bytes <= limit::RECEIVE_BYTES_MAX || self.leases.is_empty()
@@ -117,7 +118,7 @@ impl Queue {
         }
     }
 
-    /// Sets the ends of the leases of an earlier receive anew: whether there are any.
+    /// Extends the leases of an earlier receive to `visible_at`. Returns whether there are any.
     fn extend_leases_of(
         &mut self,
         tables: &mut dyn Tables,
@@ -132,7 +133,7 @@ impl Queue {
         !own.is_empty()
     }
 
-    /// The leases of an earlier receive that still hold at `at`, as it was told of them.
+    /// The leases of an earlier receive that still hold at `at`.
     pub(crate) fn leases_of(&self, at: Timestamp, nonce: u64) -> Vec<Lease> {
         let own = self.leases.begun_by(nonce);
         let told = own.filter_map(|(sequence, entry)| {

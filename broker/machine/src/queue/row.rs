@@ -27,7 +27,8 @@ pub(crate) struct QueueRow {
     /// No entry came into the queue earlier, but for late ones, which are listed, and those that
     /// were received since.
     pub(crate) oldest: Timestamp,
-    /// No delay of an entry ends earlier: behind it lie the rows of delays that ended.
+    /// No delay ends before this time. Scans start here, to skip the removed rows of earlier
+    /// delays.
     pub(crate) delayed_from: Timestamp,
     /// When the latest entry came into the queue.
     pub(crate) latest: Timestamp,

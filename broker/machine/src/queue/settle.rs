@@ -25,7 +25,7 @@ pub(crate) struct Dead {
     pub(crate) letter: Box<Letter>,
     /// The stored event.
     pub(crate) payload: PayloadRef,
-    /// What the dead-letter queue must know of it.
+    /// The marks that the entry takes along: its lane, without its expiry time.
     pub(crate) marks: Marks,
 }
 
@@ -139,7 +139,8 @@ impl Queue {
         }
     }
 
-    /// Whether an ack or extend counts by a receipt that has a newer one.
+    /// Whether a late ack or extend counts although the receipt's lease has ended. It does if the
+    /// entry is leased now, except in a FIFO queue.
     fn holds_late(&self, item: &Settlement) -> Result<(), Refusal> {
         let entry = self.leases.get(item.receipt.sequence);
         let is_older = entry.is_some_and(|it| it.receive_count >= item.receipt.receive_count);
@@ -150,8 +151,9 @@ impl Queue {
         Err(Refusal::ReceiptExpired)
     }
 
-    /// Acks an entry whose lease has ended, and that nobody has leased since. One that is gone was
-    /// acked before. False if that is not what is asked for, or not the state of the entry.
+    /// Acks an entry whose lease has ended, and that is not leased now. An entry that is gone
+    /// counts as acked. Returns false if the item is no ack, the queue is FIFO, or the entry is in
+    /// another state.
     fn ack_returned(&mut self, tables: &mut dyn Tables, item: &Settlement) -> Result<bool, Fault> {
         let Receipt {
             sequence,

@@ -123,8 +123,8 @@ pub(crate) struct Topics {
     topics: Records<Topic>,
     /// What this batch has brought, in rows that are not written yet.
     fresh: BTreeMap<TopicId, Vec<Kept>>,
-    /// The first event that each subscription needs which runs over the events of a topic: the row
-    /// with it stays. As the cursors say.
+    /// For each topic, the first event that each subscription with a cursor needs. The row with
+    /// that event is kept. Derived from the cursors.
     needed: BTreeMap<TopicId, BTreeMap<SubscriptionId, u64>>,
     due: BTreeSet<(Timestamp, TopicId)>,
     /// When each topic is due, and how many bytes it keeps, as `due` and `bytes` have it.
@@ -245,8 +245,8 @@ impl Topics {
         self.topics.iter().map(|(id, _)| id)
     }
 
-    /// Adds what a subscription decided about events behind their publish, at this time, with their
-    /// sequences, in order. Leaves out events that the topic does not keep any more.
+    /// Stores the decisions that a subscription made at `at` about events published earlier.
+    /// `decided` is ordered by sequence. Skips events that the topic no longer keeps.
     pub(crate) fn redrive(
         &mut self,
         tables: &mut dyn Tables,
@@ -285,7 +285,8 @@ impl Topics {
         }
     }
 
-    /// Lets a topic keep so many events from now on; where rows are to be swept if that is none.
+    /// Sets the retention of a topic. If the topic keeps nothing now, returns the sequences to
+    /// sweep.
     pub(crate) fn keep(&mut self, id: TopicId, retention: Retention) -> Range<u64> {
         let topic = self.topics.touch(id);
         topic.retention = retention;
@@ -326,7 +327,7 @@ impl Topics {
         Ok(std::mem::take(&mut self.changed))
     }
 
-    /// The topic that has something to give up first, and when.
+    /// The topic that is next due to drop events, and when.
     pub(crate) fn first_due(&self) -> Option<(Timestamp, TopicId)> {
         self.due.first().copied()
     }

@@ -1,4 +1,5 @@
-//! What topics give up: events that are too old, too many, or in the way of queues on a full disk.
+//! Retention of topics: drops events that are too old, too many, or in the way of queues on a full
+//! disk.
 
 use std::cmp::Reverse;
 
@@ -10,8 +11,8 @@ use super::{Topic, Topics};
 use crate::keys;
 use crate::scan::damaged;
 
-/// A topic that keeps too many bytes gives up this part of what it may keep at once. Else each
-/// batch would look for the first row.
+/// A topic over its limit of bytes drops a further 1/`PORTION` of the limit. Otherwise every batch
+/// would have to look for the first row.
 const PORTION: u64 = 64;
 
 /// Events that take as long to drop as one entry of a queue.
@@ -23,8 +24,8 @@ pub(crate) const ROW_WORK_MAX: usize = 1 + EVENTS_MAX / EVENTS_PER_WORK;
 /// Rows that are read at once.
 const ROWS: usize = 64;
 
-/// Events are looked at together for so long at most, in milliseconds, once they are too old: a tick
-/// for each of them would be an entry of the log each.
+/// The longest time, in milliseconds, that expired events wait to be dropped together. A tick for
+/// each event would cost a log entry each.
 const TOGETHER_MS_MAX: u64 = 60_000;
 
 impl Topic {
@@ -43,8 +44,7 @@ impl Topic {
         Some(due.map_or(Timestamp::MAX, Timestamp))
     }
 
-    /// Drops the first rows for which `goes` holds, in turn, with at most `budget` of work. How much
-    /// that was.
+    /// Drops rows from the front while `goes` holds, within `budget`. Returns the work done.
     fn drop_first(
         &mut self,
         tables: &mut dyn Tables,
@@ -79,7 +79,7 @@ impl Topic {
 }
 
 impl Topics {
-    /// Does what is due, at most `budget` of it; how much that was.
+    /// Drops the events that are due, within `budget`. Returns the work done.
     pub(crate) fn expire_due(
         &mut self,
         tables: &mut dyn Tables,
@@ -122,8 +122,8 @@ impl Topics {
     }
 
     /// Drops about `bytes` of the oldest events of the topic that keeps most, with at most `budget`
-    /// of work. How much that was: nothing when no topic keeps anything but what subscriptions still
-    /// need.
+    /// of work. How much that was: nothing when no topic keeps anything but what subscriptions
+    /// still need.
     pub(crate) fn give_way(
         &mut self,
         tables: &mut dyn Tables,

@@ -9,7 +9,8 @@ use super::run::Run;
 /// Most events of one row, which has about 1.5 KiB then.
 pub(super) const EVENTS_MAX: usize = 128;
 
-/// A row with so many decisions, deliveries and parks takes no further event. They have about 8 KiB.
+/// A row with so many decisions, deliveries and parks takes no further event. They have about 8
+/// KiB.
 const RUN_ITEMS_MAX: usize = 1_024;
 
 /// Events that one log entry brought to a topic, in order.

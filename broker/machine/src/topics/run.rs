@@ -4,8 +4,8 @@ use millrace_model::decision::{Decisions, Made};
 use millrace_model::{Revision, SubscriptionId};
 use serde::{Deserialize, Serialize};
 
-/// Consecutive events about which the same was decided, each of which went one place behind the one
-/// before, in every queue and parked list.
+/// Consecutive events with equal decisions, whose sequences are also consecutive in every queue and
+/// parked list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Run {
     /// How many events.
@@ -69,13 +69,13 @@ impl Run {
         1 + made.len() + entries.len() + parked.len()
     }
 
-    /// What does not hold of it.
+    /// The invariant that the run violates, if any.
     pub(super) fn violation(&self) -> Option<&'static str> {
         self.first.violation()
     }
 }
 
-/// The sequence `events` behind this one. One of another group is not known, and stays 0.
+/// Adds `events` to a sequence. The sequence 0 stands for an entry in another group, and stays 0.
 fn behind(sequence: u64, events: u32) -> u64 {
     match sequence {
         0 => 0,

@@ -1,7 +1,8 @@
-//! Policies of AWS and Tencent Cloud as ours: those of IAM and CAM, which users have, and those of
+//! Converts policies of AWS and Tencent Cloud: user policies of IAM and CAM, and the policies of
 //! queues and topics (`resource`).
 //!
-//! What has no equal is refused by its name: a policy that was converted never allows more.
+//! A feature without an equivalent is refused with an error that names it, so that a converted
+//! policy never allows more.
 
 mod actions;
 mod resource;
@@ -52,7 +53,7 @@ struct OfUser {
 /// Values by operator and key.
 type Conditions = BTreeMap<String, BTreeMap<String, List<String>>>;
 
-/// A list. Both clouds write a list of one as the one.
+/// A list. Both clouds also take a single item in place of a list.
 struct List<T>(Vec<T>);
 
 impl<'de, T: DeserializeOwned> Deserialize<'de> for List<T> {
@@ -72,7 +73,7 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for List<T> {
 /// services are left out.
 ///
 /// # Errors
-/// What the broker has no equal for, by its name.
+/// A message that names the feature for which the broker has no equivalent.
 pub fn policy(document: &Value) -> Result<PolicyConfig, String> {
     let document = Document::<OfUser>::deserialize(document);
     let document = document.map_err(|why| refused(&why.to_string()))?;
@@ -85,7 +86,7 @@ pub fn policy(document: &Value) -> Result<PolicyConfig, String> {
     }
 }
 
-/// What the broker does not have, from what the reader of JSON says.
+/// Turns an error of the JSON parser into a message that names the unsupported field.
 fn refused(why: &str) -> String {
     let unknown = why.strip_prefix("unknown field `");
     match unknown.and_then(|why| why.split('`').next()) {
@@ -102,7 +103,7 @@ fn refused(why: &str) -> String {
 }
 
 impl OfUser {
-    /// None for one about other services.
+    /// Converts the statement; `None` if it is about other services.
     fn convert(&self) -> Result<Option<Statement>, String> {
         let actions: BTreeSet<_> = self.action.0.iter().flat_map(|it| actions(it)).collect();
         let mut resources = BTreeSet::new();
@@ -120,7 +121,7 @@ impl OfUser {
         Ok(is_ours.then_some(statement))
     }
 
-    /// The networks that the condition names, which is the one condition that there is.
+    /// The networks of the source address condition, which is the only supported condition.
     fn networks(&self) -> Result<Vec<IpNet>, String> {
         let mut networks = Vec::new();
         for (operator, keys) in &self.condition {
@@ -155,7 +156,7 @@ fn no_condition(operator: &str, key: &str) -> String {
     format!("the condition {operator} {key} has no equal here")
 }
 
-/// Networks; a single address is one of its own.
+/// Parses networks; a single address is a network of one host.
 fn networks(values: &List<String>) -> Result<Vec<IpNet>, String> {
     let network = |text: &String| {
         let address = || text.parse::<IpAddr>().map(IpNet::from);
@@ -168,14 +169,14 @@ fn networks(values: &List<String>) -> Result<Vec<IpNet>, String> {
     }
 }
 
-/// Words of ours, as policies have them.
+/// Parses patterns in the syntax of the broker's policies.
 fn parsed<'a, T: FromStr<Err = String>>(
     words: impl IntoIterator<Item = &'a String>,
 ) -> Result<Vec<T>, String> {
     words.into_iter().map(|word| word.parse()).collect()
 }
 
-/// What a resource of a cloud is here; nothing for one of another service.
+/// The resource patterns for a resource of a cloud; empty for a resource of another service.
 fn things(text: &str) -> Result<Vec<String>, String> {
     if text == "*" {
         return Ok(vec![
@@ -209,7 +210,7 @@ fn things(text: &str) -> Result<Vec<String>, String> {
     })
 }
 
-/// Whether an action is one of such a thing: `queue:send` of `queue/orders`.
+/// Whether an action and a thing are of the same kind, as `queue:send` and `queue/orders` are.
 fn is_about(action: &str, thing: &str) -> bool {
     let kind = |text: &str, end| text.split(end).next().map(str::to_owned);
     kind(action, ':') == kind(thing, '/')

@@ -112,11 +112,12 @@ pub struct ResourcePattern {
     name: Wildcard,
 }
 
-/// A pattern is as equal to itself as its text is.
+/// Equality is reflexive: the text decides all other fields.
 impl Eq for ResourcePattern {}
 
 impl ResourcePattern {
-    /// Whether it names the thing. A list is named when all that it may show is.
+    /// Whether it names the thing. For a list, the pattern must match every name that the list may
+    /// show.
     #[must_use]
     pub fn matches(&self, deed: &Deed<'_>) -> bool {
         self.names(deed.kind, (deed.owner, &deed.name), deed.reader)
@@ -143,8 +144,8 @@ impl ResourcePattern {
         self.kind
     }
 
-    /// Whether the pattern names the thing. Of several things, as a list or an alarm wants them:
-    /// whether it may name one of those.
+    /// Whether the pattern names the thing. If the deed has a wildcard, as for a list or an alarm:
+    /// whether the pattern may match any of its things.
     #[must_use]
     pub fn touches(&self, deed: &Deed<'_>) -> bool {
         let (Some((begin, _)), Some((_, end))) =

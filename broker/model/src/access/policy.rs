@@ -67,7 +67,7 @@ impl PolicyConfig {
                 let pointer = format!("{}/{index}", of("resources"));
                 Problem::new(pointer, "conflicting_settings", detail)
             }));
-            // None are as good as all.
+            // An empty list is valid: it means all networks.
             problems.extend(check(of("from"), statement.from.len().max(1)));
         }
         problems
@@ -117,7 +117,7 @@ pub(super) fn effects<'p>(
     about.map(|statement| statement.effect)
 }
 
-/// What statements say together: one denial wins over all that allow.
+/// Whether the effects allow an action: at least one allows it, and none denies it.
 pub(super) fn sum(effects: impl Iterator<Item = Effect>) -> bool {
     let mut is_allowed = false;
     for effect in effects {

@@ -33,10 +33,10 @@ pub struct ResourceStatement {
     #[serde(default)]
     #[schema(required = false)]
     pub effect: Effect,
-    /// Whom the statement is about: `user/ann`, `team/shop`, `topic/orders` for the subscriptions of
-    /// a topic, or `*` for all of them. A `*` in a name stands for any text. Those of another account
-    /// have its number in front, as in `user/123456789012:ann`; `account/123456789012` is everybody
-    /// there.
+    /// Whom the statement is about: `user/ann`, `team/shop`, `topic/orders` for the subscriptions
+    /// of a topic, or `*` for all of them. A `*` in a name stands for any text. Those of another
+    /// account have its number in front, as in `user/123456789012:ann`; `account/123456789012` is
+    /// everybody there.
     #[schema(value_type = Vec<String>, min_items = 1, max_items = 64)]
     pub principals: Vec<ResourcePattern>,
     /// Actions, as in `queue:receive`; `queue:*` or `*` are all.
@@ -99,7 +99,7 @@ pub enum Asker<'a> {
     },
     /// The subscriptions of this topic.
     Topic(Account, &'a str),
-    /// Somebody whom an identity provider knows: `*` alone means this one.
+    /// A subject of an identity provider. Only the principal `*` matches it.
     Subject,
 }
 
@@ -136,8 +136,8 @@ impl Asker<'_> {
     }
 }
 
-/// Whether a principal is everybody of another account. The own one needs no such name, and a grant
-/// to it would bring users rights that no policy of theirs has.
+/// Whether `principal` names the asker's whole account. This counts only for other accounts: a
+/// grant to the own account would give its users rights that none of their policies has.
 fn is_account(principal: &ResourcePattern, account: Account, reader: Account) -> bool {
     let number = account.to_string();
     account != reader
@@ -153,7 +153,7 @@ impl ResourcePolicyConfig {
         let detail = format!("a policy has at most {most} bytes, got {count}");
         let too_long = (count > most).then(|| Problem::new("", "out_of_range", detail));
         let mut problems: Vec<_> = too_long.into_iter().collect();
-        // No statements are as good as no policy.
+        // An empty list is valid: it means no policy.
         problems.extend(check("/statements".into(), self.statements.len().max(1)));
         for (at, statement) in self.statements.iter().enumerate() {
             problems.extend(statement.problems(&format!("/statements/{at}"), owner));

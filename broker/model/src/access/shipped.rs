@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use super::{Effect, PolicyConfig, Statement};
 
-/// Each with what its owner may do with everything.
+/// The name of each policy, and the actions that it allows on all resources.
 const SHIPPED: &[(&str, &[&str])] = &[
     ("administrator", &["*"]),
     (

@@ -36,8 +36,8 @@ pub struct Standing {
     pub last: u64,
 }
 
-/// What the leader of the catalog saw of an alarm at the end of a period. Whoever saw another
-/// version of the alarm, or did not know its last record, changes nothing: so everything is noted
+/// What the leader of the catalog saw of an alarm at the end of a period. A note for another
+/// version of the alarm, or for another last record, changes nothing. So each change is logged
 /// once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
@@ -58,7 +58,7 @@ pub struct Note {
 /// What has changed for some objects at one time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct News {
-    /// What.
+    /// The kind of change.
     pub kind: Kind,
     /// Whether nobody is told: the alarm is silenced, or ended before anybody was told of it.
     pub silenced: bool,
@@ -69,7 +69,7 @@ pub struct News {
 }
 
 impl News {
-    /// News of all these: as many are named as may be.
+    /// News of `objects`. Those past the limit are only counted.
     #[must_use]
     pub fn new(kind: Kind, silenced: bool, mut objects: Vec<Seen>) -> Self {
         let more = objects.len().saturating_sub(limit::ALARM_OBJECTS_TOLD);
@@ -175,7 +175,7 @@ impl Telling {
 }
 
 impl Record {
-    /// What a node tells by itself, which no log has: nobody is noted in `telling`.
+    /// A record that a node sends by itself and that is not in the log. Its `telling` is empty.
     #[must_use]
     pub fn unlogged(alarm: Name, number: u64, at: Timestamp, news: News) -> Self {
         Self {
@@ -191,13 +191,13 @@ impl Record {
         }
     }
 
-    /// What every notifier gets as the id, however often it is told.
+    /// The id of the notification: the same for every notifier and every attempt.
     #[must_use]
     pub fn id(&self) -> String {
         if self.telling.is_empty() {
             // Several nodes may tell the same, each at its own time.
             let (number, kind) = (self.number, self.news.kind.word());
-            // An id is a part of addresses, where nothing else has a colon.
+            // The id becomes a part of addresses, so the colon of an account prefix is replaced.
             let alarm = self.alarm.as_str().replace(':', ".");
             return format!("alarm_{alarm}_{number}_{kind}");
         }

@@ -1,5 +1,5 @@
-//! Backtests that go on by themselves. Each is in the memory of the node that was asked for it: it
-//! changes nothing, so whoever loses one begins another.
+//! Backtests that run in the background. Each lives in the memory of the node that started it. A
+//! backtest changes nothing, so a lost one can be started again.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -66,7 +66,7 @@ pub struct BacktestsWanted {
 pub struct Backtests(Mutex<Vec<BacktestTask>>);
 
 impl Backtests {
-    /// Begins one with the range of `report`, and gives it. `None` when too many run.
+    /// Starts a backtest over the range of `report`, and returns it. `None` when too many run.
     #[must_use]
     pub fn begin(
         &self,
@@ -96,7 +96,7 @@ impl Backtests {
         Some(task)
     }
 
-    /// Notes how far one is, and what it has found. Tells whether it is to go on.
+    /// Records the progress and findings of a backtest. Returns whether it is to go on.
     pub fn note(&self, id: u64, processed: u64, report: &BacktestReport) -> bool {
         let mut tasks = self.lock();
         let mut running = tasks.iter_mut().filter(|task| task.is_running());
@@ -108,7 +108,7 @@ impl Backtests {
         true
     }
 
-    /// Ends one, unless it was cancelled. `obstacle` is why it has failed.
+    /// Ends a backtest, unless it was cancelled. `obstacle` is why it has failed.
     pub fn end(&self, id: u64, at: Timestamp, obstacle: Option<Obstacle>) {
         let mut tasks = self.lock();
         let mut running = tasks.iter_mut().filter(|task| task.is_running());
@@ -127,7 +127,7 @@ impl Backtests {
         forget(&mut tasks);
     }
 
-    /// Gives those that are wanted, the oldest first, and cancels them if that is asked for.
+    /// Returns the wanted backtests, the oldest first, and cancels them if that is asked for.
     #[must_use]
     pub fn ask(&self, wanted: &BacktestsWanted) -> Vec<BacktestTask> {
         let mut tasks = self.lock();
@@ -146,7 +146,7 @@ impl Backtests {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<BacktestTask>> {
-        // Whole between any two statements under the lock.
+        // The list is consistent between any two statements, so a poisoned lock is harmless.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

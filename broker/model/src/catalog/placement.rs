@@ -6,7 +6,7 @@ use super::{Moving, SharedMap};
 use crate::id::{GroupId, QueueId, Revision, SubscriptionId};
 
 /// Which data group each queue and subscription is in, and how many topics and queues each group
-/// has. It says what the topics and queues say, for whoever has an id and no name.
+/// has. It is derived from the topics and queues, for lookups by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
     /// Queues whose deliveries do not go to the first data group.
@@ -77,7 +77,7 @@ impl Placement {
         moves.filter(|(_, moving)| !moving.leaves)
     }
 
-    /// Notes that a queue is gone, which does not move.
+    /// Notes that a queue is gone. The queue must not be moving.
     pub fn remove_queue(&mut self, id: QueueId, group: GroupId) {
         self.remove_topic(group);
         self.queues.remove(&id);

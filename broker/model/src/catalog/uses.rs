@@ -12,8 +12,8 @@ use crate::topic::TopicConfig;
 pub struct Uses {
     /// The queues whose dead letters go to this queue.
     sources: Ties,
-    /// The topics with subscriptions that lead to this queue and keep it. Those of other accounts do
-    /// not: nobody can keep a queue of somebody else. Nor do subscriptions whose queue may be
+    /// The topics with subscriptions that lead to this queue and keep it. Those of other accounts
+    /// do not: nobody can keep a queue of somebody else. Nor do subscriptions whose queue may be
     /// missing.
     keepers: Ties,
     /// The topics that lead to this queue and do not keep it.
@@ -24,12 +24,12 @@ pub struct Uses {
     plugins: SharedMap<(Name, String), u64>,
     /// Queues for which the broker does something by itself.
     tended: SharedMap<Name, u64>,
-    /// The queues with capital letters that have this name, if those are written small.
+    /// The queues with capital letters in their names, by the lower-case name.
     capital: Ties,
 }
 
-/// The names of what refers to a name, and by how many references. All in one map: one for each name
-/// would take hundreds of bytes, and there may be a million.
+/// The names of what refers to a name, and by how many references. All in one map: one for each
+/// name would take hundreds of bytes, and there may be a million.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Ties(SharedMap<(Name, Name), u64>);
 
@@ -135,7 +135,7 @@ impl Uses {
         self.tended.keys()
     }
 
-    /// The queues that have this name, which has no capital letters, with some of them.
+    /// The queues whose names have capital letters and are `small` in lower case.
     pub fn with_capitals(&self, small: &Name) -> impl Iterator<Item = &Name> {
         self.capital.of(small)
     }

@@ -9,7 +9,8 @@ use crate::id::{GroupId, QueueId, Revision, SubscriptionId};
 use crate::kind::Marks;
 use crate::time::Timestamp;
 
-/// What plans name that is not in the group that follows them: everything else is.
+/// The queues and subscriptions that plans name in other groups. All others are in the group that
+/// applies the plans.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Elsewhere {
     /// Queues with their groups, in order of their ids.
@@ -101,7 +102,7 @@ pub enum CarriedTo {
     },
 }
 
-/// What another group has taken in of the outbox for it.
+/// Confirms how much of its outbox another group has taken in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivered {
     /// The other group.

@@ -8,8 +8,8 @@ use crate::name::Name;
 use crate::queue::QueueConfig;
 use crate::topic::Retention;
 
-/// News of the catalog for a data group. Idempotent: what is older than the group, or was made for
-/// what it is no more, is answered and changes nothing.
+/// News of the catalog for a data group. Idempotent: news that is older than the group, or was made
+/// for a revision that the group has left, is answered and changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adopt {
     /// The revision that the group stands at afterwards: plans made against an older one are

@@ -8,8 +8,8 @@ use crate::encoding;
 use crate::id::{Revision, SubscriptionId};
 use crate::state::Write;
 
-/// Takes a subscription on: what the events from its cursor on lead to and the new place of the
-/// cursor are one change. The changed forms are the proposal's payloads, those of one event after
+/// Advances a subscription: the deliveries of the next events and the new position of the cursor
+/// are one atomic change. The changed forms are the proposal's payloads, those of one event after
 /// those of the one before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Advance {
@@ -41,7 +41,7 @@ pub struct Replay {
     pub from: u64,
     /// The last event of the past; all that the subscription had done when `None`.
     pub to: Option<u64>,
-    /// Whether what comes of the events has other ids than at the first time.
+    /// Whether the deliveries of the replay get new event ids.
     pub has_new_ids: bool,
 }
 

@@ -1,7 +1,7 @@
 //! What a queue is handed over with when it moves to another group.
 //!
-//! The group that it leaves serves nothing of it any more, so what is handed over stands still:
-//! whoever hands over a part twice says the same twice.
+//! The old group no longer serves the queue, so its data does not change: a part that is handed
+//! over twice is the same both times.
 
 use serde::{Deserialize, Serialize};
 
@@ -54,7 +54,8 @@ pub enum Part {
         /// Whether these are the last.
         is_last: bool,
     },
-    /// Nothing: whether all could begin is asked before any queue leaves.
+    /// Takes over nothing: asks whether all these queues could begin here, before any of them
+    /// leaves.
     Ask(Vec<QueueId>),
 }
 
@@ -117,7 +118,7 @@ pub struct Kept {
     pub request: u64,
     /// When it is forgotten.
     pub expires: Timestamp,
-    /// What it came to.
+    /// The result of the request.
     #[serde(with = "encoding::list")]
     pub outcome: Vec<Result<Accepted, Refusal>>,
 }

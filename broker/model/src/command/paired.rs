@@ -16,7 +16,7 @@ pub trait Paired: Into<Command> {
     /// What comes of it.
     type Outcome;
 
-    /// Takes it out of an outcome; `None` when that is of another command.
+    /// Extracts the result from an outcome; `None` for the outcome of another command.
     fn told(outcome: Outcome) -> Option<Self::Outcome>;
 }
 

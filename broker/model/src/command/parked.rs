@@ -27,8 +27,8 @@ pub struct RedriveParked {
     pub step: Option<u64>,
 }
 
-/// One stored event with a new plan. A delivery's payload 0 is the event as it is, 1 is the first of
-/// its own `payloads`, and so on.
+/// One stored event with a new plan. A delivery's payload 0 is the event as it is, 1 is the first
+/// of its own `payloads`, and so on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replanned {
     /// Its sequence, in the parked list or the topic.

@@ -143,7 +143,7 @@ pub struct Deduplication {
     /// Length of the window, in milliseconds.
     pub window_ms: u64,
     /// Events of the request that are refused already, in order: the place of each in the request,
-    /// and why. A retry may meet other verdicts, and must not.
+    /// and why. A retry must get the same refusals, even if the checks would pass by then.
     #[serde(with = "encoding::list")]
     pub declined: Vec<(u32, Declined)>,
 }

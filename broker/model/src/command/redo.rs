@@ -40,9 +40,9 @@ pub struct StopRedo {
     pub failure: Option<Obstacle>,
 }
 
-/// Takes a redo on: what the plugin wants for the next events takes the place of what was made of
-/// them, in one change with the new place of the redo. The changed forms are the proposal's
-/// payloads, those of one event after those of the one before; a dry redo has none.
+/// Advances a redo: the new deliveries of the next events replace the old ones, atomically with the
+/// new position of the redo. The changed forms are the proposal's payloads, those of one event
+/// after those of the one before; a dry redo has none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Redo {
     /// The subscription.
@@ -63,9 +63,9 @@ pub struct Redo {
     /// would park is one that the plugin fails on.
     #[serde(with = "encoding::list")]
     pub events: Vec<Replanned>,
-    /// Those of them whose wrong messages in other groups were taken back, by their sequence. The redo
-    /// comes back to all others that have such messages: the topic has to know first that these are
-    /// wrong.
+    /// Those of them whose wrong messages in other groups were taken back, by their sequence. The
+    /// redo comes back to all others that have such messages: the topic has to know first that
+    /// these are wrong.
     pub settled: Vec<u64>,
     /// The results of these messages.
     pub away: Vec<(QueueId, Corrected)>,

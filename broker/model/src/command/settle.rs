@@ -17,12 +17,12 @@ pub struct Receive {
     /// Length of the leases, in milliseconds; `None` takes the queue's.
     pub visibility_ms: Option<u64>,
     /// Random: part of the receipts, so that they cannot be guessed. With [`Receive::AGAIN`] an
-    /// earlier receive may have the same: what that has leased is given again.
+    /// earlier receive may have the same: its leases are then returned again.
     pub nonce: u64,
 }
 
 impl Receive {
-    /// The bit that only nonces have which may come twice.
+    /// The bit that marks a nonce which may be used twice.
     pub const AGAIN: u64 = 1 << 63;
 
     /// Whether an earlier receive may have the same nonce.

@@ -107,7 +107,7 @@ impl Event {
         self.check_options(problems);
     }
 
-    /// What the event asks for itself: [`Event::deliver_at`], [`Event::expires_at`],
+    /// Checks the delivery options of the event: [`Event::deliver_at`], [`Event::expires_at`],
     /// [`Event::priority`] and [`Event::deduplication_id`].
     fn check_options(&self, problems: &mut Vec<Problem>) {
         if self.extension(DELIVER_AT).is_some() && self.deliver_at().is_none() {
@@ -159,7 +159,7 @@ fn check_with(
 
 fn check_text(name: &str, text: &str, problems: &mut Vec<Problem>) {
     let most = match name {
-        // They hold parts of a message, which may be as large as all of it.
+        // These extensions hold parts of a message, and may be as large as the whole message.
         message::ATTRIBUTES | message::TEXTS => limit::EVENT_BYTES_MAX,
         _ => limit::ATTRIBUTE_BYTES_MAX,
     };
@@ -246,7 +246,7 @@ fn is_time_of_day(moment: &[u8]) -> bool {
         .all(|(at, most)| two_digits(moment, *at).is_some_and(|value| value <= *most))
 }
 
-/// What follows the fraction, if there is one; nothing when it has no digits.
+/// The text after the optional fraction; empty if the fraction has no digits.
 fn after_fraction(rest: &[u8]) -> &[u8] {
     let Some(fraction) = rest.strip_prefix(b".") else {
         return rest;

@@ -1,8 +1,8 @@
 //! How deep JSON is nested.
 //!
-//! An event comes out among others in one document, as it went in. One that is nested without end
-//! would make the whole document unreadable for most JSON readers, and filters and schemas could
-//! not read its data.
+//! Consumers get several events, unchanged, in one JSON document. An event that is nested too
+//! deeply would make the whole document unreadable for most JSON parsers, and filters and schemas
+//! could not read its data.
 
 use crate::limit;
 
@@ -12,17 +12,16 @@ const ENVELOPE_LEVELS: usize = 4;
 // serde_json, and with it each filter, schema and client in Rust, reads 127 levels.
 const _: () = assert!(limit::DATA_LEVELS_MAX + ENVELOPE_LEVELS < 128);
 
-/// Whether JSON text is nested deeper than so many levels. Of text that is not JSON it says
-/// anything.
+/// Whether JSON text is nested deeper than `most` levels. The result for other text is unspecified.
 #[must_use]
 pub fn is_deeper(text: &[u8], most: usize) -> bool {
-    // Counting takes a fraction of following the text, and few events have as many brackets at all.
+    // Counting brackets is much faster than parsing, and few events have more than `most`.
     opening(text) > most && levels(text) > most
 }
 
-/// How many opening brackets there are. Counted in bytes, a piece at a time, so that the compiler
-/// counts sixteen of them at once. It does not where overflow is checked, and that was 10 % of the
-/// processor time of an event; the sum of a piece cannot wrap.
+/// The number of opening brackets. Chunks of 255 bytes are summed in a `u8`, which cannot wrap, so
+/// that the compiler vectorizes the loop. Overflow checks prevent that, and cost 10 % of the
+/// processor time of an event.
 fn opening(text: &[u8]) -> usize {
     let of_piece = |piece: &[u8]| -> usize {
         let ones = piece

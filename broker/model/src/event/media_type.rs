@@ -30,8 +30,8 @@ const TEXTS: [&str; 10] = [
     "application/sql",
 ];
 
-/// Whether the media type says text in UTF-8: `text/*`, XML, forms and the like. Text of another
-/// charset is not: its charset parameter would lie about a string.
+/// Whether the media type says text in UTF-8: `text/*`, XML, forms and the like. Text in another
+/// charset does not count: as a JSON string it would contradict its `charset`.
 #[must_use]
 pub fn is_utf8_text(text: &str) -> bool {
     let essence = essence(text).to_ascii_lowercase();

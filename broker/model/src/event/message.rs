@@ -1,7 +1,7 @@
 //! An event as SQS and SNS have it: a text, and attributes that have types.
 //!
-//! An extension whose name and value an attribute can have is one. All other attributes that a
-//! message had stand together in the extension `messageattributes`, as JSON.
+//! A message attribute becomes an extension if its name and value are valid for one. All other
+//! attributes of the message are kept together, as JSON, in the extension `messageattributes`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -52,7 +52,7 @@ const OWN: [&str; 12] = [
 pub struct MessageAttribute {
     /// The name.
     pub name: String,
-    /// `String`, `Number` or `Binary`; a name of the sender's may follow behind a dot.
+    /// `String`, `Number` or `Binary`; a dot and a custom type of the sender may follow.
     pub kind: String,
     /// The text or number; bytes are in base64.
     pub value: String,
@@ -73,8 +73,8 @@ pub fn is_own(extension: &str) -> bool {
     OWN.contains(&extension)
 }
 
-/// The data that a text is, and its media type. A JSON object or array is JSON, so that filters,
-/// schemas and plugins see into it.
+/// Converts the text of a message to data and its media type. A JSON object or array is JSON, so
+/// that filters, schemas and plugins see into it.
 #[must_use]
 pub fn data(text: String) -> (Data, &'static str) {
     let is_bracketed = matches!(
@@ -169,7 +169,7 @@ fn of_kept((name, kept): (String, Kept)) -> MessageAttribute {
 }
 
 impl MessageAttribute {
-    /// `String`, `Number` or `Binary`, without what the sender calls it.
+    /// `String`, `Number` or `Binary`, without the sender's custom type.
     #[must_use]
     pub fn base_kind(&self) -> &str {
         self.kind.split('.').next().unwrap_or_default()

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::Timestamp;
 
-/// Extension attributes with which an event asks for something itself.
+/// Extension attributes that hold the delivery options of an event.
 const DELIVER_AT: &str = "deliverat";
 const DEDUPLICATION_ID: &str = "deduplicationid";
 const PARTITION_KEY: &str = "partitionkey";
@@ -164,8 +164,8 @@ impl Event {
 
     /// The data as a JSON value, when it is JSON nested up to [`limit::DATA_LEVELS_MAX`]: either
     /// written as JSON, or in base64 with a media type that says so. A number past the range of a
-    /// double is the largest double, and half of a surrogate pair is U+FFFD: whoever asks for one
-    /// member must not lose it for another.
+    /// double is the largest double, and half of a surrogate pair is U+FFFD: one unreadable member
+    /// must not hide the others.
     ///
     /// [`limit::DATA_LEVELS_MAX`]: crate::limit::DATA_LEVELS_MAX
     #[must_use]
@@ -246,8 +246,8 @@ impl Data {
     fn put(&self, text: &mut Vec<u8>) {
         match self {
             Self::None => {}
-            // It was found to be JSON when it was read: to parse it again, as a raw value of serde
-            // would be, was a tenth of what writing an event costs.
+            // The data was validated when it was read. Parsing it again, as a `RawValue` would,
+            // took a tenth of the time of writing an event.
             Self::Json(json) => {
                 put_name(text, "data");
                 text.extend_from_slice(json);

@@ -51,8 +51,8 @@ impl Event {
         Self::read(&text, true)
     }
 
-    /// As [`Event::from_json`], for text that has passed it before: the attributes are not judged
-    /// again, which is a part of what reading an event costs.
+    /// As [`Event::from_json`], for text that has passed it before: the attributes are not
+    /// validated again, which saves time.
     ///
     /// # Errors
     /// As [`Event::from_json`], but for [`Event::problems`].
@@ -198,7 +198,8 @@ impl<'a> Draft<'a> {
         self.event.extensions.push((name.into_owned(), value));
     }
 
-    /// Extensions that are null take no room of the others: one of those may be filled in later.
+    /// Null extensions are counted apart from the others, since an extension may be filled in
+    /// later.
     fn has_too_many(&self) -> bool {
         self.event.extensions.len().max(self.absent.len()) > limit::EXTENSIONS_MAX
     }
@@ -225,7 +226,8 @@ impl<'a> Draft<'a> {
         Err(self.problems)
     }
 
-    /// A value of the wrong type is not also a missing one.
+    /// Whether `pointer` has a problem already. So a value of the wrong type is not also reported
+    /// as missing.
     fn is_reported(&self, pointer: &str) -> bool {
         self.problems.iter().any(|known| known.pointer == pointer)
     }

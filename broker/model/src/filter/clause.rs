@@ -107,7 +107,7 @@ impl<'e> View<'e> {
         }
     }
 
-    /// A filter for attributes is often meant for the data.
+    /// A hint for a common mistake: the filter looks at attributes, but the value is in the data.
     fn hint(&self, path: &[&str]) -> &'static str {
         let is_elsewhere = self.scope.unwrap_or_default() != Scope::Data
             && self.found(path).is_none()
@@ -121,7 +121,7 @@ impl<'e> View<'e> {
 
     fn in_data(&self, path: &[&str]) -> Option<Value> {
         let data = self.event.json_data()?;
-        // A dot is as good as a level; of an array any item may be what is wanted.
+        // A dot in a name goes one level down. An array is shown whole, since any item may match.
         let mut names = path.iter().flat_map(|name| name.split('.'));
         let found = names.try_fold(&data, |value, name| match value {
             Value::Array(_) => Some(value),

@@ -27,7 +27,7 @@ pub(super) const OPERATORS: [&str; 8] = [
 pub(super) enum Condition {
     /// The property is there, with a value that is neither null nor the empty text.
     Present,
-    /// It is not.
+    /// The property is missing, null or the empty text.
     Absent,
     /// A value matches.
     Is(Matcher),
@@ -35,7 +35,7 @@ pub(super) enum Condition {
     AnythingBut(Box<[Matcher]>),
 }
 
-/// What a value may be.
+/// A test of one value.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Matcher {
     Null,
@@ -44,14 +44,14 @@ pub(super) enum Matcher {
     Text(Box<str>),
     Prefix(Box<str>),
     Suffix(Box<str>),
-    /// Folded, as are those of the next two.
+    /// The operand is case-folded, here and in the next two variants.
     IgnoreCase(Box<str>),
     PrefixIgnoreCase(Box<str>),
     SuffixIgnoreCase(Box<str>),
     Wildcard(Wildcard),
-    /// All of them hold.
+    /// A number for which all these comparisons hold.
     Numeric(Box<[(Comparison, Number<'static>)]>),
-    /// The network's address and the bits of it that count.
+    /// A network: its address and its prefix length, in bits.
     Network(IpAddr, u32),
 }
 
@@ -64,7 +64,7 @@ pub(super) enum Comparison {
     GreaterOrEqual,
 }
 
-/// A value that is looked at.
+/// A scalar value of an event, which conditions are tested against.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Leaf<'a> {
     Null,
@@ -77,7 +77,7 @@ pub(super) enum Leaf<'a> {
 }
 
 impl<'a> Leaf<'a> {
-    /// The value that a word of JSON is: a number, `true`, `false` or `null`.
+    /// Parses an unquoted JSON token: a number, `true`, `false` or `null`.
     pub(super) fn from_json(word: &'a str) -> Option<Self> {
         match word {
             "null" => Some(Self::Null),
@@ -87,7 +87,7 @@ impl<'a> Leaf<'a> {
         }
     }
 
-    /// Whether `exists` counts it.
+    /// Whether `exists` counts the value as present.
     pub(super) fn is_present(&self) -> bool {
         match self {
             Self::Null => false,
@@ -123,7 +123,8 @@ impl<'a> Leaf<'a> {
 }
 
 impl Condition {
-    /// Whether a value satisfies the condition. `Absent` is not told from a value.
+    /// Whether a value satisfies the condition. No value satisfies `Absent`: the caller checks for
+    /// absence.
     pub(super) fn takes(&self, leaf: &Leaf<'_>) -> bool {
         match self {
             Self::Present => leaf.is_present(),

@@ -1,8 +1,8 @@
-//! Events as filters look at them: only what stands at the places that they name is read, of JSON
-//! data in one pass over the text.
+//! Reads the values that filters need from an event. A *place* is the path of a property that a
+//! filter names. Only these places are read, in one pass over the JSON text.
 //!
-//! So a filter sees what it names whatever else the data holds, a number that no machine takes or
-//! brackets without end, and nothing is built that is larger than what was looked for.
+//! So the rest of the data (a huge number, very deep nesting) cannot hide a value from a filter,
+//! and no memory is allocated for it.
 
 mod text;
 
@@ -15,15 +15,15 @@ use crate::filter::condition::Leaf;
 use crate::filter::data::text::Text;
 use crate::filter::{Filter, Scope, message};
 
-/// Objects and arrays in each other that are looked through; what lies deeper is nowhere. No event
-/// is nested deeper.
+/// Deepest nesting of objects and arrays that is searched. Deeper values are skipped, but no
+/// accepted event has any.
 const LEVELS_MAX: usize = 128;
 
-/// What some filters name of events: each place once, in order.
+/// The places that a set of filters looks at, sorted and without duplicates.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Places {
-    /// Of data. The names on the way to a place are joined by dots, whatever members they are
-    /// spread over: `a.b` is the member `b` of `a`, and the member `a.b`.
+    /// Places in the data. The names of a path are joined by dots, so `a.b` stands both for the
+    /// member `b` of `a` and for the member `a.b`.
     data: Box<[Box<str>]>,
     /// Names of message attributes.
     message: Box<[Box<str>]>,
@@ -42,7 +42,7 @@ pub struct Values<'e> {
 }
 
 impl Places {
-    /// What `filters` name.
+    /// The places that `filters` look at.
     pub fn of<'f>(filters: impl IntoIterator<Item = &'f Filter>) -> Self {
         let (mut data, mut message) = (Vec::new(), Vec::new());
         for filter in filters {
@@ -63,7 +63,7 @@ impl Places {
     pub fn read<'e>(&'e self, event: &'e Event) -> Values<'e> {
         Values {
             places: self,
-            // Nobody asks for the data of an event where only its attributes matter.
+            // The data is not parsed if no filter looks at it.
             data: match self.data.is_empty() {
                 true => Ok(Vec::new()),
                 false => read_data(&self.data, event),
@@ -103,7 +103,7 @@ fn read_data<'e>(places: &'e [Box<str>], event: &'e Event) -> Result<Vec<Found<'
 }
 
 impl<'e> Values<'e> {
-    /// Why no filter on data takes the event, if that is so whatever the filter says.
+    /// Why the data could not be read, if it could not. No filter on data takes such an event.
     #[must_use]
     pub fn unread(&self) -> Option<&'static str> {
         self.data.as_ref().err().copied()
@@ -135,7 +135,7 @@ impl<'e> Values<'e> {
     }
 }
 
-/// The JSON text that the data of an event is.
+/// The data of an event as JSON text, or why it is not JSON.
 fn json_of(event: &Event) -> Result<&[u8], &'static str> {
     match &event.data {
         Data::Json(bytes) => Ok(bytes),
@@ -145,7 +145,7 @@ fn json_of(event: &Event) -> Result<&[u8], &'static str> {
                 .as_deref()
                 .is_some_and(media_type::is_json) =>
         {
-            // It came in base64, so nobody has looked at it yet.
+            // It came in base64, so it has not been validated yet.
             let json = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
             let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(json).is_ok();
             let wrong = "the data says that it is JSON, but it is not well-formed";
@@ -160,12 +160,12 @@ fn json_of(event: &Event) -> Result<&[u8], &'static str> {
 struct Reader<'e> {
     places: &'e [Box<str>],
     text: Text<'e>,
-    /// Values with their places; a value that a later member of the same name took the place of has
-    /// [`usize::MAX`].
+    /// Values with their places. A value that a later member of the same name replaced has the
+    /// place [`usize::MAX`].
     found: Vec<(usize, Leaf<'e>)>,
 }
 
-/// What is looked for in a value.
+/// The places to look for at one JSON value and below it.
 #[derive(Clone, Debug)]
 struct Wanted {
     /// The value itself stands at this place.
@@ -275,12 +275,12 @@ impl<'e> Reader<'e> {
     }
 }
 
-/// What of a place is left behind the names so far.
+/// The rest of a place after its first `used` bytes, which are the path so far.
 fn rest(place: &str, used: usize) -> &[u8] {
     &place.as_bytes()[used..]
 }
 
-/// How `rest` is ordered to `name` with a dot behind it.
+/// Compares `rest` with `name` followed by a dot.
 fn with_dot(rest: &[u8], name: &str) -> Ordering {
     let length = rest.len().min(name.len());
     let begins = rest[..length].cmp(&name.as_bytes()[..length]);

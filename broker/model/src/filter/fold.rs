@@ -1,9 +1,8 @@
 //! Text without regard to case.
 
-/// The text with the differences of case taken out, character by character: two texts are equal but
-/// for case when these are equal, so that Σ, σ and ς are one, and ß is ss. It is the full case
-/// folding of Unicode, which the two mappings of the standard library make when they follow each
-/// other.
+/// The full Unicode case folding of a text: two texts differ only in case if their foldings are
+/// equal. So Σ, σ and ς are the same, and ß is ss. Each character is mapped to lower case, to upper
+/// case, and to lower case again.
 pub(super) fn fold(text: &str) -> impl DoubleEndedIterator<Item = char> {
     text.chars().flat_map(|character| {
         let lower = character.to_lowercase();

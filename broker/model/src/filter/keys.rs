@@ -60,9 +60,9 @@ impl Pattern {
         Self(words.collect())
     }
 
-    /// Whether the pattern takes the whole key. On a mismatch only the last `#` takes one word
-    /// more: what an earlier one could take instead, the last one reaches too. So the steps are
-    /// bounded by words of the pattern times words of the key, however many `#` there are.
+    /// Whether the pattern matches the whole key. On a mismatch only the last `#` backtracks, by
+    /// taking one more word: that covers every choice of the earlier ones. So the steps are bounded
+    /// by words of the pattern times words of the key, however many `#` there are.
     fn matches(&self, key: &str) -> bool {
         let mut rest = words(key);
         let mut at = 0;

@@ -27,7 +27,7 @@ pub(super) fn read(names: &[Box<str>], event: &Event) -> Vec<Found<'static>> {
     found
 }
 
-/// The values of an attribute. Filters see no bytes.
+/// The values of an attribute. A binary attribute has none for filters.
 fn leaves(attribute: MessageAttribute) -> Vec<Leaf<'static>> {
     if attribute.kind == ARRAY {
         return match serde_json::from_str(&attribute.value) {

@@ -131,11 +131,11 @@ impl Filter {
         self.takes_with(event, || places.read(event))
     }
 
-    /// As [`Filter::takes`], with what was read of the event for all filters: asked for only by one
-    /// that needs it.
+    /// As [`Filter::takes`], with the values that were read once for all filters. `values` is
+    /// called only if this filter needs them.
     ///
     /// # Panics
-    /// When it was read for other filters.
+    /// When `values` was read for other filters.
     pub fn takes_with<'e, V: Borrow<Values<'e>>>(
         &self,
         event: &Event,

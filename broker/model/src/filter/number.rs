@@ -3,23 +3,23 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-/// Largest exponent that is told from larger ones, and the negative of the smallest.
+/// Exponents are clamped to this magnitude, so that sums cannot overflow.
 const EXPONENT_MAX: i64 = i64::MAX / 4;
 
 /// A number as it is written in a policy, in data, or in the text of an attribute. It is compared
-/// digit by digit, so that it may have any size and any number of decimals: no double stands in
-/// between.
+/// digit by digit, so that it may have any size and any number of decimals: it is never converted
+/// to a double.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Number<'a> {
     is_negative: bool,
-    /// The power of ten of the first digit; 0 of zero.
+    /// The power of ten of the first digit; 0 for the number zero.
     order: i64,
     /// The digits, without leading and trailing zeros. The number zero has no digits.
     digits: Cow<'a, [u8]>,
 }
 
 impl<'a> Number<'a> {
-    /// The number that `text` is, written as in JSON.
+    /// Parses a number in JSON syntax.
     pub(super) fn read(text: &'a str) -> Option<Self> {
         let (is_negative, text) = match text.strip_prefix('-') {
             Some(text) => (true, text),
@@ -83,7 +83,7 @@ impl<'a> Number<'a> {
     }
 }
 
-/// Texts are no longer than a request.
+/// The length of a text. It always fits, since no text is longer than a request.
 fn length(text: &str) -> i64 {
     i64::try_from(text.len()).unwrap_or(EXPONENT_MAX)
 }

@@ -68,7 +68,7 @@ impl Policy {
         })
     }
 
-    /// Whether the policy takes an event, of which `values` has what the policy names in `scope`.
+    /// Whether the policy takes an event. `values` has the event's values for `scope`.
     pub(super) fn takes_values(&self, scope: Scope, values: &Values<'_>) -> bool {
         let is_read = scope != Scope::Data || values.unread().is_none();
         is_read
@@ -82,9 +82,9 @@ impl Policy {
         self.0.each_test(visit);
     }
 
-    /// Tests of which one holds for every event that the policy takes, and the sum of their costs:
-    /// of all such selections the cheapest. A test without a cost cannot be selected; nothing when
-    /// there is no selection without one.
+    /// The cheapest set of tests such that every event that the policy takes passes one of them,
+    /// and the sum of their costs. A test without a cost cannot be in the set; `None` if there is
+    /// no such set.
     pub(super) fn cheapest_tests(
         &self,
         cost: &impl Fn(&Test) -> Option<usize>,

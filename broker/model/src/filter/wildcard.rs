@@ -5,11 +5,11 @@ use crate::limit;
 /// A pattern, taken apart at its wildcards.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Wildcard {
-    /// What the text begins with.
+    /// The part before the first wildcard.
     first: Box<str>,
-    /// What follows in this order.
+    /// The parts between wildcards, in order.
     middle: Box<[Box<str>]>,
-    /// What the text ends with; none when the pattern has no wildcard.
+    /// The part after the last wildcard; none when the pattern has no wildcard.
     last: Option<Box<str>>,
 }
 
@@ -40,13 +40,13 @@ impl Wildcard {
         })
     }
 
-    /// What a text that the pattern describes begins and ends with.
+    /// The prefix and the suffix that every matching text has.
     pub(super) fn ends(&self) -> (&str, &str) {
         (&self.first, self.last.as_deref().unwrap_or(&self.first))
     }
 
-    /// Whether the pattern may describe a text that begins and ends so. It says yes too often where
-    /// there is more between two wildcards.
+    /// Whether the pattern may match a text with the prefix `begin` and the suffix `end`. The parts
+    /// between wildcards are ignored, so false positives are possible.
     pub(crate) fn may_have_ends(&self, begin: &str, end: &str) -> bool {
         let Some(last) = &self.last else {
             let rest = self.first.strip_prefix(begin);
@@ -56,8 +56,8 @@ impl Wildcard {
         begins && (last.ends_with(end) || end.ends_with(&**last))
     }
 
-    /// Whether the pattern describes `text`. Each part is looked for from where the one before was
-    /// found first, which is enough, so the work is bounded by the length of the text.
+    /// Whether the pattern matches `text`. Each part is searched after the first match of the part
+    /// before. No backtracking is needed, so the work is bounded by the length of the text.
     pub(crate) fn matches(&self, text: &str) -> bool {
         let Some(last) = &self.last else {
             return *text == *self.first;

@@ -17,8 +17,8 @@ numbers! {
         waiting,
         /// Deliveries that wait to be carried to other groups.
         outbox,
-        /// How long it took lately on average to commit a batch of commands, in microseconds; 0 when
-        /// there was none.
+        /// How long it took lately on average to commit a batch of commands, in microseconds; 0
+        /// when there was none.
         commit_micros,
         /// How much alarms look at of what they may, in millionths; of the catalog's group alone.
         alarm_fill,

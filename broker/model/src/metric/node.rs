@@ -25,7 +25,8 @@ numbers! {
         memory,
         /// How many files and connections of those that may be open are, in millionths.
         files,
-        /// How long a sync of the log took lately on average, in microseconds; 0 when there was none.
+        /// How long a sync of the log took lately on average, in microseconds; 0 when there was
+        /// none.
         sync_micros,
     }
 }

@@ -3,8 +3,9 @@
 use crate::totals::{numbers, sums};
 
 numbers! {
-    /// What nodes know of those who receive from a queue. Each counts in memory what it answers, and
-    /// adds up what all of them tell: so no log entry is written for a receive that gets nothing.
+    /// What nodes know of those who receive from a queue. Each counts in memory what it answers,
+    /// and adds up what all of them tell: so no log entry is written for a receive that gets
+    /// nothing.
     ReceiverFigures {
         /// Requests for messages.
         receives,
@@ -52,8 +53,8 @@ impl ReceiverFigures {
         }
     }
 
-    /// What came on top since a node told `before`, with what is so now. Whoever got a message got it
-    /// by `at`, in seconds since 1970.
+    /// The increase since a node reported `before`, with the present state. If a receive got a
+    /// message meanwhile, `received_at` is `at`, in seconds since 1970.
     #[must_use]
     pub fn news(self, before: Option<Self>, at: u64) -> Self {
         let more = self.since(&before.unwrap_or_default());

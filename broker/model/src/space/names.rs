@@ -40,12 +40,12 @@ type Change<'c> = &'c mut dyn FnMut(Role, &mut Name);
 
 /// Holds names of things of the catalog.
 pub trait Names {
-    /// Shows each of them, for a change.
+    /// Calls `change` on each name.
     fn names(&mut self, change: Change<'_>);
 }
 
 impl Account {
-    /// Gives what was said in this account the full names that the catalog has.
+    /// Replaces the names that were used in this account by the full names of the catalog.
     ///
     /// # Errors
     /// [`Foreign`]: then some names may be changed already.

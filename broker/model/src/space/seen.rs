@@ -13,8 +13,8 @@ use crate::name::Name;
 type Change<'m, K, V> = (&'m SharedMap<K, Arc<V>>, &'m SharedMap<K, Arc<V>>);
 
 impl Topology {
-    /// What `account` sees of `whole`. `before` is what it saw earlier, whenever that was: only what
-    /// changed since is looked at.
+    /// What `account` sees of `whole`. `before` is any earlier view of the account: only the
+    /// changes since then are processed.
     #[must_use]
     pub fn seen_by(account: Account, whole: &Arc<Self>, before: &Self) -> Self {
         let nothing = Self::default();

@@ -122,8 +122,8 @@ pub struct CollaboratorConfig(pub UserConfig);
 const DOT: &str = ".";
 
 impl CollaboratorConfig {
-    /// The name under which the catalog has a user of another account, `123456789012.ann`. A name has
-    /// one account in front, and that is the one where the collaborator works.
+    /// The name under which the catalog has a user of another account, `123456789012.ann`. A name
+    /// has one account in front, and that is the one where the collaborator works.
     #[must_use]
     pub fn name_of(home: Account, user: &str) -> String {
         format!("{home}{DOT}{user}")

@@ -7,10 +7,10 @@ use serde_json::json;
 
 use super::{Parcel, structured};
 
-/// How the service of Tencent calls itself: endpoints may look for it.
+/// The `User-Agent` of Tencent's service: endpoints may check it.
 const AGENT: &str = "Qcloud Notification Service Agent";
 
-/// The message with what is known of it, as JSON. The queue of a subscription of CMQ is called
+/// The message and its metadata, as JSON. The queue of a CMQ subscription is named
 /// `topic.subscription`.
 pub(super) fn whole(message: Message, queue: &str) -> Parcel {
     let Ok(event) = Event::from_json(message.event.clone()) else {
@@ -56,7 +56,7 @@ fn headers(event: &Event, message: &Message) -> HeaderMap {
         ("x-cmq-message-id", event.id.clone()),
         ("x-cmq-message-tag", tags.replace(',', ", ")),
     ] {
-        // A tag past ASCII travels as its bytes.
+        // A tag that is not ASCII is sent as raw UTF-8 bytes.
         if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             headers.insert(name, value);
         }

@@ -14,19 +14,20 @@ use serde_json::{Map, Value};
 
 use super::Parcel;
 
-/// Who posts. Some endpoints look for it.
+/// The `User-Agent` of SNS. Some endpoints check it.
 const AGENT: &str = "Amazon Simple Notification Service Agent";
 
 /// The media type of SNS, whatever the text is.
 const TEXT: &str = "text/plain; charset=UTF-8";
 
-/// What the event is, if it is no notification: the text of one.
+/// The message type of ordinary notifications, also used for raw events.
 const PLAIN: &str = "Notification";
 
-/// The header of an event that is delivered as it is, which has no place for a signature.
+/// The header that marks a raw delivery, whose body has no place for a signature.
 const RAW: &str = "x-amz-sns-rawdelivery";
 
-/// What asks an endpoint to confirm a subscription, which the endpoint does not know yet.
+/// The message type that asks an endpoint to confirm a subscription. Such a request has no header
+/// with the subscription's ARN.
 const CONFIRMATION: &str = "SubscriptionConfirmation";
 
 /// The kind of a notification.
@@ -53,7 +54,7 @@ fn kind(body: &Bytes) -> Option<String> {
     Some(notification.r#type)
 }
 
-/// The headers. `wrapped` is the kind of the notification; an event that is none is raw.
+/// The headers of a request. `wrapped` is the type of the notification; `None` for a raw event.
 fn headers(id: &str, wrapped: Option<&str>, push: &Push) -> HeaderMap {
     let subscription = push.subscription_arn.as_deref();
     let topic = subscription.and_then(|arn| Some(arn.rsplit_once(':')?.0));
@@ -73,7 +74,7 @@ fn headers(id: &str, wrapped: Option<&str>, push: &Push) -> HeaderMap {
     ];
     let mut headers = HeaderMap::new();
     for (name, value) in all {
-        // An id of a producer's own may be no header.
+        // An id that a producer chose may not be a valid header value.
         if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
             headers.insert(name, value);
         }
@@ -81,7 +82,7 @@ fn headers(id: &str, wrapped: Option<&str>, push: &Push) -> HeaderMap {
     headers
 }
 
-/// Members of notifications that their signature covers, those that a notification has.
+/// The JSON members that the signature covers, where a notification has them.
 const SIGNED: [&str; 8] = [
     "Message",
     "MessageId",
@@ -93,8 +94,8 @@ const SIGNED: [&str; 8] = [
     "Type",
 ];
 
-/// The body of a request: a notification gets a signature. Signing takes a millisecond, so it is
-/// done where nobody waits for it.
+/// The body of a request, signed if it is a notification. Signing takes a millisecond, so it runs
+/// on a blocking thread.
 pub(crate) async fn signed(parcel: &Parcel, notary: Arc<Notary>) -> Bytes {
     let body = parcel.body.clone();
     if parcel.headers.contains_key(RAW) {
@@ -113,7 +114,7 @@ fn sign(body: &Bytes, notary: &Notary) -> Option<Bytes> {
     Some(Value::Object(told).to_string().into())
 }
 
-/// What a signature covers: a line with the name of each member, and one with its value.
+/// The text to sign: for each member a line with its name, and a line with its value.
 fn covered(told: &Map<String, Value>) -> String {
     let mut text = String::new();
     for name in SIGNED {

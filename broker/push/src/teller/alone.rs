@@ -1,5 +1,5 @@
-//! What a node tells by itself, without a note in the catalog: that it reaches no majority of the
-//! nodes, when no alarm can be noted; and that alarms are watched, which would fill the log.
+//! Notifications that a node sends without a record in the catalog: the loss of the majority, when
+//! nothing can be recorded, and heartbeats, which would fill the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,19 +15,19 @@ const LOST_MAX: Duration = Duration::from_secs(30);
 /// A notification, and the notifier that gets it.
 pub(super) type Alert = (Name, Arc<Record>);
 
-/// What this node knows of the majority, and of the time.
+/// The state behind the notifications about the majority and the heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct Alone {
     /// Since when there is no majority.
     lost: Option<(Instant, Timestamp)>,
     /// The notification about the lost majority.
     told: Option<Record>,
-    /// When somebody looked last whether a heartbeat is due.
+    /// The time of the last check for due heartbeats.
     looked_at: Option<Timestamp>,
 }
 
 impl Alone {
-    /// What is to be told since the last look.
+    /// The notifications that became due since the last call.
     pub(super) fn alerts(&mut self, service: &Service) -> Vec<Alert> {
         let now = service.clock().now();
         if let Some(record) = self.emergency(service.without_majority(), now) {
@@ -45,8 +45,8 @@ impl Alone {
         beats.collect()
     }
 
-    /// What there is to say of the majority: `lost` is the last entry of the catalog while there is
-    /// none.
+    /// The notification that the majority is lost or back, if one is due. `lost` is the last entry
+    /// of the catalog while there is no majority.
     fn emergency(&mut self, lost: Option<u64>, now: Timestamp) -> Option<Record> {
         let Some(last) = lost else {
             self.lost = None;

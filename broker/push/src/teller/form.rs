@@ -1,4 +1,4 @@
-//! What notifiers get.
+//! The forms of notifications: `CloudEvent`, Slack message and e-mail.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 /// Most objects that a text names.
 const LINES: usize = 20;
 
-/// Most of them that the subject of an e-mail names.
+/// Most objects that the subject of an e-mail names.
 const SUBJECT_OBJECTS: usize = 3;
 
 /// The `CloudEvent` of a record.
@@ -79,7 +79,7 @@ pub(super) fn mail(record: &Record, from: &Mailbox, to: &Email) -> Result<Messag
         [] => head.clone(),
         _ => format!("{head}: {}", objects.join(", ")),
     };
-    // A mark of control in a name would end the line.
+    // A control character in a name could end the header line.
     let subject = subject.replace(char::is_control, " ");
     let mut text = vec![head];
     text.extend(lines_of(record));
@@ -104,7 +104,7 @@ fn name(record: &Record) -> &str {
     Account::split(record.alarm.as_str()).1
 }
 
-/// What an alarm, or a notifier, does now.
+/// The words that follow the name of the alarm or notifier in the headline.
 fn said(record: &Record) -> String {
     match record.news.kind {
         NewsKind::Firing => format!("fires ({})", record.rule.severity.word()),
@@ -136,7 +136,7 @@ fn lines_of(record: &Record) -> Vec<String> {
     lines
 }
 
-/// The name of an object: with its kind where that is a number.
+/// The name of an object. Groups and nodes have only a number, so their kind is put in front.
 fn called(record: &Record, seen: &Seen) -> String {
     match record.rule.object() {
         Some(kind @ (Object::Group | Object::Node)) => format!("{} {}", kind.word(), seen.name),

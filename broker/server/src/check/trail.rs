@@ -1,4 +1,5 @@
-//! `millrace check FILE`: whether somebody has changed the records that `millrace audit --save` wrote.
+//! `millrace check FILE`: whether somebody has changed the records that `millrace audit --save`
+//! wrote.
 
 use std::fs;
 use std::net::IpAddr;
@@ -33,7 +34,7 @@ struct Saved {
 /// Checks that each record follows the one before it.
 ///
 /// # Errors
-/// When one does not, or a line is none.
+/// When a record does not follow, or a line is not a record.
 pub(super) fn run(file: &Path, form: OutputForm) -> anyhow::Result<()> {
     let name = file.display();
     let text = fs::read_to_string(file).with_context(|| format!("cannot read {name}"))?;

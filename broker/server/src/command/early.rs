@@ -10,8 +10,8 @@ use super::mistakes::path;
 /// The options that every client command has, each with a value.
 const OPTIONS: [&str; 3] = ["--server", "--profile", "--output"];
 
-/// The same words, with such options behind the command, where clap looks for them. They are no
-/// options of `millrace` itself, since `serve` would have them then.
+/// Moves these options behind the command, where clap looks for them. They are not global options
+/// of `millrace`, because `serve` would inherit them.
 pub(super) fn behind_the_command(root: &Command, words: &[OsString]) -> Vec<OsString> {
     let end = end_of_options(words);
     if end <= 1 {
@@ -23,7 +23,7 @@ pub(super) fn behind_the_command(root: &Command, words: &[OsString]) -> Vec<OsSt
     [program, command, options, arguments].concat()
 }
 
-/// Where the words go on after the options before the command.
+/// The index of the first word after the leading options.
 fn end_of_options(words: &[OsString]) -> usize {
     let mut end = 1;
     while let Some(word) = words.get(end).and_then(|word| word.to_str()) {

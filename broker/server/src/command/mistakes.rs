@@ -9,8 +9,8 @@ use clap::Command;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-/// Flags: those that are meant, some with a value, and what they are called elsewhere. The first one
-/// that the command has is suggested; a name without dashes is an argument that has no flag.
+/// Flags: those that are meant, some with a value, and what they are called elsewhere. The first
+/// one that the command has is suggested; a name without dashes is an argument that has no flag.
 const FLAGS: &[(&[&str], &str)] = &[
     (
         &["--server"],
@@ -347,7 +347,7 @@ pub(super) fn path<'a>(root: &'a Command, words: &[OsString]) -> Vec<&'a Command
     path
 }
 
-/// Those who are meant by a word, in the order of the table.
+/// The suggestions of `table` for `word`, in the order of the table.
 fn rows<'a>(table: &'a [(&'a [&'a str], &'a str)], word: &'a str) -> impl Iterator<Item = &'a str> {
     table
         .iter()
@@ -414,7 +414,7 @@ fn exists(within: &Command, words: &str) -> bool {
     command.is_some()
 }
 
-/// A word too much: the shell parted what belonged together.
+/// The tip for an extra argument: the shell probably split the data at a space.
 fn stray(command: &Command) -> Option<&'static str> {
     let takes_data = command.get_positionals().any(|one| one.get_id() == "data");
     takes_data.then_some("put data with spaces between single quotes, as in '{\"a\": 1}'")

@@ -114,8 +114,8 @@ pub(crate) struct ServeArgs {
     /// 134217728]
     ///
     /// The console, `GET /v1/history` and `millrace queue diagnose` show the history, and alarms
-    /// follow from it: without one, none fires. Past this limit the node forgets the details of what
-    /// nobody looks at.
+    /// follow from it: without one, none fires. Past this limit the node forgets the details of
+    /// what nobody looks at.
     #[arg(
         long,
         value_name = "BYTES",
@@ -127,8 +127,8 @@ pub(crate) struct ServeArgs {
 
     /// Networks that queues and notifiers may post to although they are not public [default: none]
     ///
-    /// With commas between, as in `10.0.0.0/8,127.0.0.1/32`. Whoever may create a queue or a notifier
-    /// can send requests into these networks.
+    /// With commas between, as in `10.0.0.0/8,127.0.0.1/32`. Whoever may create a queue or a
+    /// notifier can send requests into these networks.
     #[arg(
         long,
         value_name = "NETWORKS",
@@ -142,8 +142,9 @@ pub(crate) struct ServeArgs {
     /// Mail server for notifiers, as smtps://HOST [default: none]
     ///
     /// Give a URL with a password, as in smtps://USER:PASSWORD@HOST, in MILLRACE_SMTP_URL or in the
-    /// configuration file: everybody on the machine sees flags. `smtp://USER:PASSWORD@HOST?tls=required`
-    /// is for a server on port 587, which encrypts after the first words. All nodes need the same.
+    /// configuration file: everybody on the machine sees flags.
+    /// `smtp://USER:PASSWORD@HOST?tls=required` is for a server on port 587, which encrypts after
+    /// the first words. All nodes need the same.
     #[arg(
         long,
         value_name = "URL",
@@ -283,8 +284,8 @@ pub(crate) struct ServeArgs {
 
     /// Authority that signs the certificates of users (PEM) [default: none, users have tokens]
     ///
-    /// `millrace cert user` makes it, and certificates. The broker notices within 10 s when the file
-    /// changes.
+    /// `millrace cert user` makes it, and certificates. The broker notices within 10 s when the
+    /// file changes.
     #[arg(long, value_name = "FILE", env = "MILLRACE_CLIENT_CA", hide_env = true, help_heading = TLS)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_ca: Option<PathBuf>,

@@ -1,4 +1,4 @@
-//! The mail server that alarms are told by.
+//! The mail server that sends alarms.
 
 use std::convert::Infallible;
 use std::fmt;

@@ -13,17 +13,17 @@ use prometheus_client::registry::Registry;
 
 use crate::config::Config;
 
-/// The past of what the groups know, and of what nodes tell each other on the board `told`.
+/// Opens the history of the groups' figures, and of the nodes' reports on the board `told`.
 pub(super) fn open(config: &Config, cluster: &Cluster, told: &Arc<Board>) -> Arc<Watcher> {
     let (bytes, boards) = (config.history_bytes_max, cluster.boards());
     let watcher = Watcher::open(&config.data, bytes, boards, Arc::clone(told));
     Arc::new(watcher)
 }
 
-/// Tells how much the past takes.
+/// The metric for the memory that the history takes.
 struct History(Arc<Watcher>);
 
-/// Makes the size of the past known to `registry`, which reads it at each scrape.
+/// Makes the size of the history known to `registry`, which reads it at each scrape.
 pub(super) fn register_metrics(watcher: &Arc<Watcher>, registry: &mut Registry) {
     registry.register_collector(Box::new(History(Arc::clone(watcher))));
 }

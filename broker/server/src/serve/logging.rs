@@ -60,8 +60,8 @@ fn subscriber(
     })
 }
 
-/// One level alone is that of our own lines, unless the libraries say more: openraft has a thousand
-/// lines a second for `debug`.
+/// The filter for a bare level, which applies to our own lines. Libraries log at most warnings, and
+/// openraft only errors: it has a thousand lines a second for `debug`.
 fn own(level: LevelFilter) -> String {
     let (most, raft) = (level.min(LevelFilter::WARN), level.min(LevelFilter::ERROR));
     format!("{most},openraft={raft},millrace={level}")

@@ -45,7 +45,7 @@ fn open_files() -> Option<u64> {
     }
 }
 
-/// The same under its customary names, read at each scrape.
+/// The process metrics under their customary Prometheus names, read at each scrape.
 #[derive(Debug)]
 pub(super) struct Process;
 

@@ -12,7 +12,8 @@ use crate::secret;
 /// Shortest secret, in bytes: 16 random letters and digits cannot be guessed.
 const SECRET_BYTES_MIN: usize = 16;
 
-/// The file of the configuration; that of a node alone, which makes one if it is missing.
+/// The file of the shared secrets: the configured one or, for a node alone, one in the data
+/// directory. A node alone creates the file if it is missing.
 ///
 /// # Errors
 /// When the file cannot be written.

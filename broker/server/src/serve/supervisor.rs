@@ -1,21 +1,21 @@
-//! What systemd is told about the broker (`Type=notify`); nobody, if it was not started by it.
+//! Notifications to systemd (`Type=notify`). Nothing is sent unless systemd started the broker.
 
 use std::time::Duration;
 
 use millrace_service::Service;
 use sd_notify::NotifyState;
 
-/// How often it is looked whether the broker can serve.
+/// The time between two checks whether the broker is ready.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// How often systemd hears of a broker that serves, if it waits for no signs of life.
+/// The time between two status messages of a ready broker, if systemd has no watchdog.
 const STATUS_EVERY: Duration = Duration::from_secs(10);
 
-/// Signs of life within the time that systemd waits for one.
+/// How many keep-alive messages are sent in one watchdog interval.
 const SIGNS: u32 = 3;
 
-/// Says once that the broker can serve, and then that it lives; all the time, what keeps it from
-/// serving. Never ends.
+/// Reports readiness once. Sends keep-alive messages and the present status all the time. Never
+/// ends.
 pub(super) async fn follow(service: Service) {
     let sign_every = sd_notify::watchdog_enabled().map(|most| most / SIGNS);
     let mut is_ready = false;

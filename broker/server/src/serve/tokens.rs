@@ -28,7 +28,7 @@ pub(super) fn load(config: &Config, is_local: bool) -> anyhow::Result<Option<Arc
         }
         return Ok(None);
     };
-    // The nodes of a cluster need the same.
+    // Only a node alone makes a token: all nodes of a cluster need the same file.
     if config.cluster.is_empty() && secret::create_token(file)? {
         tracing::info!(file = %file.display(), "made a token for operators");
     }

@@ -2,8 +2,8 @@
 //!
 //! A node that is cut off from the others would let people in whose rights were withdrawn. So each
 //! node asks the group of the catalog now and then whether its copy is current, and goes by the
-//! copy for [`LEASE`] from then on. Whoever withdraws rights is answered when every such time is
-//! over: no node lets anybody in by the old rights after that answer.
+//! copy for [`LEASE`] from then on. A request that withdraws rights is answered only after all
+//! these leases have ended: no node lets anybody in by the old rights after that answer.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl Authority {
         self.millis(Instant::now()) < self.until.load(Ordering::Acquire)
     }
 
-    /// Ends the time early if nobody would look again before its end.
+    /// Ends the lease now if it could expire before the next renewal attempt is over.
     fn end_if_late(&self) {
         let next = Instant::now() + 2 * RENEW_EVERY;
         if self.until.load(Ordering::Acquire) <= self.millis(next) {

@@ -128,7 +128,7 @@ impl Service {
     }
 }
 
-/// No secret of an access key is made so: what those follow from is shorter.
+/// A stamp never equals the secret of an access key: those are derived from a shorter input.
 fn stamped(shared: &[u8; 32], text: &str) -> String {
     digest::keyed(shared, ["link\n", text].concat().as_bytes()).to_string()
 }

@@ -10,9 +10,9 @@ use super::rule::Verdict;
 pub(super) struct Changes<'c> {
     config: &'c AlarmConfig,
     at: Timestamp,
-    /// For how many objects more the alarm may fire.
+    /// For how many more objects the alarm may fire.
     room: usize,
-    /// For what it fires now.
+    /// The objects for which the alarm fires now.
     pub(super) firing: Firing,
     told: Vec<Seen>,
     silenced: Vec<Seen>,
@@ -35,7 +35,7 @@ impl<'c> Changes<'c> {
         }
     }
 
-    /// Takes in what the alarm says of an object for which it fired before, or did not.
+    /// Records the verdict on an object. `fired` is set if the alarm already fired for it.
     pub(super) fn note(
         &mut self,
         name: &str,
@@ -109,7 +109,7 @@ impl<'c> Changes<'c> {
     }
 }
 
-/// A value as JSON has it: whole if it is.
+/// A value as a JSON number: an integer if it has no fraction.
 pub(super) fn number(value: f64) -> Number {
     /// Whole numbers below are exact.
     const EXACT: f64 = 9_007_199_254_740_992.0;

@@ -1,8 +1,8 @@
 //! Looks at the alarms at the end of each period, and notes what has changed.
 //!
 //! The node that leads the catalog does that, from the past that every node remembers. The note is
-//! committed before anybody is told (`broker/push`), and it counts only for who knew the last one. So
-//! whichever leader ends, everything is noted once, and each notifier hears of it.
+//! committed before anybody is told (`broker/push`), and it is accepted only if it follows the last
+//! note. So even if a leader fails, everything is noted once, and each notifier hears of it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -113,12 +113,11 @@ impl Service {
         let proposal = Proposal::bare(Command::Catalog(CatalogCommand::NoteAlarm(note)));
         let read = |outcome| matches!(outcome, Outcome::AlarmNoted(_)).then_some(());
         let noted = self.commit_any(GroupId::CATALOG, proposal, read);
-        // Who was refused has seen an alarm as it is no more, and looks again.
+        // A refusal means that the note was based on a stale state: the alarm is evaluated again.
         Ok(noted.await?.is_ok())
     }
 
-    /// Adds why queues are as they are for which an alarm begins to fire, as far as that is known
-    /// soon.
+    /// Adds a diagnosis to the queues for which an alarm begins to fire, if one comes in time.
     async fn diagnose_all(&self, account: Account, note: &mut Note) {
         let service = match account.is_default() {
             true => self.clone(),
@@ -203,15 +202,15 @@ pub(super) fn last_period(seconds: u64, now: Timestamp) -> u64 {
     (now.0 / 1_000).saturating_sub(GRACE) / seconds * seconds
 }
 
-/// Whether an alarm has nothing to say: nobody has changed it, and its account has none of the things
-/// that it watches. So accounts that nobody uses cost nothing.
+/// Whether an alarm has nothing to say: nobody has changed it, and its account has none of the
+/// things that it watches. So accounts that nobody uses cost nothing.
 fn is_idle(alarm: &Alarm, most: usize, topology: &Topology) -> bool {
     let is_shipped = alarm.settings.version == Revision(0);
     is_shipped && most == 0 && !topology.standing.contains_key(&alarm.name)
 }
 
-/// For how many objects the alarms of the default account fire, by severity. Those who run the broker
-/// look at that: what other accounts call critical wakes nobody there.
+/// For how many objects the alarms of the default account fire, by severity. Operators watch this
+/// metric, and critical alarms of other accounts must not wake them.
 fn count(topology: &Topology) -> [i64; 3] {
     let mut counts = [0; 3];
     let standing = topology.standing.iter();

@@ -1,4 +1,5 @@
-//! Notifiers: list, show, put, delete, try; and what those need who tell them (`broker/push`).
+//! Notifiers: list, show, put, delete, try; and the calls for the sender of notifications
+//! (`broker/push`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +18,11 @@ use crate::{Denied, Options, Precondition, Principal, Put, Service, Span, catalo
 /// How long a trial waits until the notifier has answered.
 const TRIAL_MAX: Duration = Duration::from_secs(25);
 
-/// How long a topic or queue remembers a notification, in milliseconds: a new leader is there
-/// earlier.
+/// How long a topic or queue remembers a notification, in milliseconds: longer than a change of
+/// leader takes.
 const ONCE_MS: u64 = 3_600_000;
 
-/// How often it looks.
+/// How often a trial checks whether the notifier has answered.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 impl Service {
@@ -86,8 +87,8 @@ impl Service {
     /// Deletes a notifier that no alarm names.
     ///
     /// # Errors
-    /// `forbidden`, `notifier_not_found`, `in_use`, `precondition_failed`, or what keeps the catalog
-    /// from being changed.
+    /// `forbidden`, `notifier_not_found`, `in_use`, `precondition_failed`, or what keeps the
+    /// catalog from being changed.
     pub async fn delete_notifier(
         &self,
         principal: Principal,
@@ -101,8 +102,8 @@ impl Service {
             .await
     }
 
-    /// Tells a notifier that somebody tries it, and waits for what comes of that: `None` if it took
-    /// the notification, or else the reason, in words.
+    /// Sends a test notification, and waits for the result: `None` if it took the notification, or
+    /// else the reason, in words.
     ///
     /// # Errors
     /// `forbidden`, `notifier_not_found`, `invalid_name`, or what keeps the catalog from being
@@ -171,8 +172,8 @@ impl Service {
         all.map(|notifier| notifier.name.clone()).collect()
     }
 
-    /// The notifiers that are to hear by now that alarms are watched, if this node leads the catalog,
-    /// each with the number of that time. `before` is when somebody asked last.
+    /// The notifiers whose heartbeat is due, each with the number of the beat. Empty unless this
+    /// node leads the catalog. `before` is the time of the previous call.
     #[must_use]
     pub fn heartbeats(&self, before: Timestamp, now: Timestamp) -> Vec<(Name, u64)> {
         let topology = self.ledger().topology();

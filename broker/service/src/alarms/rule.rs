@@ -129,7 +129,7 @@ fn value(rule: &AlarmConfig, line: &Line, end: u64, length: u64) -> Option<f64> 
         Statistic::Min => within().fold(last, f64::min),
         Statistic::Max => within().fold(last, f64::max),
         Statistic::Avg => within().sum::<f64>() / number(within().count() as u64),
-        // A coarse past has longer periods: theirs is the mean.
+        // Coarse history has longer periods: scale the sum down to the rule's period.
         Statistic::Sum => grown()? * number(rule.period_seconds) / number(length),
         Statistic::Rate => grown()? / number(length),
     })

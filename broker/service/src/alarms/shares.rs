@@ -7,14 +7,14 @@ use millrace_model::{Account, Name, Revision, Topology, limit};
 
 use super::things::count;
 
-/// How many objects each alarm may look at. Each counts with all things of its kind, which it has
-/// to go through; those behind, by name, get what is left.
+/// How many objects each alarm may look at. An alarm is charged for all things of its kind, because
+/// it has to go through them. Alarms are served in name order, and later ones get what is left.
 ///
-/// Accounts have equal parts, and what one does not need is for the others: so none takes the alarms
-/// of another one away.
+/// Accounts have equal parts, and what one does not need is for the others: so none takes the
+/// alarms of another one away.
 ///
-/// Alarms that nobody has made or changed, since every account has them, come last: they tell nobody.
-/// So they take nothing away from the others, and very many queues alone are no fault.
+/// Alarms that nobody has made or changed, since every account has them, come last: they tell
+/// nobody. So they take nothing away from the others, and very many queues alone are no fault.
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
     own: BTreeMap<Name, usize>,
@@ -24,8 +24,8 @@ pub(crate) struct Shares {
     relied_on: usize,
 }
 
-/// An alarm by its full name, whether somebody has made or changed it, and how many objects it would
-/// look at.
+/// An alarm by its full name, whether somebody has made or changed it, and how many objects it
+/// would look at.
 type Wish<'t> = (&'t Name, bool, usize);
 
 impl Shares {

@@ -65,8 +65,8 @@ impl Service {
     /// Deletes a silence: who was not told of an alarm that still fires is told now.
     ///
     /// # Errors
-    /// `forbidden`, `silence_not_found`, `precondition_failed`, or what keeps the catalog from being
-    /// changed.
+    /// `forbidden`, `silence_not_found`, `precondition_failed`, or what keeps the catalog from
+    /// being changed.
     pub async fn delete_silence(
         &self,
         principal: Principal,

@@ -174,7 +174,7 @@ impl Service {
         }
     }
 
-    /// For what an alarm fires.
+    /// Adds the objects for which an alarm fires.
     fn add_firing(&self, alarm: &Arc<Alarm>, topology: &Topology, page: &mut Page<'_>) {
         let now = self.clock().now();
         let standing = topology.standing.get(&alarm.name);
@@ -192,7 +192,7 @@ impl Service {
         states.for_each(|state| page.add(state));
     }
 
-    /// For what an alarm does not fire.
+    /// Adds the objects for which an alarm does not fire.
     fn add_quiet(
         &self,
         (alarm, most): (&Arc<Alarm>, usize),
@@ -226,7 +226,7 @@ impl Service {
     }
 
     /// Tells what alarms have said, the newest first: records with a smaller number than `before`.
-    /// Objects that `principal` may not see are counted alone.
+    /// Objects that `principal` may not see are counted, but not named.
     ///
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.

@@ -27,8 +27,8 @@ impl<'t> Things<'t> {
         }
     }
 
-    /// Those of an account, from the topology of all. Nobody has to make the view of the account for
-    /// that, which would look at everything once for each account.
+    /// Those of an account, from the topology of all. Nobody has to make the view of the account
+    /// for that, which would look at everything once for each account.
     pub(super) fn of(account: Account, whole: &'t Topology) -> Self {
         Self {
             topology: whole,
@@ -89,8 +89,8 @@ impl<'t> Things<'t> {
     }
 }
 
-/// How many things of a kind there are for the alarms of an account. Those of the default one look at
-/// all accounts. Groups and nodes do not count: there are few, and alarms on them matter most.
+/// How many things of a kind there are for the alarms of an account. Those of the default one look
+/// at all accounts. Groups and nodes do not count: there are few, and alarms on them matter most.
 pub(super) fn count(
     topology: &Topology,
     account: Option<Account>,

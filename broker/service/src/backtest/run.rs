@@ -16,7 +16,8 @@ use super::comparison::{self, Spent};
 use super::{LOOK_EVERY, Versions, plugin_of};
 use crate::{Denied, Service};
 
-/// Bytes of events that a backtest has in memory at one time: a page, and what is around its events.
+/// Bytes of events that a backtest has in memory at one time: a page, and what is around its
+/// events.
 pub(super) const READ_BYTES: usize = 16 << 20;
 
 /// After each page, all backtests of a node rest for so many times what the page took: together

@@ -22,7 +22,7 @@ const COPY_BYTES_MAX: usize = 16 << 20;
 const COPY_KEYS_MAX: usize = 50_000;
 
 /// The state as it was committed with the last step of a subscription, and what the events of the
-/// next one have changed so far. It goes with the step: nothing of it is used twice.
+/// next one have changed so far. It is dropped with the step, and never reused.
 pub(crate) struct StepMemory {
     committed: Option<Committed>,
     changes: Mutex<Changes>,
@@ -32,8 +32,8 @@ pub(crate) struct StepMemory {
     is_copy: bool,
 }
 
-/// Where the state is. Read from this node alone: an answer that is not as of this very step is no
-/// answer.
+/// Where the state is. It is read from this node's replica, and the read fails unless the replica
+/// is at exactly this step.
 #[derive(Clone)]
 struct Committed {
     service: Service,
@@ -49,9 +49,9 @@ struct Committed {
 pub(super) struct Changes {
     /// When the present event was accepted.
     at: Timestamp,
-    /// What the events have left under keys.
+    /// The values that the events of the step have written, by key. `None` is a deletion.
     left: BTreeMap<String, Option<Value>>,
-    /// Bytes of that.
+    /// Bytes written to `left` so far.
     bytes: usize,
     /// What stood in `left` before the present event.
     before: BTreeMap<String, Option<Option<Value>>>,
@@ -68,8 +68,8 @@ impl fmt::Debug for StepMemory {
 }
 
 impl Service {
-    /// What the plugin of a subscription remembers, if it does. Asks the group how far the
-    /// subscription is unless that is known.
+    /// The state of a subscription's plugin; `None` unless the plugin is stateful. Without
+    /// `cursor`, the group is asked for it.
     pub(crate) async fn memory(
         &self,
         topology: &Topology,
@@ -148,7 +148,8 @@ impl StepMemory {
         }
     }
 
-    /// Has the version that is tried go on with what it has changed up to this step.
+    /// Gives the canary version the changes that it made in earlier steps, unless they are too
+    /// many.
     pub(super) fn go_on(&self, changed: Changes) {
         let copy = self.copy.as_ref().filter(|_| changed.are_few());
         if let Some(copy) = copy {
@@ -258,7 +259,7 @@ impl StepMemory {
         }
     }
 
-    /// Whether there may be as much as this, beside what is there.
+    /// Whether the state has room for this value.
     async fn has_room(&self, key: &str, value: &Value) -> Result<bool, Moved> {
         if self.is_copy {
             return Ok(self.changes().bytes < COPY_BYTES_MAX);
@@ -301,7 +302,7 @@ impl StepMemory {
 }
 
 impl Changes {
-    /// Whether a version may go on with them. If not, its copy begins anew.
+    /// Whether a canary may keep these changes for the next step. If not, its copy starts afresh.
     fn are_few(&self) -> bool {
         self.left.len() <= COPY_KEYS_MAX && self.bytes <= COPY_BYTES_MAX / 2
     }

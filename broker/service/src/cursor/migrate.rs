@@ -1,8 +1,8 @@
-//! The next plugin of a subscription makes its state of what the present one remembers.
+//! State migration: the next plugin of a subscription builds its state from the present plugin's.
 //!
-//! The leader of the topic hands the keys over, part by part, and the group keeps what comes of them
-//! beside the present state. Then the plugin takes over with all of it. If it fails, it goes, and the
-//! present one goes on as if nothing had been.
+//! The leader of the topic hands the keys over, part by part, and the group stores the new state
+//! beside the present one. Then the next plugin takes over. If it fails, it is rolled back, and the
+//! present plugin goes on unaffected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::{Denied, Service};
 
 /// The result of one part of the state.
 enum Part {
-    /// They are handed over.
+    /// The keys of the part are migrated.
     Done(Migrate),
     /// The subscription is further than this node knows.
     Moved,
@@ -29,8 +29,8 @@ enum Part {
 }
 
 impl Service {
-    /// Takes a migration on by one part, or ends it. How long it may rest when something is in its
-    /// way. `known` is where the subscription is, unless the group has to be asked.
+    /// Advances a migration by one part, or ends it. If it is blocked, returns the longest pause
+    /// before the next try. `known` is where the subscription is, unless the group has to be asked.
     pub(super) async fn migrate(
         &self,
         place: Place<'_>,
@@ -45,7 +45,7 @@ impl Service {
         let began = subscription.deployments.last();
         let own = |it: &&Migration| began.is_some_and(|began| began.revision == it.revision);
         let (Some(migration), Some(began)) = (cursor.migration.as_ref().filter(own), began) else {
-            // The group has not heard of it yet, or this node has not that it is over.
+            // The group does not know of the migration yet, or this node does not know it ended.
             return Ok(Some(PAUSE_MAX));
         };
         let sentence = if migration.is_done {
@@ -109,7 +109,7 @@ impl Service {
         self.hand_over(place, migration.at, (old, made), part).await
     }
 
-    /// Has the plugin make its state of these keys, or of the first ones if much comes of them.
+    /// Has the plugin migrate these keys, or only the first of them if it writes a lot.
     async fn hand_over(
         &self,
         (topology, route, subscription): Place<'_>,

@@ -1,4 +1,4 @@
-//! Subscriptions that run over the events which their topic keeps: how far each is, and its way back.
+//! Subscriptions that run over the events which their topic keeps: their cursors, and replays.
 
 mod memory;
 mod migrate;
@@ -30,7 +30,7 @@ pub struct ReplayOrder {
     pub from: Start,
     /// The last event that comes again; all that the subscription had done when `None`.
     pub to: Option<u64>,
-    /// Whether what comes of the events has other ids than at the first time.
+    /// Whether the replayed events get new ids.
     pub has_new_ids: bool,
 }
 
@@ -38,8 +38,8 @@ impl Service {
     /// The position of a subscription that runs from events, and the last event of its topic.
     ///
     /// # Errors
-    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `cursor_not_found`, or what keeps
-    /// the topic's group from answering.
+    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `cursor_not_found`, or what
+    /// keeps the topic's group from answering.
     pub async fn cursor(
         &self,
         principal: Principal,

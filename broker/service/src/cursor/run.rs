@@ -1,9 +1,9 @@
-//! Takes the subscriptions on whose topics this node leads.
+//! Runs the `from_events` subscriptions of the topics whose group this node leads.
 //!
-//! Each has a task of its own, which reads the next events, plans them, and commits what they lead to
-//! with the new place of the cursor. Nothing in memory matters: the group refuses what was planned
-//! for another place, so a new leader goes on from there, and two that both think they lead do
-//! nothing twice.
+//! Each has a task of its own, which reads the next events, plans them, and commits what they lead
+//! to with the new place of the cursor. Nothing in memory matters: the group refuses what was
+//! planned for another place, so a new leader goes on from there, and two that both think they lead
+//! do nothing twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -117,8 +117,8 @@ impl Service {
         }
     }
 
-    /// Takes a subscription on over the next events, or waits for some. How long it may rest when
-    /// something is in its way.
+    /// Advances a subscription over the next events, or waits for some. If it is blocked, returns
+    /// the longest pause before the next try.
     async fn take_on(
         &self,
         (topology, route, subscription): Place<'_>,
@@ -152,8 +152,8 @@ impl Service {
             let next = self
                 .ledger()
                 .next_event(group, route.topic.id, cursor.next - 1);
-            // Nobody tells of a replay: it is found after this time at last.
-            // The topic may have dropped what came: the group is asked for the cursor in any case.
+            // A replay wakes nobody: it is noticed after `EVENT_WAIT` at the latest. The topic may
+            // have dropped what came: the group is asked for the cursor in any case.
             let _ = tokio::time::timeout(EVENT_WAIT, next).await;
             return Ok(None);
         }
@@ -190,7 +190,7 @@ impl Service {
     }
 }
 
-/// How long a subscription may rest before it tries again what this was in the way of.
+/// The longest pause before a subscription retries after this obstacle.
 fn rest(obstacle: Option<&Obstacle>) -> Option<Duration> {
     obstacle.map(|obstacle| match obstacle.plugin {
         Some(_) => PLUGIN_PAUSE_MAX,
@@ -198,7 +198,7 @@ fn rest(obstacle: Option<&Obstacle>) -> Option<Duration> {
     })
 }
 
-/// Takes one subscription on, for as long as it is there.
+/// Runs one subscription for as long as it exists.
 async fn run(service: Service, (topic, name): (Name, Name), turns: Arc<Semaphore>) {
     let mut known = Known::default();
     let mut pause = PAUSE;

@@ -116,8 +116,8 @@ impl Service {
     }
 }
 
-/// Refuses a subscription whose plugin remembers and could not: it needs the events in their order,
-/// each once.
+/// Refuses settings under which a stateful plugin cannot work: it needs the events in order, each
+/// once.
 pub(crate) fn check_memory(topology: &Topology, config: &SubscriptionConfig) -> Result<(), Denied> {
     let described = |plugin: &PluginBinding| {
         let version = topology.plugin(&plugin.name, &plugin.version);

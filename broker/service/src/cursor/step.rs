@@ -45,7 +45,7 @@ struct Planned {
     sequence: u64,
     /// The new plan and the changed forms; nothing when the request had no room left.
     plan: Option<(Replanned, Vec<Bytes>)>,
-    /// Whether its plugin has failed, and remembers: the events behind it were planned in vain.
+    /// Whether a stateful plugin failed on it. The plans of later events are then discarded.
     is_last: bool,
 }
 
@@ -79,8 +79,8 @@ impl Tried {
 
 impl Service {
     /// Makes the command that takes a subscription over these events, which are the next ones. It
-    /// ends before an event that the plugin gets again, and when it is large enough. Gives also what
-    /// a version that is tried has changed, unless it saw events that are not of the step.
+    /// ends before an event that the plugin gets again, and when it is large enough. Gives also
+    /// what a version that is tried has changed, unless it saw events that are not of the step.
     pub(super) async fn plan_step(
         &self,
         here: Here<'_>,
@@ -121,7 +121,7 @@ impl Service {
         Ok((step.finish(here), changed))
     }
 
-    /// Plans events that were accepted at one time, or of which nobody asks when.
+    /// Plans events that were accepted at the same time, or whose time does not matter.
     async fn plan_together(
         &self,
         (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
@@ -184,7 +184,7 @@ impl Step {
         let sequence = planned.sequence;
         let (event, bodies) = match planned.plan {
             Some(plan) => plan,
-            // It has the next step for itself.
+            // The event had no room in this step: it comes first in the next one.
             None if sequence > here.cursor.next => return false,
             None => {
                 let too_large = Rejection::PlansTooLarge;
@@ -249,7 +249,7 @@ fn rename(event: &mut Event, (topic, subscription): (&Name, &Name), replay: Repl
     event.text = None;
 }
 
-/// Has another form of the event go where the stored one would.
+/// Makes deliveries and parked entries use `form` in place of the stored event.
 fn replace(event: &mut Replanned, bodies: &mut Vec<Bytes>, form: Bytes) {
     if event.deliveries.is_empty() && event.parked.is_empty() {
         return;

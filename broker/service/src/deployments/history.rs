@@ -34,8 +34,8 @@ pub struct Deployed {
     pub state: State,
     /// How it ended, if it did.
     pub ended: Option<Ended>,
-    /// The first event that it held for; `None` when the topic does not keep that event any more, or
-    /// the subscription runs from events.
+    /// The first event that it held for; `None` when the topic does not keep that event any more,
+    /// or the subscription runs from events.
     pub from_sequence: Option<u64>,
     /// The last one.
     pub to_sequence: Option<u64>,

@@ -26,7 +26,7 @@ type Open = (Name, Arc<Subscription>);
 pub(crate) enum Sentence {
     /// The version takes over.
     Promote(String),
-    /// It goes.
+    /// The version is rolled back.
     RollBack(String),
 }
 

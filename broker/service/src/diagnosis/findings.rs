@@ -7,7 +7,7 @@ use millrace_model::queue::{Overflow, QueueCounters};
 
 use super::flow::{Flow, number};
 
-/// Messages wait so long before nobody seems to receive, in seconds.
+/// After messages have waited this many seconds, the queue counts as having no consumer.
 const WAITED_MIN: u64 = 45;
 
 /// Whoever lets messages wait so long is behind, in seconds; shorter waves are usual.
@@ -19,8 +19,7 @@ const GROWTH_MIN: f64 = 0.5;
 /// So many receives without an ack hint at a message that cannot be handled.
 const RECEIVES_MIN: u32 = 5;
 
-/// The share of messages that are received again, from which on leases seem too short, and how many
-/// that must be.
+/// Leases seem too short when redeliveries reach both this share of receives and this count.
 const AGAIN: (f64, u64) = (0.2, 10);
 
 /// A queue is nearly full from this share on, and full from the second.

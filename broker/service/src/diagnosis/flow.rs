@@ -5,7 +5,7 @@ use millrace_model::board::Thing;
 use millrace_model::metric::{Figures, QueueFigures, TopicFigures};
 use millrace_model::watch::Range;
 
-/// How far back is looked, in seconds.
+/// How far back the totals are read, in seconds.
 const SPAN: u64 = 3_600;
 
 /// What counts as lately, in seconds.
@@ -17,7 +17,7 @@ const NOW: u64 = 60;
 /// A feed that brings so many times more than before has jumped.
 const JUMP: f64 = 3.0;
 
-/// A feed of less has not, in messages a second.
+/// Below this rate, in messages a second, a feed never counts as having jumped.
 const JUMP_MIN: f64 = 1.0;
 
 /// Totals at a time.

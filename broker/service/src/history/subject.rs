@@ -8,7 +8,7 @@ use millrace_model::{Watch, with_figures};
 /// What is asked about.
 pub(super) struct Subject {
     thing: Thing,
-    /// Those of an account, where `thing` stands for the ones of all accounts.
+    /// The queues or topics of one account, to be summed: `thing` alone would cover all accounts.
     parts: Option<Vec<Thing>>,
 }
 

@@ -1,5 +1,4 @@
-//! What a topic takes: events that its plugin admits, up to its size, with data that keeps its
-//! schema.
+//! The checks of a topic on incoming events: its admission plugin, its size limit and its schema.
 
 use std::sync::Arc;
 
@@ -14,8 +13,8 @@ use crate::schema::Schema;
 use crate::{Denied, Incoming, Refused, Service, schema};
 
 impl Service {
-    /// Events as a topic takes them in. Its plugin comes first, and then its rules, so that these
-    /// hold for what is stored.
+    /// Runs the topic's admission plugin and then checks the topic's rules, so that the rules hold
+    /// for the events as they are stored.
     pub(crate) async fn taken_in(
         &self,
         topology: &Arc<Topology>,
@@ -74,7 +73,7 @@ impl Service {
         Ok(())
     }
 
-    /// Checks the data of events: here when that is quick, else where nobody waits for it.
+    /// Checks the data of events: inline if that is quick, else on a blocking thread.
     pub(crate) async fn checked(
         &self,
         topic: &Arc<Topic>,
@@ -122,7 +121,7 @@ impl Service {
         Some(Denied::Problems(problems))
     }
 
-    /// Why a topic that was changed since events were checked refuses each of them, if it does.
+    /// Checks events again after their topic has changed. Returns the refusal of each, if any.
     pub(super) async fn refusals(
         &self,
         topology: &Topology,

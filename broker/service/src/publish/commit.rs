@@ -32,16 +32,17 @@ pub(super) struct Publishing<'a> {
 /// The longest wait between two attempts is two to the power of this, in milliseconds.
 const WAIT_POWER_MAX: usize = 7;
 
-/// Gives the catalog's news time to arrive here or at the data group: 1, 2, 4 … 128 milliseconds.
+/// Backs off, so that a change of the catalog can reach this node or the data group: 1, 2, 4 … 128
+/// milliseconds.
 pub(crate) async fn wait(attempt: usize) {
     let ms = 1 << attempt.saturating_sub(1).min(WAIT_POWER_MAX);
     tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
 impl Publishing<'_> {
-    /// Publishes the events that go on, with plans for which `permit` has room: one result an event
-    /// of the request. When nothing of a request with a key is accepted, another attempt may have
-    /// been accepted in the meantime, and its answer counts.
+    /// Publishes the events that passed the checks, and charges their plans to `permit`. Returns
+    /// one result for each event of the request. If the request has an idempotency key and no event
+    /// is accepted, another attempt may have succeeded meanwhile: its results are returned.
     pub(super) async fn first_or_recalled(
         &self,
         permit: &mut Permit,
@@ -96,8 +97,8 @@ impl Publishing<'_> {
         }
     }
 
-    /// The request as the topic takes it in now, if a plugin has a say in that. Each attempt begins
-    /// with the events as they came: so one version of the plugin admits an event.
+    /// The request after the topic's admission plugin has run; `None` if the topic has none. Each
+    /// attempt begins with the events as they came: so one version of the plugin admits an event.
     async fn admitted(
         &self,
         topology: &Arc<Topology>,
@@ -120,7 +121,7 @@ impl Publishing<'_> {
         Ok(Some(Request::sort(taken)))
     }
 
-    /// Why the topic refuses each event that goes on, if it was changed since it took them.
+    /// The refusal of each event, if any. Empty unless the topic has changed since the first check.
     async fn refusals(
         &self,
         topology: &Topology,
@@ -222,7 +223,7 @@ fn late(topology: &Topology, plan: &Plan, delay_ms: Option<u64>) -> Option<Denie
     queues.find_map(|queue| outlives(queue, delay_ms))
 }
 
-/// What a plan leaves to say about its event, which the topic may refuse by now.
+/// Takes the rejection and the explanation out of a plan. `refused` wins over the rejection.
 fn fate_of(plan: &mut Plan, refused: Option<Denied>) -> Fate {
     let rejection = plan.rejection.take();
     Fate {
@@ -232,7 +233,7 @@ fn fate_of(plan: &mut Plan, refused: Option<Denied>) -> Fate {
     }
 }
 
-/// The plan as the command has it; changed forms go behind the event.
+/// Converts a plan for the command. Bodies that plugins changed are appended to `payloads`.
 pub(crate) fn routed(plan: Plan, (options, id_crc): Asked, payloads: &mut Vec<Bytes>) -> Routed {
     let routed = Routed {
         payloads: 1 + u32::try_from(plan.bodies.len()).expect("bounded by the deliveries"),

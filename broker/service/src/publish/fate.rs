@@ -18,7 +18,7 @@ pub(crate) struct Fate {
     pub(crate) parked: usize,
 }
 
-/// Fates of events of which no plan is made: those that were taken in go on.
+/// The fates of events that need no plan: only the earlier checks refuse any.
 pub(crate) fn fates(request: &Request) -> Vec<Fate> {
     let fate = |slot: &Slot| Fate {
         refused: match slot {
@@ -30,7 +30,7 @@ pub(crate) fn fates(request: &Request) -> Vec<Fate> {
     request.slots.iter().map(fate).collect()
 }
 
-/// How a request with `key` is remembered: with the events that are refused already.
+/// The deduplication record of a request with `key`. It includes the events refused so far.
 pub(crate) fn deduplication(
     key: DeduplicationKey,
     window_ms: u64,
@@ -47,14 +47,14 @@ pub(crate) fn deduplication(
     }
 }
 
-/// One result an event of a request of which nothing goes on.
+/// The results of a request whose events were all refused.
 pub(crate) fn refused(fates: Vec<Fate>) -> Result<Vec<EventResult>, Denied> {
     results(fates, Vec::new(), false)
 }
 
-/// One result an event. An outcome of a request with a key `is_whole`: it tells of every event, and
-/// may be that of an earlier attempt, whose verdicts count. Otherwise it tells of the events that
-/// were in the command.
+/// Merges the fates with the command's `results` into one result for each event. `is_whole` is set
+/// for a request with an idempotency key: `results` then covers every event, and may come from an
+/// earlier attempt, which wins. Otherwise it covers only the events in the command.
 pub(crate) fn results(
     fates: Vec<Fate>,
     results: Vec<Result<Accepted, Refusal>>,
@@ -76,8 +76,8 @@ pub(crate) fn results(
     Ok(fates.into_iter().map(result).collect())
 }
 
-/// What the outcome says, and what this attempt can explain of it: an earlier one may have come to
-/// something else.
+/// The result of one event. This attempt's explanation is added only if it agrees with the outcome,
+/// which may come from an earlier attempt.
 fn told_by(result: Result<Accepted, Refusal>, fate: Fate) -> EventResult {
     let was_declined = matches!(result, Err(Refusal::Declined(_)));
     let told = EventResult::of(result);

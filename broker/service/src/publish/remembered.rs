@@ -1,5 +1,5 @@
-//! What a request with a key came to before. The group is asked before anything that may judge
-//! otherwise by now: a schema, a plugin, a limit, a full queue.
+//! The earlier result of a request with an idempotency key. The group is asked before any check
+//! that may decide differently by now: a schema, a plugin, a limit, a full queue.
 
 use millrace_model::{Answer, DeduplicationKey, GroupId, KeyScope, Query};
 
@@ -8,8 +8,8 @@ use crate::Service;
 use crate::ask::Answered;
 
 impl Service {
-    /// What a request came to in `group`, one result for each of its events, if it is remembered
-    /// there. `has_left` says that its queue must have left that group.
+    /// The earlier results of a request, one for each event, if `group` remembers them. `has_left`
+    /// says that its queue must have left that group.
     pub(crate) async fn remembered(
         &self,
         group: GroupId,

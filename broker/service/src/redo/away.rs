@@ -1,5 +1,6 @@
-//! Wrong messages in queues of other data groups. These number them, and the group of the topic does
-//! not know the numbers: a message is found by what it says, among those that came at its time.
+//! Wrong messages in queues of other data groups. Those groups assign the sequences, which the
+//! topic's group does not know. So a message is found by its content, among the messages that
+//! arrived at about its time.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +16,8 @@ use crate::peek::PeekRequest;
 use crate::room::answer_bytes;
 use crate::{Denied, Service};
 
-/// How long a message may be under way to its group, in milliseconds: so much the order of a queue
-/// differs from that of times.
+/// How long a message may be under way to its group, in milliseconds: the order of a queue can
+/// differ from the order of times by this much.
 const UNDER_WAY_MS: u64 = 10_000;
 
 /// How far the clock of the other group may be behind, in milliseconds. A message bears the earlier
@@ -48,8 +49,9 @@ pub(super) struct Astray {
     pub(super) form: u64,
 }
 
-/// What a redo has taken back in other groups. It is remembered until the group of the topic knows:
-/// that may refuse a step, and whoever looked again could take another message that says the same.
+/// What a redo has taken back in other groups. It is kept until the topic's group has recorded it.
+/// That group may refuse a step, and a second search could then remove another message with the
+/// same content.
 #[derive(Debug, Default)]
 pub(super) struct Recalled {
     /// The wrong messages of each event, by its sequence: queue and number, as the topic has them.
@@ -64,7 +66,7 @@ impl Recalled {
         self.events.get(&event).is_some_and(|own| own == wrong)
     }
 
-    /// What came of more messages, with what is not counted yet.
+    /// The results that are not counted yet, followed by `more`.
     pub(super) fn with(&self, more: Vec<(QueueId, Corrected)>) -> Vec<(QueueId, Corrected)> {
         self.counts.iter().copied().chain(more).collect()
     }
@@ -116,7 +118,7 @@ impl Service {
         Ok(corrected)
     }
 
-    /// The same of one queue: how many.
+    /// The same for one queue. Returns the number of messages.
     async fn recall(&self, queue: &str, wrong: Vec<Astray>, is_dry: bool) -> Result<u64, Denied> {
         let found = self.find_waiting(queue, wrong).await?;
         if is_dry {

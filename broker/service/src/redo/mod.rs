@@ -1,4 +1,4 @@
-//! Redos: what a plugin made of events that their topic keeps is put right by another version.
+//! Redos: another plugin version runs over a topic's stored events, and corrects their deliveries.
 
 mod away;
 mod run;
@@ -43,8 +43,8 @@ impl Service {
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`,
     /// `impure_plugin`, `wrong_world`, `missing_field` when nobody says which plugin decides,
-    /// `event_not_kept` when the topic does not keep the first event, `out_of_range`, `redo_running`,
-    /// or what keeps the topic's group from answering.
+    /// `event_not_kept` when the topic does not keep the first event, `out_of_range`,
+    /// `redo_running`, or what keeps the topic's group from answering.
     pub async fn start_redo(
         &self,
         principal: Principal,
@@ -153,8 +153,8 @@ impl Service {
                           handled: have the subscription replay the events";
             return Err(Denied::problem("/plugin", "wrong_world", detail));
         }
-        // One that answers differently each time would send something new each time. That of the
-        // subscription may have been deployed before there were events to try it on.
+        // An impure plugin would send new messages in every redo. The subscription's own plugin is
+        // checked too: it may have been deployed before there were events to test it on.
         let topic = route.topic.name.as_str();
         self.check_purity(topic, Some(&config.to), &plugin).await?;
         Ok(plugin)
@@ -196,7 +196,7 @@ impl Service {
     }
 }
 
-/// What is wrong with the plugin of a subscription, where a redo names it.
+/// Rewrites the pointers of an error from `/plugin` to `/with`, the field in a redo request.
 fn in_with(denied: Denied) -> Denied {
     if !matches!(
         denied,

@@ -1,9 +1,9 @@
-//! Takes the redos of subscriptions on whose topics this node leads.
+//! Runs the redos of the topics whose group this node leads.
 //!
 //! A step reads what was made of the next events, runs the plugin on them, and commits what differs
-//! with the new place of the redo. Nothing in memory matters: the group refuses what was planned for
-//! another place, so a new leader goes on from there, and two that both think they lead do nothing
-//! twice.
+//! with the new place of the redo. Nothing in memory matters: the group refuses what was planned
+//! for another place, so a new leader goes on from there, and two that both think they lead do
+//! nothing twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,8 +38,8 @@ const STEP_MAX: Duration = Duration::from_millis(500);
 /// After each step redos rest for so many times what it took: they use a quarter of one core.
 const REST: u32 = 3;
 
-/// Events that are read at once, and wrong ones after which a step ends: batches wait while they are
-/// put right.
+/// Events that are read at once, and wrong ones after which a step ends: batches wait while they
+/// are put right.
 const EVENTS_MAX: u32 = 256;
 
 /// Bytes of events that the redos of a node read at one time.
@@ -81,7 +81,7 @@ struct Step {
 }
 
 impl Service {
-    /// Takes redos on whose topics are in groups that this node leads. Never ends.
+    /// Runs the redos of the topics whose group this node leads. Never ends.
     pub async fn follow_redos(self) {
         let service = self.everywhere().apart(READ_BYTES);
         let mut recalled = AllRecalled::new();
@@ -96,7 +96,7 @@ impl Service {
         }
     }
 
-    /// Takes each redo a step on. Whether one has come further.
+    /// Advances each redo by one step. Returns whether any made progress.
     async fn step_redos(&self, recalled: &mut AllRecalled) -> bool {
         let mut before = std::mem::take(recalled);
         let scope = self.push_scope();
@@ -124,8 +124,8 @@ impl Service {
         has_moved
     }
 
-    /// Takes a redo a step on, or ends one that meets a bug: it would meet that each time, and
-    /// hold up all others.
+    /// Advances a redo by one step. A redo that hits a bug is ended: it would hit the bug each
+    /// time, and hold up all others.
     async fn step_or_fail(
         &self,
         group: GroupId,
@@ -141,7 +141,7 @@ impl Service {
         }
     }
 
-    /// Takes a redo a step on. Whether it has come further.
+    /// Advances a redo by one step. Returns whether it made progress.
     async fn step_redo(
         &self,
         group: GroupId,
@@ -272,7 +272,7 @@ impl Service {
         Ok(())
     }
 
-    /// Plans events that were accepted at one time. The first one for which the others left no room.
+    /// Plans events that were accepted at one time. Returns the first event that did not fit.
     async fn plan_at_once(
         &self,
         here: Here<'_>,
@@ -326,8 +326,8 @@ impl Step {
             && self.bytes < limit::REQUEST_BYTES_MAX
     }
 
-    /// Notes the wrong messages of an event that are in other groups, as soon as the topic knows that
-    /// they are wrong: whatever happens meanwhile, nobody takes them for right ones then.
+    /// Notes the wrong messages of an event that are in other groups, as soon as the topic knows
+    /// that they are wrong: whatever happens meanwhile, nobody takes them for right ones then.
     fn look_away(&mut self, here: Here<'_>, taken: &Taken, now: &Replanned) {
         let ((event, made), text) = taken;
         let wanted = now.decisions.first().map(|it| (it, &now.deliveries[..]));
@@ -410,8 +410,8 @@ fn is_right(made: &Made, now: &Replanned) -> bool {
         && difference.is_some_and(|difference| difference.is_none())
 }
 
-/// Whether a message is in another group than its topic, or was when it came: then nobody here knows
-/// its number.
+/// Whether a message is in another group than its topic, or was when it came: then nobody here
+/// knows its number.
 fn is_away(here: Here<'_>, (id, sequence): (QueueId, u64)) -> bool {
     let is_elsewhere = || {
         let queue = here.topology.queue(id);

@@ -9,7 +9,7 @@ use millrace_model::{QueueId, Topology, Watch};
 
 use super::{last, now, share};
 
-/// Messages count as received lately since the last turn but one, in seconds.
+/// The length of a window, in seconds. "Lately" covers the current window and the previous one.
 const TURN: u64 = 300;
 
 /// Fewer messages that were received again are no sign of anything.
@@ -46,7 +46,7 @@ impl Receivers {
         }
     }
 
-    /// Begins anew to hear what is so now.
+    /// Resets the momentary figures before a new round of reports.
     pub(super) fn listen(&mut self) {
         let known = self.0.values_mut();
         known.for_each(|known| known.figures = known.figures.past());
@@ -92,7 +92,8 @@ impl Receivers {
 }
 
 impl Known {
-    /// Which part of the messages that were received lately had been received before, in millionths.
+    /// Which part of the messages that were received lately had been received before, in
+    /// millionths.
     fn again(&mut self, at: u64, totals: &QueueTotals) -> u64 {
         let now = Turn {
             at,

@@ -1,9 +1,9 @@
 //! Publishes the events of schedules when they are due.
 //!
-//! The node that leads the catalog does that, with one task for each schedule. Nothing is written
-//! down about it: an event is published under a key made of its schedule and its time, which its
-//! topic or queue accepts once. So a new leader publishes what may have been due again, and nothing
-//! comes twice.
+//! The node that leads the catalog does that, with one task for each schedule. No progress is
+//! stored: an event is published under a key made of its schedule and its time, which its topic or
+//! queue accepts once. So a new leader publishes what may have been due again, and nothing comes
+//! twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -160,7 +160,7 @@ async fn publish_all(service: Service, schedule: Arc<Schedule>) {
 /// Publishes one event, again and again until it is accepted or it is time to give up.
 async fn publish_one(service: &Service, schedule: &Schedule, times: &Times, at: Timestamp) {
     let until_next = times.after(at).map_or(TRIED_MS.1, |next| next.since(at));
-    // A new leader looks back so far.
+    // How far back a new leader looks for missed events.
     let back = match schedule.settings.config.missed {
         Missed::All => MISSED_MS,
         Missed::Skip | Missed::One => 0,

@@ -9,10 +9,10 @@ use serde_json::{Map, Value};
 
 use super::{INVALID, find};
 
-/// Most subschemas that look at data one in another. A stack has room for twice as many.
+/// The deepest nesting of subschemas during a check. A stack has room for twice as many.
 const DEPTH_MAX: usize = 500;
 
-/// Names of properties, or values, that data is compared with as soon as a subschema looks once.
+/// How many property names or `enum` values count as one look.
 const NAMES: usize = 16;
 
 /// Bytes of a text that count as one look, when an error has a copy of the text.
@@ -57,7 +57,7 @@ fn unknown(keywords: &Map<String, Value>, pointer: &str) -> Option<Problem> {
     (!is_known).then(|| invalid(pointer, "$ref", detail))
 }
 
-/// What has references below it lead to another place than the same references elsewhere.
+/// Finds an id or `$schema` in a subschema: it would change how references below it resolve.
 fn other_base(keywords: &Map<String, Value>, id: &str, pointer: &str) -> Option<Problem> {
     let is_base = |it: &&str| text(keywords, it).is_some_and(|text| !text.starts_with('#'));
     let keyword = [id, "$schema"].into_iter().find(is_base)?;
@@ -74,8 +74,8 @@ fn invalid(pointer: &str, keyword: &str, detail: &str) -> Problem {
 }
 
 /// How often the subschemas of a schema look at `data` and what is in it, or `None` if that is more
-/// than `most` times, or too deep. Those that would not come to look, since something else is wrong
-/// with the data, count too, and so does what errors have copies of.
+/// than `most` times, or too deep. Subschemas that the validator would skip after an error count
+/// too, and so do the parts of the schema that errors copy.
 pub(super) fn looks(schema: &Value, data: &Value, most: usize) -> Option<usize> {
     let mut counter = Counter { schema, left: most };
     let is_whole = counter.look(schema, data, 0);
@@ -147,7 +147,7 @@ impl<'s> Counter<'s> {
         }
     }
 
-    /// Counts a part of the schema that errors tell.
+    /// Counts a part of the schema that an error would copy.
     fn copy(&mut self, part: &Value) -> bool {
         match part {
             Value::String(text) => self.spend(1 + text.len() / COPIED_BYTES),

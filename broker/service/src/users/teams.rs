@@ -65,8 +65,8 @@ impl Service {
     /// Deletes a team that no user belongs to.
     ///
     /// # Errors
-    /// `forbidden`, `team_not_found`, `in_use`, `precondition_failed`, or what keeps the catalog from
-    /// being changed.
+    /// `forbidden`, `team_not_found`, `in_use`, `precondition_failed`, or what keeps the catalog
+    /// from being changed.
     pub async fn delete_team(
         &self,
         principal: Principal,

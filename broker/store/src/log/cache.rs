@@ -1,4 +1,5 @@
-//! The newest entries of a group in memory: those that wait for the disk, and some behind them.
+//! The newest entries of a group in memory: those that wait for the disk, and some that are already
+//! synced.
 
 use std::collections::VecDeque;
 

@@ -20,8 +20,9 @@ pub(crate) struct GroupPoint {
     pub(crate) purged: Option<LogId>,
     /// The last entry, or `purged` when there is none.
     pub(crate) last: Option<LogId>,
-    /// What truncations took from segments before their own: their records may be given back before
-    /// those segments. Ascending in both: what has no longer reach and takes no more is left out.
+    /// Truncations that removed entries from earlier segments. The segment with a truncation's
+    /// record may be recycled before those segments. Ascending in `before` and in `last`; a cut
+    /// that another one covers is left out.
     pub(crate) cuts: Vec<Cut>,
 }
 
@@ -33,7 +34,7 @@ pub(crate) struct Cut {
 }
 
 impl GroupPoint {
-    /// Everything after `last` is gone, says a record in segment `at`.
+    /// Applies a record in segment `at` that removes all entries after `last`.
     pub(crate) fn truncate(&mut self, last: Option<LogId>, at: SegmentId) {
         self.last = last;
         let cut = Cut {
@@ -46,7 +47,7 @@ impl GroupPoint {
         }
     }
 
-    /// Forgets the cuts that none of the segments in `live` is left for.
+    /// Forgets the cuts that no segment in `live` needs any more.
     fn forget_cuts(&mut self, live: &BTreeSet<SegmentId>) {
         let mut from = SegmentId(0);
         self.cuts.retain(|cut| {
@@ -78,7 +79,7 @@ pub(crate) struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Takes `live` for the segments in use.
+    /// Sets the segments in use.
     pub(crate) fn set_live(&mut self, live: BTreeSet<SegmentId>) {
         self.live = live;
         for group in self.groups.values_mut() {
@@ -105,7 +106,7 @@ impl Checkpoint {
         put_len(&mut bytes, self.groups.len());
         for (group, point) in &self.groups {
             bytes.extend_from_slice(&group.0.to_le_bytes());
-            // A vote is never empty, so that no length means no vote.
+            // A vote is never empty, so a length of 0 means no vote.
             let vote = point.vote.as_deref().unwrap_or_default();
             put_len(&mut bytes, vote.len());
             bytes.extend_from_slice(vote);
@@ -127,8 +128,8 @@ impl Checkpoint {
         bytes.into()
     }
 
-    /// The checkpoint in `body`; `None` when it is none (its checksum was sound: another version
-    /// wrote it).
+    /// The checkpoint in `body`; `None` when it cannot be decoded. Its checksum was right, so
+    /// another version wrote it.
     pub(crate) fn decode(body: &[u8]) -> Option<Self> {
         let mut rest = Rest(body);
         let live = (0..rest.u32()?)

@@ -22,7 +22,7 @@ use crate::log::{LogEntry, LogError, LogId, LogPin, SegmentId, Space, read};
 /// The largest vote, in bytes.
 const VOTE_BYTES_MAX: usize = 4096;
 
-/// Told once when an operation is durable (`Ok`) or never will be. Runs on the writer thread, in
+/// Called once when an operation is durable (`Ok`) or never will be. Runs on the writer thread, in
 /// the order of the operations over all groups: hand on, do not work or block in it, and do not
 /// call a writing method of the log.
 pub type Done = Box<dyn FnOnce(Result<(), Arc<LogError>>) + Send>;
@@ -129,8 +129,7 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Stores the group's vote (any bytes but none, at most 4 KiB) and tells `done` when it is
-    /// durable.
+    /// Stores the group's vote (1 byte to 4 KiB) and tells `done` when it is durable.
     ///
     /// # Errors
     /// `TooLarge`, `Poisoned`, `Closed`.
@@ -291,8 +290,8 @@ impl GroupLog {
     }
 
     /// The group's tables are synced with everything up to and including `applied`, and `live` are
-    /// the segments that they refer to: see [`crate::refs`], which this serves. Segments are given
-    /// back only on the word of it.
+    /// the segments that they refer to: see [`crate::refs`], which this serves. Segments are
+    /// recycled only on the basis of this call.
     pub fn flushed(&self, applied: u64, live: &BTreeSet<SegmentId>) {
         let mut state = self.shared.lock();
         if let Some(gone) = live

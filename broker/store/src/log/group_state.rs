@@ -1,4 +1,4 @@
-//! What memory knows of one group.
+//! The in-memory state of one group.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,7 +17,7 @@ struct Pending {
     last: u64,
 }
 
-/// What memory knows of one group.
+/// The in-memory state of one group.
 ///
 /// `vote` to `pending` are as of the last call of the group's owner, ahead of the disk; `index`,
 /// `purged_durably` and `pins` are as of the last sync. An entry that is not yet synced is in

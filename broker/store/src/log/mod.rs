@@ -21,8 +21,8 @@
 //! 7. Opening cuts a torn tail (never acknowledged) of the last segment; anything else unreadable
 //!    refuses to open. A log shorter than the watermark file says refuses to open: it never starts
 //!    empty when it was not.
-//! 8. What a truncation took stays gone as long as the segment that it lies in, though the record
-//!    of the truncation may be given back before: checkpoints say what older segments have lost.
+//! 8. Truncated entries never come back, even if the segment with the truncation's record is
+//!    recycled before theirs: checkpoints record the truncations of older segments.
 
 mod cache;
 mod checkpoint;

@@ -15,8 +15,8 @@ use crate::log::{GroupLog, LogError, LogMetrics, LogOptions, SegmentId, recovery
 /// A disk has room for a while with so many free segments, whatever its size.
 const SEGMENTS_COMFORTABLE: u64 = 4;
 
-/// No disk needs more free room than this, 2 GiB: a node that writes 200 MB a second fills it in ten
-/// seconds.
+/// No disk needs more free room than this, 2 GiB: a node that writes 200 MB a second fills it in
+/// ten seconds.
 const COMFORTABLE_BYTES_MAX: u64 = 2 << 30;
 
 /// The log of a node, shared by all its groups. Dropping it closes it; [`Log::close`] tells whether
@@ -149,7 +149,7 @@ impl Log {
     }
 
     /// The sealed segments that are kept for payloads alone, with the size of their files, in
-    /// order: what could be given back if those were elsewhere.
+    /// order: they could be recycled if their payloads were moved out.
     pub fn kept_for_payloads(&self) -> Vec<(SegmentId, u64)> {
         let state = self.shared.lock();
         let active = state.segments.keys().next_back().copied();
@@ -161,7 +161,7 @@ impl Log {
             .collect()
     }
 
-    /// Gives free what pins older than `age` keep: nobody may hold up the log for ever.
+    /// Releases the segments of pins older than `age`: nobody may hold up the log for ever.
     pub fn expire_pins(&self, age: Duration) {
         let pins = self.shared.lock().pins.clone();
         let expired = pins.iter().filter_map(std::sync::Weak::upgrade);
@@ -207,7 +207,7 @@ impl Log {
         // Nothing is written from here on: others may have the files.
         self.lock.release();
         match written {
-            // The writer gave up waiting for room, which is no failure of what it wrote.
+            // The writer gave up waiting for room. All that it wrote before is intact.
             Err(error) if matches!(*error, LogError::Closed) => Ok(()),
             written => written,
         }

@@ -15,7 +15,7 @@ use crate::log::{GroupLog, LogEntry, LogError};
 /// Bytes between two payloads of an entry up to which one read is cheaper than two.
 const GAP_BYTES: usize = 64 << 10;
 
-/// Where an entry is to be had.
+/// Where an entry can be read from.
 pub(crate) enum Source {
     Memory(LogEntry),
     /// Holding the file keeps its segment from being reused.

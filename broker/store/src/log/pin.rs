@@ -11,7 +11,7 @@ use crate::log::segment::SegmentFile;
 use crate::log::shared::Shared;
 
 /// Keeps segments from being given back, whatever the groups need: those in use when it was made
-/// and, until it is narrowed, those that began since. Dropping it gives them free, and so does
+/// and, until it is narrowed, those that began since. Dropping it releases them, and so does
 /// [`Log::expire_pins`](crate::log::Log::expire_pins): what is read from them after that may be
 /// missing.
 pub struct LogPin {
@@ -45,7 +45,7 @@ impl Held {
         }
     }
 
-    /// Gives everything free when it is older than `age`; whether it did.
+    /// Releases all segments if the pin is older than `age`. Returns whether any were released.
     pub(crate) fn expire(&self, age: Duration) -> bool {
         let old = self.began.elapsed() > age;
         old && !std::mem::take(&mut *self.files()).held.is_empty()
@@ -74,7 +74,7 @@ impl LogPin {
         }
     }
 
-    /// Gives free all but `segments`, and holds no further ones.
+    /// Releases all but `segments`, and holds no further ones.
     pub fn narrow(&mut self, segments: &BTreeSet<SegmentId>) {
         let mut files = self.held.files();
         files.held.retain(|id, _| segments.contains(id));

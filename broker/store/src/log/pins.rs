@@ -16,7 +16,8 @@ pub(crate) struct Pins {
     /// The highest index that the group ever had in a segment. Truncation does not lower it: a
     /// later entry of the same index raises `purged` past it soon enough.
     last_index: BTreeMap<SegmentId, u64>,
-    /// What the group's tables said last. Without it everything is needed.
+    /// The last report of the group's tables. Without one, all segments with entries of the group
+    /// are needed.
     flushed: Option<Flushed>,
 }
 

@@ -14,7 +14,7 @@ pub(crate) const ALIGN: usize = 8;
 /// verified alone.
 pub(crate) const BLOCK_BYTES: usize = 16 << 10;
 
-/// Tells records from anything else at a glance when damage is searched for what follows it.
+/// Speeds up the search for records behind a damaged place.
 const MAGIC: [u8; 2] = *b"mr";
 
 /// What a record says.
@@ -55,7 +55,7 @@ impl Kind {
     }
 }
 
-/// What makes a checksum valid in one life of one segment file only.
+/// The checksum salt. It differs each time a segment file is reused, so old records become invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Salt(u32);
 

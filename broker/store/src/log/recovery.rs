@@ -111,7 +111,7 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<Opened, LogError>
         }
         return create(dir, options, files, watermark, &mark);
     };
-    // A crash may have come between its name and the watermark.
+    // A crash may have come between the rename of the segment and the update of the watermark.
     sync_dir(dir)?;
     let mut opened = replay(files, last, &scan, watermark, &mark, options)?;
     name_last_segment(&mut opened.start, &mark)?;
@@ -327,7 +327,7 @@ impl Files {
         Ok((file, scan))
     }
 
-    /// What is not live was given back, or begun and never used.
+    /// Frees the segment files that are not live: they were given back, or begun and never used.
     fn free_the_rest(
         &mut self,
         segments: &BTreeMap<SegmentId, Live>,
@@ -386,7 +386,8 @@ fn cut_torn_tail(
     Ok(scan)
 }
 
-/// Overwrites the torn tail, unless something says that it was whole.
+/// Overwrites the torn tail with zeros. Fails if a later record or the watermark proves that it was
+/// synced.
 fn refuse_damage(
     file: &SegmentFile,
     scan: &Scan,

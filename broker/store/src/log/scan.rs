@@ -104,9 +104,8 @@ fn next(file: &SegmentFile, buffer: &[u8], at: u32) -> Result<(Found, u32), &'st
     ))
 }
 
-/// Looks behind `bad`, the end of a scan, for what was written there in the segment's present life.
-/// Nobody but the writer can make bytes that look like it: the checksum's salt is not known
-/// outside.
+/// Searches after `bad`, the end of a scan, for records written since the file was last reused. A
+/// client cannot forge such a record in a body, since the salt of the checksum is secret.
 pub(crate) fn look_behind(file: &SegmentFile, buffer: &[u8], bad: u32) -> Behind {
     let mut behind = Behind {
         proof: None,

@@ -1,4 +1,4 @@
-//! A segment file: a header that names its life, then records.
+//! A segment file: a header, then records. Files are reused, and each use is called a *life*.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};

@@ -95,7 +95,7 @@ impl Shared {
         }
     }
 
-    /// Segments were given free by somebody who is no group: they may be what the writer waits for.
+    /// Wakes the writer if a segment can be recycled. Called when a pin releases segments.
     pub(crate) fn look_for_recyclable(&self) {
         if self.lock().look_for_recyclable() {
             self.work.notify_all();

@@ -28,7 +28,7 @@ pub(crate) struct Spare {
 }
 
 /// The thread that keeps [`spare_segments`](crate::log::LogOptions::spare_segments) ready, or one
-/// of the first size until the log needs more. Sleeps while there are.
+/// of the first size until the log needs more. Sleeps while there are enough.
 pub(crate) fn run(shared: &Arc<Shared>, mut number: u64) {
     let mut state = shared.lock();
     while !state.closing && state.poison.is_none() {
@@ -120,7 +120,8 @@ fn rest<'a>(
 }
 
 /// Leaves room on the disk to others: to the tables above all, without which nothing can be acked.
-/// A record that stands before all others and fits nowhere is more urgent (`stranded`).
+/// The check is skipped if the writer's next record is too large for the present segments
+/// (`stranded`).
 pub(crate) fn has_room(shared: &Shared, size: u32, stranded: bool) -> Result<(), IoFault> {
     let reserve = shared.options.disk_reserve_bytes;
     if reserve == 0 || stranded {

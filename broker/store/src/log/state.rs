@@ -64,7 +64,7 @@ pub(crate) struct State {
     pub(crate) stuck: bool,
     queue: VecDeque<Op>,
     pub(crate) queue_bytes: usize,
-    /// Somebody waits for the queue to become shorter. Otherwise nobody is told: that would be a
+    /// Somebody waits for the queue to become shorter. The writer signals only then, to save a
     /// system call for each batch.
     pub(crate) crowded: bool,
     last_op: u64,
@@ -126,7 +126,7 @@ impl State {
         }
     }
 
-    /// A segment begins, which `live` is.
+    /// Adds the new segment `live`.
     pub(crate) fn begin_segment(&mut self, live: Live) {
         for pin in self.pins.iter().filter_map(Weak::upgrade) {
             pin.begins(&live.file);
@@ -286,8 +286,8 @@ impl State {
     /// them is synced.
     pub(crate) fn take_recyclable(&mut self) -> Vec<Live> {
         self.recycle = false;
-        // A reader that has the file in hand was given it under this lock, and so is none that has
-        // not.
+        // Readers get the file only under this lock, so a count of 1 proves that there is no
+        // reader.
         let idle = |live: &Live| Arc::strong_count(&live.file) == 1;
         let ids: Vec<_> = self
             .segments

@@ -74,7 +74,7 @@ impl Tail {
         !self.ended && self.next as usize + bytes <= self.file.size as usize
     }
 
-    /// Whether it is time to think of what comes next.
+    /// Whether more than half of the segment is used, so that full-size spares should be made.
     pub(crate) fn is_half_full(&self) -> bool {
         self.next > self.file.size / 2
     }

@@ -11,7 +11,7 @@ use crate::log::{LogError, spares};
 /// What threads wait on.
 pub(crate) type Signal = Condvar;
 
-/// What makes signals; a simulated log has more to it.
+/// Creates signals. The simulated version also holds the writer.
 pub(crate) struct Engine;
 
 impl Engine {

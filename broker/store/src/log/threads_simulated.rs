@@ -18,7 +18,7 @@ use crate::simulation;
 /// Wakes the task.
 pub(crate) struct Signal(Arc<Notify>);
 
-/// Whether a wait came to its end. It always does here.
+/// The result of a wait, which always times out in a simulation.
 pub(crate) struct Waited;
 
 impl Waited {

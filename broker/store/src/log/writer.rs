@@ -75,7 +75,7 @@ impl Writer {
         self.at.tail.fits(bytes + self.headroom())
     }
 
-    /// Does `work`; how it ended when that was the last.
+    /// Does `work`. Returns the writer's final result if the log has closed or failed.
     pub(crate) fn perform(&mut self, work: Work) -> Option<Result<(), Arc<LogError>>> {
         let closes = matches!(work, Work::Close);
         let done = match work {
@@ -127,9 +127,8 @@ impl Writer {
         self.flush()
     }
 
-    /// Frames the records of `op`. What the stream amounts to changes behind each record, never
-    /// before: a record may need a new segment, which begins with what the stream amounted to
-    /// before it.
+    /// Frames the records of `op`. `stream` is updated after each record, never before: the record
+    /// may need a new segment, whose checkpoint must not include the record yet.
     fn plan(&mut self, op: Op) -> Result<(), LogError> {
         let Op {
             number,
@@ -342,9 +341,10 @@ impl Writer {
         call_all(callbacks, &Ok(()));
     }
 
-    /// Leaves behind, without a sync, a record that says up to where the segment was synced: what
-    /// is damaged before it was not torn. It costs a copy into the page cache, and so survives the
-    /// end of the process, not of the machine.
+    /// Leaves behind, without a sync, a record that says up to where the segment was synced:
+    /// recovery then knows that a bad record before that offset is damage and not a torn write. It
+    /// costs a copy into the page cache, and so survives the end of the process, not of the
+    /// machine.
     fn seal(&mut self, committed: Vec<(GroupId, Option<LogId>)>) -> Result<(), LogError> {
         let bytes = record_bytes(0) * (committed.len() + 1) + self.headroom();
         let fits = self.at.tail.fits(bytes);
@@ -382,7 +382,7 @@ impl Writer {
     }
 
     fn obtain_free(&mut self, bytes: usize) -> Result<Spare, LogError> {
-        // Before them stands a checkpoint, which has its room in the headroom.
+        // The new segment begins with a checkpoint, which the headroom covers.
         let needed = (bytes + self.headroom()).min(self.shared.options.segment_bytes as usize);
         loop {
             let mut state = self.shared.lock();

@@ -117,7 +117,7 @@ pub fn node_here() -> Option<u64> {
     found.map(|(_, node)| *node)
 }
 
-/// A node applies an entry: whoever comes to the same index must find the same there.
+/// A node applies an entry: all nodes must apply the same entry at the same index.
 pub fn note_applied(group: u32, index: u64, term: u64, sum: u32) {
     let node = node_here().unwrap_or_default();
     let mut world = world();
@@ -270,7 +270,7 @@ impl World {
     /// To be called after each change of a disk: it may have been the last one.
     ///
     /// # Errors
-    /// It was.
+    /// The disk died with this change.
     pub(crate) fn changed(&mut self, node: u64) -> io::Result<()> {
         let disk = self.disk(node);
         disk.changes += 1;

@@ -87,7 +87,7 @@ impl Incoming {
 
     fn take(&mut self, chunk: &Bytes) -> Result<(), Fault> {
         self.reader.read(chunk, |record| self.run.add(record))?;
-        // The first chunk tells, and has no records.
+        // The first chunk names the group. It has no records, so nothing was written yet.
         match self.reader.group().filter(|group| *group != self.group()) {
             None => Ok(()),
             Some(group) => {

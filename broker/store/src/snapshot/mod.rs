@@ -5,13 +5,16 @@
 //! A stream of chunks, each with a header of [`CHUNK_HEADER_BYTES`] and at most [`CHUNK_BYTES_MAX`]
 //! behind it. All numbers are little-endian.
 //! ```text
-//! chunk   "MRSC" · format u16 · kind u8 · 0 u8 · stream u64 · sequence u32 · length u32 · crc32c u32 · payload
-//!         the checksum is of the header before it and of the payload; the stream is a random number of the sender
+//! chunk   "MRSC" · format u16 · kind u8 · 0 u8 · stream u64 · sequence u32 · length u32 ·
+//!         crc32c u32 · payload
+//!         the checksum is of the header before it and of the payload;
+//!         the stream is a random number of the sender
 //! first   kind 1: group u32 · index of the last applied entry u64
 //! middle  kind 2: a part of the records, cut anywhere
 //! last    kind 3: chunks u32 (this one included) · records u64 · digest of all records, 32 bytes
 //! record  kind u8 · length of key u16 · length of value u32 · key · value
-//!         kind 1: a payload; key: index u64 · offset u32 · length u32, big-endian; value: references u64 · bytes
+//!         kind 1: a payload; key: index u64 · offset u32 · length u32, big-endian;
+//!                 value: references u64 · bytes
 //!         kind 2: a row
 //! ```
 //! Payloads come first, ascending, then system rows, then the machine's, ascending. So both sides

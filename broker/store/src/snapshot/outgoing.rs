@@ -24,7 +24,7 @@ pub const WINDOW_PAYLOADS: usize = 256 << 10;
 const READ_BYTES: usize = 1 << 20;
 
 /// A group at one moment: its rows, and all payloads that they refer to, kept from being given
-/// back. Cheap until it is read; dropping it gives free what it keeps.
+/// back. Cheap until it is read; dropping it releases the rows and segments.
 pub struct SnapshotSource {
     tables: TableSnapshot,
     log: GroupLog,
@@ -46,8 +46,8 @@ impl SnapshotSource {
         references: ReferencesOf,
         synced: bool,
     ) -> Result<Self, Fault> {
-        // Before the view, and it holds what begins meanwhile: what the view refers to must not go
-        // in between.
+        // Pinned before the view is taken, and new segments are pinned too: no segment that the
+        // view refers to may be recycled in between.
         let mut pin = log.pin();
         let tables = tables.snapshot(synced)?;
         let segments: BTreeSet<_> = tables.live()?.into_keys().collect();
@@ -210,7 +210,7 @@ impl Chunks {
         header.encode(payload)
     }
 
-    /// Adds some payloads; what is next.
+    /// Adds some payloads, and returns the next stage.
     fn add_payloads(&mut self, mut after: Option<PayloadRef>) -> Result<Stage, Fault> {
         if self.window.len() == 0 {
             if self.window_is_last {

@@ -1,4 +1,4 @@
-//! What comes in chunks, checked as it comes.
+//! Reads the chunks of a snapshot, and checks each as it arrives.
 
 use std::fmt;
 

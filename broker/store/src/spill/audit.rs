@@ -1,4 +1,4 @@
-//! Whether what lies outside the log is what rows refer to.
+//! Checks that the stored payloads and their counts match the references in the rows.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -15,10 +15,10 @@ const WINDOW: usize = 1 << 20;
 /// Most findings that are told; the rest is counted.
 const FINDINGS_MAX: usize = 32;
 
-/// What does not hold of payloads and references, in words; empty when everything does: each
-/// payload that a row refers to is in the log or outside, outside with the right number of
-/// references and sound bytes; nothing else is outside; each segment has as many references as were
-/// counted. Reads every row and every payload outside the log.
+/// Describes each violation of these rules: each payload that a row refers to is in the log or
+/// outside, outside with the right number of references and sound bytes; nothing else is outside;
+/// each segment has as many references as were counted. Reads every row and every payload outside
+/// the log.
 ///
 /// # Errors
 /// A [`Fault`] when rows cannot be read.
@@ -164,7 +164,7 @@ impl<'a> Audit<'a> {
         Ok(self.findings)
     }
 
-    /// Bytes that have no count.
+    /// Reports stored payloads that have no count.
     fn check_stored(&mut self) -> Result<(), Fault> {
         let mut counted = self.snapshot.counted().peekable();
         for stored in self.snapshot.stored() {

@@ -12,9 +12,9 @@ use crate::log::SegmentId;
 pub struct SpillOptions {
     /// Segments with at most this share of live bytes are always emptied, in percent: 25.
     pub sparse_percent: u64,
-    /// Bytes on disk beyond one and a half times those that live, from which on fuller segments are
-    /// emptied too, sparsest first, 128 MiB. With the segments in use and those that stand ready it
-    /// makes up the 256 MiB that a node may take beyond one and a half times what lives.
+    /// Fuller segments are emptied too, sparsest first, once disk use exceeds 1.5 times the live
+    /// bytes by this much, 128 MiB. With the segments in use and those that stand ready it makes up
+    /// the 256 MiB that a node may take beyond one and a half times what lives.
     pub slack_bytes: u64,
     /// Most segments that one round empties, 16.
     pub segments_max: usize,
@@ -57,7 +57,7 @@ pub(crate) struct Kept {
     pub(crate) id: SegmentId,
     /// Bytes on disk.
     pub(crate) size: u64,
-    /// Lengths of its live payloads, once for each reference: from above.
+    /// Lengths of its live payloads, once for each reference: an upper bound.
     pub(crate) referred: u64,
     /// References to its payloads.
     pub(crate) references: u64,
@@ -75,8 +75,8 @@ impl Kept {
 /// Estimates about segments.
 #[derive(Debug, Default)]
 pub(crate) struct Estimates {
-    /// Better estimates of live bytes than from above: a payload with a hundred references is counted
-    /// a hundred times in [`Kept::referred`].
+    /// Estimates of live bytes that are closer than the upper bound: a payload with a hundred
+    /// references is counted a hundred times in [`Kept::referred`].
     live: BTreeMap<SegmentId, (u64, u64)>,
     /// How many references each segment had when it was looked at last, and since when.
     rests: BTreeMap<SegmentId, (u64, Instant)>,

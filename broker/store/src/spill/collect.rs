@@ -25,7 +25,8 @@ pub(crate) fn window(
     wanted: impl Fn(PayloadRef) -> bool,
 ) -> Result<BTreeMap<PayloadRef, u64>, Fault> {
     let mut found: BTreeMap<PayloadRef, u64> = BTreeMap::new();
-    // What lies behind this was thrown out: it must not be counted from the middle.
+    // Payloads from this one on were evicted from `found`. They must stay out, or their counts
+    // would be partial.
     let mut end: Option<PayloadRef> = None;
     for row in snapshot.rows() {
         let (key, value) = row?;

@@ -22,7 +22,7 @@ use crate::tables::{TableHandle, TableSnapshot, orphans, room, rows};
 /// Bytes that are read from the log at once.
 const READ_BYTES: usize = 4 << 20;
 
-/// What is left to the others after each of these reads: the disk and a core.
+/// The pause after each read, which leaves the disk and a core to other work.
 #[cfg(not(simulation))]
 const BREATH: std::time::Duration = std::time::Duration::from_millis(10);
 
@@ -134,7 +134,7 @@ impl Round {
             return Err(failed("the disk is full"));
         }
         let home = self.home()?;
-        // The note of step 1 must be older than what it speaks of.
+        // The flag `copying` of step 1 must be durable before any payload is written.
         self.persist()?;
         self.wrote.set(true);
         ingest_payloads(&home.payloads, Reads::new(self))?;

@@ -96,9 +96,9 @@ impl Spiller {
         Ok(emptied.len())
     }
 
-    /// Gives room back that payloads and rows have left: [`TableHandle::tidy`]. Not again within a
-    /// minute of one that did something: while a snapshot is read, what is dead stays, and trying
-    /// would only rewrite what lives.
+    /// Gives room back that payloads and rows have left: [`TableHandle::tidy`]. Does nothing for a
+    /// minute after a compaction: while a snapshot is read, dead data cannot be removed, and
+    /// another try would only rewrite the live data.
     ///
     /// # Errors
     /// The disk refused; the tables are closed.
@@ -119,7 +119,8 @@ impl Spiller {
         let ids = segments.iter().map(|kept| kept.id).collect();
         let mut round = Round::begin(group, self.log.group(group.id()), ids)?;
         let Some(live) = round.collect(self.references, self.options.round_payloads_max)? else {
-            // Too many: one of them alone may do, and one that is too much by itself is not sparse.
+            // Too many payloads: try the first segment alone. A segment that has too many by itself
+            // counts as full.
             drop(round);
             return match segments {
                 [one] => {

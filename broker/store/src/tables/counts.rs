@@ -11,8 +11,8 @@ use crate::log::SegmentId;
 pub(crate) struct Live {
     /// References; exact.
     pub(crate) references: u64,
-    /// The lengths of the payloads, added once for each reference: an estimate, from above, of the
-    /// bytes that live.
+    /// The lengths of the payloads, added once for each reference: an upper bound of the live
+    /// bytes.
     pub(crate) bytes: u64,
 }
 
@@ -52,8 +52,8 @@ impl Live {
 ///
 /// # Invariants
 /// 1. A segment is in `counts` exactly if its count is not zero.
-/// 2. A segment is in `zeroed` if its count is zero and was not in the state that is synced; never
-///    in both.
+/// 2. A segment is in `zeroed` if its count became zero after the last synced commit. No segment is
+///    in both maps.
 /// 3. `changed` holds every segment whose row in fjall differs, or will once the overlay in flight
 ///    is written.
 #[derive(Debug, Default)]

@@ -15,7 +15,7 @@ use crate::tables::state::{Frozen, HOLD_PAUSE, View};
 use crate::tables::threads::Engine;
 use crate::tables::{TableMetrics, TableOptions, write};
 
-/// What the flusher shares with the owners of tables.
+/// The state that the flusher shares with the owners of all groups' tables.
 pub(crate) struct Desk {
     signal: Mutex<Signal>,
     pub(crate) engine: Engine,
@@ -130,7 +130,7 @@ impl Flusher {
         Ok(())
     }
 
-    /// Writes and syncs what is due; when to look again without being woken.
+    /// Writes and syncs what is due. Returns when to look again without being woken.
     pub(crate) fn turn(&mut self, cells: &[Arc<Cell>]) -> Result<Option<Instant>, Fault> {
         for cell in cells {
             self.write_due(cell)?;
@@ -189,7 +189,7 @@ impl Flusher {
         Ok(())
     }
 
-    /// Writes what is frozen. How many removals that left in fjall.
+    /// Writes the frozen rows. Returns the number of tombstones written to fjall.
     fn write(&self, frozen: &Frozen) -> Result<u64, Fault> {
         let start = Instant::now();
         let removals = write::write(&self.db, &frozen.home, &frozen.rows)?;
@@ -237,7 +237,8 @@ impl Flusher {
         Ok(())
     }
 
-    /// When to look again without being woken; `None` when nothing is dirty and the reserve is full.
+    /// When to look again without being woken; `None` when nothing is dirty and the reserve is
+    /// full.
     fn deadline(&self, cells: &[Arc<Cell>]) -> Option<Instant> {
         let now = Instant::now();
         let again = |cell: &Arc<Cell>| cell.lock().look_again_at(now, &self.options);

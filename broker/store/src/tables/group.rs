@@ -227,8 +227,8 @@ impl GroupTables {
         Ok(())
     }
 
-    /// Takes over staged keyspaces and gives back those before. The flusher writes nothing to them
-    /// any more: what waits for room on the disk is dropped with them.
+    /// Switches to the staged keyspaces and returns the old ones. The flusher no longer writes to
+    /// the old ones; rows that wait for room on the disk are dropped.
     fn switch(&mut self, home: Home, mut at: Position, spilled: Spilled) -> Result<Home, Fault> {
         let state = self.cell.lock();
         let writing = |state: &State| state.in_flight.is_some() && !state.held;
@@ -301,7 +301,7 @@ impl GroupTables {
     }
 
     fn change_references(&mut self, payload: PayloadRef, change: i64) {
-        // Between two commits once is enough: the lock costs more than the rest.
+        // Sets `open` only once between two commits, since the lock costs more than the rest.
         if self.references.is_empty() {
             self.cell.lock().open = true;
         }
@@ -325,7 +325,7 @@ impl GroupTables {
         if let Some(slot) = state.active.get(&key).or_else(in_flight) {
             return Ok(slot.value().cloned());
         }
-        // Whatever the flusher writes from here on is of other keys: it was looked for in memory.
+        // The key is in no overlay, so the flusher cannot change it while the lock is released.
         drop(state);
         self.home.get(bytes).map_err(|fault| self.failed(fault))
     }
@@ -417,7 +417,7 @@ impl Drop for GroupTables {
         let writing =
             |state: &State| state.watch.is_some() || (state.in_flight.is_some() && !state.held);
         let mut state = self.cell.wait(state, writing);
-        // On a full disk that is all the same, and without an end.
+        // Drops rows that wait for room on a full disk: that wait might never end.
         state.in_flight = None;
         // After a fault the group stays taken: nobody may go on with it.
         if state.fault.is_none() {

@@ -111,8 +111,8 @@ impl TableHandle {
     }
 
     /// Gives room on the disk back: that of payloads outside the log when they take more than one
-    /// and a half times what lives and `slack_bytes`, and that of rows when a good part of what is
-    /// there are removals. fjall does it by itself only as more is written. Blocks, up to seconds;
+    /// and a half times what lives and `slack_bytes`, and that of rows when a good part of them are
+    /// tombstones. fjall does it by itself only as more is written. Blocks, up to seconds. Returns
     /// whether there was something to do.
     ///
     /// # Errors

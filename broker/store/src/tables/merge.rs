@@ -1,4 +1,4 @@
-//! Rows of memory and fjall as one.
+//! Merges the rows in memory with the rows in fjall.
 
 use std::cmp::Ordering;
 use std::iter::Peekable;
@@ -9,7 +9,7 @@ use millrace_model::tables::Row;
 use crate::tables::key::Key;
 use crate::tables::overlay::Slot;
 
-/// Two overlays as one: where both know a row, the newer one is right.
+/// Merges two overlays. If both have a key, the newer one wins.
 pub(crate) fn overlays<'a>(
     newer: impl Iterator<Item = (&'a Key, &'a Slot)>,
     older: impl Iterator<Item = (&'a Key, &'a Slot)>,
@@ -32,7 +32,7 @@ pub(crate) fn overlays<'a>(
     })
 }
 
-/// The first `limit` rows of `above` and `below`; what `above` knows of a row is right.
+/// The first `limit` rows of `above` and `below`; if both have a key, `above` wins.
 pub(crate) fn rows<'a>(
     above: impl Iterator<Item = (&'a Key, &'a Slot)>,
     below: impl Iterator<Item = Result<Row, Fault>>,
@@ -60,8 +60,8 @@ pub(crate) fn rows<'a>(
     Ok(found)
 }
 
-/// Takes the rows of `above` up to `key`, `limit` at most in all; whether `key` itself is among
-/// what it knows.
+/// Takes the rows of `above` up to `key`, `limit` at most in all; returns whether `above` has `key`
+/// itself.
 fn take_until<'a>(
     above: &mut Peekable<impl Iterator<Item = (&'a Key, &'a Slot)>>,
     key: &Key,

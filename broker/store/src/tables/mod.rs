@@ -10,8 +10,9 @@
 //! is replayed from there.
 //!
 //! # Pages
-//! Neighbours of a sequence are one row of fjall (`page`). Rows below are those that stand alone
-//! and those of pages, as one: only the flusher knows (`write`), and whoever reads fjall (`home`).
+//! Neighbouring rows of a sequence are stored as one row of fjall, a *page* (`page`). Only the code
+//! that writes fjall (`write`, `staging`) and reads it (`home`) knows of pages. All other code sees
+//! single rows.
 //!
 //! # Invariants
 //! 1. fjall holds the state of exactly one commit of each group: rows, reference counts and index

@@ -25,8 +25,8 @@ const STEP_BYTES: u64 = 1 << 20;
 
 /// A file that takes up room next to the tables. fjall never recovers from a full disk, so nothing
 /// is handed to it without room for it; when others have filled the disk, the reserve shrinks by
-/// what a flush needs. Receives and acks go on that way. It never shrinks by more, lest the log
-/// takes what is given up for a segment of payloads.
+/// what a flush needs. Receives and acks go on that way. It never shrinks by more, or the log would
+/// take the freed space for a new segment.
 pub(crate) struct Room {
     dir: PathBuf,
     reserve: File,
@@ -110,8 +110,8 @@ impl Room {
             return Ok(());
         }
         let all = fallocate(&self.reserve, FallocateFlags::empty(), 0, self.bytes_wanted);
-        // Somebody was faster, or the file system cannot do it: then there is no reserve, and
-        // flushes wait for room.
+        // If another writer took the space first, or the file system lacks `fallocate`, the reserve
+        // stays short.
         let filled = all.is_ok();
         self.bytes = if filled {
             self.bytes_wanted

@@ -20,9 +20,10 @@ use crate::tables::{payload, rows};
 /// the group is touched before [`GroupTables::install`](crate::tables::GroupTables::install);
 /// dropping it, or a crash, leaves no trace beyond the next start. All calls block.
 ///
-/// # Invariant A group has one staging at most, from its beginning until it is dropped or the
-/// tables have taken its keyspaces over: who completes one keeps it until then. So no two ever have
-/// the same keyspaces.
+/// # Invariant
+/// A group has one staging at most, from its beginning until it is dropped or the tables have taken
+/// its keyspaces over: the caller of `complete` keeps it until then. So no two ever have the same
+/// keyspaces.
 pub struct Staging {
     store: Arc<StoreInner>,
     cell: Weak<Cell>,
@@ -30,7 +31,7 @@ pub struct Staging {
     /// None when it was installed.
     home: Option<Home>,
     last_row: Vec<u8>,
-    /// The page that rows are still to come of.
+    /// The page that is being filled.
     packer: Packer,
     last_payload: Option<PayloadRef>,
     spilled: Spilled,

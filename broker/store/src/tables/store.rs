@@ -45,8 +45,8 @@ pub(crate) struct StoreInner {
 const JOURNALS_BYTES: u64 = 64 << 20;
 
 /// One for flushes alone and two that also compact. With one, a compaction would hold up flushes
-/// and so the flusher; with two, the one for flushes turns round without a pause while the other
-/// compacts: fjall 3.1 lets it put back what is to be compacted until somebody takes it.
+/// and so the flusher; with two, the flush worker busy-loops while the other one compacts, because
+/// fjall 3.1 makes it requeue compaction tasks until another worker takes them.
 const WORKERS: usize = 3;
 
 impl TableStore {
@@ -236,7 +236,8 @@ impl StoreInner {
         names.iter().filter_map(|name| generation(name)).collect()
     }
 
-    /// Makes both keyspaces of a generation. Whoever completes it writes its format.
+    /// Makes both keyspaces of a generation. The caller writes the format row when the generation
+    /// is complete.
     ///
     /// # Errors
     /// There are rows or payloads in them, which belong to somebody else; the disk refused.
@@ -324,7 +325,7 @@ const SEPARATED_BYTES_MIN: u32 = 128;
 /// Small enough that one file is rewritten in well under a second.
 const BLOB_FILE_BYTES: u64 = 16 << 20;
 
-/// What the tables of a group were found to be.
+/// The tables of a group, as loaded from disk.
 pub(crate) struct Loaded {
     pub(crate) home: Home,
     pub(crate) applied: u64,

@@ -22,7 +22,7 @@ impl Changed {
         self.0.notify_all();
     }
 
-    /// Waits while `busy`, for `max` at most; whether it came to an end.
+    /// Waits while `busy`, for `max` at most. The flag is false after a timeout.
     pub(crate) fn wait_while<'a>(
         &self,
         _: &'a Mutex<State>,
@@ -78,10 +78,9 @@ impl Desk {
     }
 }
 
-/// Does `work` on a thread of its own that runs behind others, as does every thread that starts
-/// there. Tables are written later than anybody waits for, and on a full machine what is flushed
-/// and compacted would take turns with requests. They fall behind no further than memory allows:
-/// then the group that fills it waits for them.
+/// Does `work` on a thread of lower priority, which the threads that it starts inherit. No request
+/// waits for tables to be written, so on a busy machine flushes and compactions should yield to
+/// requests. Memory bounds the lag: a group that fills its memory waits for the flusher.
 ///
 /// # Panics
 /// When `work` does.
@@ -98,11 +97,11 @@ pub(crate) fn behind_others<T: Send>(work: impl FnOnce() -> T + Send) -> io::Res
     })
 }
 
-/// Lets this thread, and those that it starts, come after others.
+/// Lowers the priority of this thread, and of the threads that it starts.
 fn run_behind_others() {
     /// Niceness is -20 to 19. Five steps are a third of the weight: on a machine that others keep
-    /// busy, a quarter of a core is left, which is what the tables of a broker take that is filled
-    /// as fast as it goes.
+    /// busy, a quarter of a core is left, which is what the tables need when the broker is filled
+    /// at full speed.
     const BEHIND_OTHERS: i32 = 5;
     if let Err(error) = rustix::process::nice(BEHIND_OTHERS) {
         tracing::debug!(%error, "tables are written at the priority of all threads");

@@ -13,13 +13,13 @@ use crate::tables::rows;
 struct Batch<'a> {
     home: &'a Home,
     batch: OwnedWriteBatch,
-    /// The page that changes are collected of.
+    /// The page whose changes are being collected.
     page: Option<PageKey>,
     changes: Vec<(u8, Option<&'a [u8]>)>,
     removals: u64,
 }
 
-/// Writes `overlay` as one unit; how many removals that left in fjall.
+/// Writes `overlay` atomically. Returns the number of tombstones written to fjall.
 pub(crate) fn write(db: &Database, home: &Home, overlay: &Overlay) -> Result<u64, Fault> {
     let batch = OwnedWriteBatch::with_capacity(db.clone(), overlay.len());
     let mut batch = Batch {
@@ -67,12 +67,12 @@ impl<'a> Batch<'a> {
         self.removals += 1;
     }
 
-    /// Writes the page that changes were collected of.
+    /// Writes the current page with its collected changes.
     fn end_page(&mut self) -> Result<(), Fault> {
         let Some(page) = self.page.take() else {
             return Ok(());
         };
-        // Where every row is known anew nothing has to be read.
+        // If every row of the page has changed, the old page need not be read.
         let old = if self.changes.len() < page::ROWS {
             let old = self.home.rows.get(page);
             old.map_err(fault("read a page of rows"))?

@@ -20,7 +20,7 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// The span elsewhere that is named; a context without a span when there is none.
+    /// The context of the remote span that the headers name; an empty context if they name none.
     pub(super) fn remote(&self) -> Context {
         match self.headers.is_empty() {
             true => Context::new(),

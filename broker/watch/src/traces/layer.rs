@@ -17,8 +17,8 @@ use super::fields::{Fields, Origin};
 /// The attribute that says how a request ended.
 const STATUS: &str = "http.response.status_code";
 
-/// Lets spans and links be that collectors hear of: those within a request only if the request is
-/// sampled. So the others cost hardly anything.
+/// Enables the spans and links that are meant for collectors. Within a request they are enabled
+/// only if the request is sampled, so other requests cost hardly anything.
 pub(super) struct Sampled;
 
 impl<S> Filter<S> for Sampled

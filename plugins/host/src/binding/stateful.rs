@@ -1,4 +1,4 @@
-//! Plugins that remember: one event after the other.
+//! Runs stateful plugins, one event at a time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,17 +17,17 @@ use crate::failure::Failure;
 use crate::instance::{Decision, writes_bytes};
 use crate::room::Room;
 
-/// About how many bytes of changes end a part of a migration.
+/// One step of a migration ends once its writes have this many bytes.
 const MIGRATED_BYTES_MAX: usize = 4 << 20;
 
 impl Binding {
-    /// Whether the plugin remembers.
+    /// Whether the plugin is of the world `stateful`.
     pub(crate) fn is_stateful(&self) -> bool {
         self.version.description.world == World::Stateful
     }
 
-    /// Runs a plugin that remembers, up to the first event on which it fails: those behind that one
-    /// are [`Decision::NoRoom`], since they would see what does not hold.
+    /// Runs a stateful plugin up to the first event on which it fails. Later events get
+    /// [`Decision::NoRoom`], since the state that they must see is not yet decided.
     ///
     /// # Errors
     /// As [`Binding::run`], and when the state has changed meanwhile.
@@ -119,8 +119,9 @@ impl Binding {
 }
 
 impl Binding {
-    /// Has the plugin make its state, which is `memory`, of what another version remembers: of all
-    /// keys, or of the first ones if much comes of them. The inner error is the plugin's failure.
+    /// Lets the plugin build its state, `memory`, from the state `old` of another version. Stops
+    /// before the last key if the writes reach `MIGRATED_BYTES_MAX`. The inner error is the
+    /// plugin's failure.
     ///
     /// # Errors
     /// As [`Binding::handle`].
@@ -167,7 +168,7 @@ impl Binding {
 }
 
 impl Verdict {
-    /// Of an event that the plugin has still to see.
+    /// The verdict for an event that the plugin has not handled yet.
     pub(crate) fn no_room() -> Self {
         verdict(Ok(Decision::NoRoom))
     }
@@ -184,7 +185,7 @@ fn first_part(old: &[Entry]) -> &[Entry] {
     &old[..count.max(1)]
 }
 
-/// A verdict that took nothing.
+/// A verdict that used no fuel and no time.
 fn verdict(said: Result<Decision, Failure>) -> Verdict {
     Verdict {
         said,

@@ -26,7 +26,7 @@ impl Datetime {
     }
 }
 
-/// Links `wasi:clocks/monotonic-clock`. Nobody waits: a time that is waited for has always come.
+/// Links `wasi:clocks/monotonic-clock`. Every timer is ready at once.
 pub(super) fn monotonic(interface: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     interface.func_wrap("now", |store: Store<'_>, ()| {
         Ok((store.data().now().0.saturating_mul(NS_PER_MS),))

@@ -11,8 +11,8 @@ use crate::guest::Guest;
 /// Bytes that a guest may write at once.
 const WRITE_BYTES_MAX: usize = 4096;
 
-/// What `wasi:io/streams` says when something goes wrong. Here nothing does, but that an input is
-/// at its end.
+/// What `wasi:io/streams` says when something goes wrong. The only error here is the end of an
+/// input.
 #[derive(ComponentType, Lower)]
 #[component(variant)]
 enum StreamError {

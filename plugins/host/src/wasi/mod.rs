@@ -65,7 +65,7 @@ pub(crate) fn linker(linker: &Linker<Guest>, component: &Component) -> Result<Li
         if is_offered(name) {
             link(&mut linker.instance(name)?, name)?;
         } else if name.starts_with("millrace:plugin/log@") && name != LOG {
-            // What is not linked under its very name traps from here on.
+            // Below, every import that is not linked under its exact name becomes a trap.
             linker.instance(name)?.func_wrap("write", Guest::log)?;
         }
     }

@@ -124,7 +124,7 @@ fn sum(total: &mut Value, more: Value) {
     }
 }
 
-/// Of what an event took, the larger figures hold for both parts.
+/// Merges the costs per event: keeps the larger of each pair of figures.
 fn raise(total: &mut Value, more: Value) {
     match (total, more) {
         (Value::Object(total), Value::Object(more)) => {

@@ -19,7 +19,7 @@ pub(crate) type Attributes = BTreeMap<String, Attribute>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Attribute {
-    /// `String`, `Number` or `Binary`; a name of the sender's may follow behind a dot.
+    /// `String`, `Number` or `Binary`, optionally followed by a dot and a custom type name.
     pub(crate) data_type: String,
     /// The value of a text or number.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -81,10 +81,10 @@ impl Attribute {
         self.data_type.split('.').next().unwrap_or("")
     }
 
-    /// Whether the value of a number is one.
+    /// False only for an attribute of type `Number` whose value is not a number.
     pub(crate) fn is_number_or_text(&self) -> bool {
         let value = self.string_value.as_deref().unwrap_or("").trim();
-        // What `f64` calls a number has words as well.
+        // `f64` also parses words such as `inf` and `NaN`.
         let is_digits = value
             .bytes()
             .all(|it| it.is_ascii_digit() || b"+-.eE".contains(&it));

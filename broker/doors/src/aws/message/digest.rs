@@ -9,8 +9,8 @@ pub(crate) fn md5(bytes: &[u8]) -> String {
     hex(&Md5::digest(bytes))
 }
 
-/// The MD5 digest of attributes; `None` when there is none. Each counts with its name, its type,
-/// one byte that tells text from bytes, and its value; before all but that byte stands their length.
+/// The MD5 digest of attributes; `None` when there are none. Each adds its name, its type, one byte
+/// that tells text from bytes, and its value. Name, type and value have a length prefix.
 pub(crate) fn of_attributes(attributes: &Attributes) -> Option<String> {
     if attributes.is_empty() {
         return None;

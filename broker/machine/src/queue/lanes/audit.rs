@@ -1,4 +1,4 @@
-//! What does not hold of lanes.
+//! Checks the invariants of lanes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

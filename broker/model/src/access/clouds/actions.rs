@@ -1,4 +1,4 @@
-//! What the actions of AWS and Tencent Cloud are here.
+//! Maps the actions of AWS and Tencent Cloud to the actions of the broker.
 
 /// Actions of the other service, each with the actions here that say the same. Names are compared
 /// without case, as both clouds do.
@@ -88,8 +88,8 @@ const ACTIONS: &[(&str, &[(&str, &str)])] = &[
     ),
 ];
 
-/// What `sqs:SendMessage`, `sqs:Get*` or `name/cmqqueue:SendMessage` is here; nothing for an action
-/// of another service.
+/// The broker's actions for `sqs:SendMessage`, `sqs:Get*` or `name/cmqqueue:SendMessage`; empty for
+/// an action of another service.
 pub(super) fn actions(text: &str) -> Vec<String> {
     let text = text.trim_start_matches("name/").to_lowercase();
     let (service, pattern) = text.split_once(':').unwrap_or(("*", &text));
@@ -103,8 +103,8 @@ pub(super) fn actions(text: &str) -> Vec<String> {
     named.map(|(_, ours)| (*ours).to_owned()).collect()
 }
 
-/// Whether a pattern with `*` and `?` stands for a text, both of plain letters. A `*` that took too
-/// little takes one letter more, and only the last one ever has to.
+/// Whether a glob pattern with `*` and `?` matches a text, byte by byte. On a mismatch only the
+/// last `*` backtracks.
 pub(super) fn is_like(pattern: &str, text: &str) -> bool {
     let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
     let (mut at, mut read, mut star) = (0, 0, None);

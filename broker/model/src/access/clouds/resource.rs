@@ -31,7 +31,8 @@ struct OfResource {
 enum Whom {
     /// Everybody.
     All,
-    /// The account as a whole. Whoever gives it a right leaves it to the policies of its users.
+    /// The own account as a whole. Allowing it something has no effect: the policies of its users
+    /// decide.
     Account,
     /// A user of the account.
     User(String),
@@ -46,25 +47,27 @@ enum Whom {
 struct Asked {
     /// Where a request comes from.
     from: Vec<IpNet>,
-    /// Topics for which SNS asks; then nobody else is meant.
+    /// The topics named by `aws:SourceArn`. If set, the statement applies to them alone.
     topics: Option<BTreeSet<String>>,
-    /// SNS must ask for this account: all its topics are meant if none is named.
+    /// Whether `aws:SourceAccount` is given. Without named topics, it means all topics of the
+    /// account.
     by_account: bool,
-    /// Something that never is so here.
+    /// Whether a condition can never hold, so that the statement is dropped.
     never: bool,
 }
 
-/// The policy of this queue or topic is read, in this account.
+/// Converts the policy of one queue or topic, which belongs to `account`.
 struct Reader<'a> {
     owner: &'a PolicyOwner,
     account: &'a str,
 }
 
 /// The statements that say the same as the `Policy` of a queue of SQS or a topic of SNS, which
-/// belongs to `account`. What is said of other services than SNS is left out: they are not here.
+/// belongs to `account`. Service principals other than SNS are left out: they never call the
+/// broker.
 ///
 /// # Errors
-/// What the broker has no equal for, by its name.
+/// A message that names the feature for which the broker has no equivalent.
 pub fn resource_statements(
     document: &Value,
     owner: &PolicyOwner,
@@ -157,7 +160,7 @@ impl Reader<'_> {
                 asked.from = networks(values)?;
                 continue;
             }
-            // Who makes a topic send here is not known when an event comes: nothing could be denied.
+            // Conditions on topics work only with `Allow`: deliveries are not checked for denials.
             let is_allowed = effect == Effect::Allow;
             let is_new = is_allowed && asked.topics.is_none();
             match (&*operator.to_lowercase(), &*key.to_lowercase()) {
@@ -184,7 +187,8 @@ impl Reader<'_> {
         Ok(asked)
     }
 
-    /// The topics among the sources of requests. Those of other accounts have these in front.
+    /// The topics among the sources of requests. A topic of another account gets the account as a
+    /// prefix.
     fn topics(&self, arns: &List<String>) -> Result<BTreeSet<String>, String> {
         if let Some(text) = arns.0.iter().find(|text| text.contains('?')) {
             return Err(format!(
@@ -218,7 +222,7 @@ impl Reader<'_> {
                     ("AWS", "*") => Some(Whom::All),
                     ("AWS", name) => self.of_account(name)?,
                     ("Service", "sns.amazonaws.com") => Some(Whom::Topics),
-                    // It never asks here.
+                    // Other services never call the broker.
                     ("Service", _) => None,
                     _ => return Err(no_equal(kind)),
                 });

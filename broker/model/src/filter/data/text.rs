@@ -1,12 +1,12 @@
-//! [`Text`]: JSON text that is known to be well-formed, read piece by piece. Of text that is not,
-//! it says nothing.
+//! [`Text`]: JSON text that is known to be well-formed, read piece by piece. The results for
+//! malformed text are unspecified.
 
 use std::borrow::Cow;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Visitor};
 
-/// The text from here on.
+/// The text that has not been read yet.
 pub(super) struct Text<'e>(&'e [u8]);
 
 /// A string with its quotes.
@@ -95,7 +95,7 @@ impl<'e> Text<'e> {
         }
     }
 
-    /// A word; none where nothing is taken, so that no text keeps a loop from its end.
+    /// Takes a word that is not empty. So a loop over malformed text always advances or ends.
     fn word_of_some_length(&mut self) -> Option<&'e str> {
         self.word().filter(|word| !word.is_empty())
     }
@@ -132,8 +132,8 @@ impl Visitor<'_> for LenientVisitor {
         f.write_str("a string")
     }
 
-    /// As bytes, `serde_json` writes half of a pair as UTF-8 would if it were a character: three
-    /// bytes, of which the first begins no character in this way.
+    /// `serde_json` encodes a lone surrogate as three bytes of invalid UTF-8 that begin with
+    /// `0xed`. Each such sequence becomes one U+FFFD.
     fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Lenient, E> {
         let mut text = String::with_capacity(bytes.len());
         for chunk in bytes.utf8_chunks() {

@@ -9,14 +9,14 @@ use crate::filter::number::Number;
 /// Longest piece of a text that is looked up. Longer ones are cut, which may only add candidates.
 const PIECE_BYTES_MAX: usize = 128;
 
-/// Bytes of a text that are folded to find its beginning without regard to case: folding leaves at
-/// least a third of them.
+/// How many bytes of a text are case-folded for a lookup. Folding shrinks a text to a third at
+/// most, so the result covers the longest piece.
 const FOLDED_BYTES_MAX: usize = 4 * PIECE_BYTES_MAX;
 
 /// What a value must have for a condition to take it.
 #[derive(Debug, PartialEq, Hash)]
 pub(super) enum Clue<'a> {
-    /// Nothing more than to be there.
+    /// Any value.
     Value,
     Null,
     Boolean(bool),
@@ -31,7 +31,7 @@ pub(super) enum Shape {
     Whole,
     Prefix(usize),
     Suffix(usize),
-    /// The whole text, folded, as is the next one.
+    /// The whole text, case-folded. `FoldedPrefix` is a prefix of the folded text.
     FoldedWhole,
     FoldedPrefix(usize),
 }

@@ -12,7 +12,7 @@ pub(super) struct KeyTree {
     nodes: Vec<Node>,
 }
 
-/// The end of the words that lead to it.
+/// A node of the trie. It stands for the pattern words on the path from the root.
 #[derive(Debug, Default)]
 struct Node {
     literals: BTreeMap<Box<str>, usize>,
@@ -88,7 +88,7 @@ impl KeyTree {
         }
     }
 
-    /// Adds a node, and those that `#` leads to from there without a word.
+    /// Adds `node` to `reached`, and the nodes that follow it by a `#` that matches no word.
     fn reach(&self, node: usize, reached: &mut Vec<usize>) {
         let many = |node: &usize| self.nodes[*node].many;
         reached.extend(std::iter::successors(Some(node), many));

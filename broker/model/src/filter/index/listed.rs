@@ -1,4 +1,4 @@
-//! [`Listed`]: filters by what an event must have for them to take it.
+//! [`Listed`]: an inverted index from properties of events to the filters that need them.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -19,13 +19,13 @@ impl Listed {
         self.always.push(filter);
     }
 
-    /// Lists a filter under `marks`, of which every event that the filter takes has one.
+    /// Lists a filter under `marks`. Every event that the filter takes must have one of them.
     pub(super) fn add(&mut self, filter: usize, marks: impl IntoIterator<Item = u64>) {
         let marked = marks.into_iter().map(|mark| (mark, filter));
         self.marked.extend(marked);
     }
 
-    /// Puts all in order, once every filter is added.
+    /// Sorts the lists, once every filter is added.
     pub(super) fn sort(&mut self) {
         self.always.sort_unstable();
         self.marked.sort_unstable();

@@ -63,8 +63,8 @@ impl Index {
         }
     }
 
-    /// Numbers of the filters that may take the event, in order: all others do not. `values` is
-    /// what the filters name of the event, asked for only if one of them looks at it.
+    /// Numbers of the filters that may take the event, in order: all others do not. `values` reads
+    /// the event's values, and is called only if a filter needs them.
     ///
     /// # Panics
     /// When `values` was read for other filters.

@@ -97,8 +97,8 @@ impl Policies {
     }
 }
 
-/// Marks of which every event has one for which the test holds; none when the test may hold for an
-/// event without a value.
+/// The marks of a test: an event that passes the test has at least one of them. `None` if an event
+/// without a value can pass.
 fn marks(test: &Test) -> Option<Vec<u64>> {
     let clues = test.conditions.iter().map(Clue::of);
     clues
