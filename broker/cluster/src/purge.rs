@@ -1,6 +1,7 @@
 //! The log is purged by bytes, not by entries.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
@@ -23,12 +24,23 @@ const BUILD_PATIENCE: Duration = Duration::from_secs(60);
 /// The time between two checks whether the snapshot is built.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
+/// The time between two checks whether old entries of the group keep segments of the shared log.
+const OLD_EVERY: Duration = Duration::from_secs(5);
+
 /// Takes a snapshot and purges the log behind it whenever `bytes` of bodies were applied since the
-/// last one.
+/// last one, or the group has entries that lie as far back in the log of the node.
 pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
     let mut applied = group.view().applied_bytes.subscribe();
     let mut next = bytes;
-    while applied.wait_for(|applied| *applied >= next).await.is_ok() {
+    loop {
+        let enough = applied.wait_for(|applied| *applied >= next);
+        let waited = tokio::time::timeout(OLD_EVERY, enough).await;
+        match waited.map(|enough| enough.is_ok()) {
+            Ok(true) => {}
+            Ok(false) => return,
+            Err(_) if has_old_entries(&group, bytes) => {}
+            Err(_) => continue,
+        }
         next = *applied.borrow() + bytes;
         if let Err(fatal) = snapshot_and_purge(&group).await {
             tracing::error!(group = %group.id(), %fatal, "no snapshot can be taken");
@@ -37,13 +49,21 @@ pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
     }
 }
 
+/// Whether applied entries of the group lie more than `bytes` before the part of the log that
+/// stays. All groups share the log, so one entry of a quiet group keeps a whole segment; and the
+/// count of applied bytes begins again at each start.
+fn has_old_entries(group: &Group, bytes: u64) -> bool {
+    let applied = group.view().applied.load(Ordering::Acquire);
+    let purged = group.log().purged().map_or(0, |purged| purged.index);
+    let kept = if has_others(group) { KEEP_BYTES } else { 0 };
+    let old = || group.log().before_last_bytes(bytes.saturating_add(kept));
+    applied > purged && old().is_some_and(|old| old > purged)
+}
+
 async fn snapshot_and_purge(
     group: &Group,
 ) -> Result<(), openraft::errors::Fatal<crate::types::TypeConfig>> {
-    let wanted = group
-        .view()
-        .applied
-        .load(std::sync::atomic::Ordering::Acquire);
+    let wanted = group.view().applied.load(Ordering::Acquire);
     group.raft().trigger().snapshot().await?;
     let built = async {
         loop {
@@ -71,16 +91,16 @@ fn snapshot_index(group: &Group) -> Option<u64> {
     Some(snapshot)
 }
 
+/// Whether the group has other members than this node.
+fn has_others(group: &Group) -> bool {
+    let metrics = group.raft().metrics();
+    let metrics = metrics.borrow_watched();
+    metrics.membership_config.membership().nodes().count() > 1
+}
+
 /// The last entry that may go, of those up to `snapshot`.
 fn upto(group: &Group, snapshot: u64) -> Option<u64> {
-    let metrics = group.raft().metrics();
-    let members = metrics
-        .borrow_watched()
-        .membership_config
-        .membership()
-        .nodes()
-        .count();
-    if members <= 1 {
+    if !has_others(group) {
         return Some(snapshot);
     }
     let before = group.log().before_last_bytes(KEEP_BYTES)?;

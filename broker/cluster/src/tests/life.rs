@@ -291,6 +291,30 @@ async fn the_log_is_purged_and_its_segments_are_used_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn few_entries_of_a_quiet_group_keep_no_segments() {
+    let dir = TempDir::new().unwrap();
+    let mut options = options(&dir);
+    options.snapshot_bytes = 2 << 20;
+    let cluster = Cluster::start(options).await.unwrap();
+    // Each segment gets entries of the catalog.
+    for round in 0..40 {
+        let orders = queue(&cluster, &format!("q{round}"), QueueConfig::default()).await;
+        send(&cluster, orders, vec![vec![b'x'; 400_000].into()]).await;
+        let messages = receive(&cluster, orders, 10, Duration::from_secs(5)).await;
+        ack(&cluster, orders, &messages).await;
+    }
+    let recycled = || cluster.node.log().metrics().read().segments_recycled;
+    for _ in 0..400 {
+        if recycled() > 10 {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert!(recycled() > 10, "{} of 16 given back", recycled());
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_whose_agreement_has_ended_is_noticed() {
     let dir = TempDir::new().unwrap();
     let cluster = Cluster::start(options(&dir)).await.unwrap();
