@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::frame::{self, BODY_BYTES_MAX, Frame, HELLO_BYTES_MAX, Kind, Outgoing, Parts};
 use crate::guard::{Encryption, Guard, Halves, Secured};
@@ -27,7 +27,8 @@ const FRAMES_WAITING_MAX: usize = 256;
 /// Most frames that are written together.
 const FRAMES_AT_ONCE: usize = 64;
 
-/// How often an idle connection asks whether the peer is there.
+/// How often a connection asks whether the peer is there. A busy connection asks too: its requests
+/// may be long polls, whose answers come late.
 const PING_EVERY: Duration = Duration::from_millis(500);
 
 /// A peer from which nothing came for so long is taken for gone, and the connection is closed.
@@ -409,12 +410,18 @@ async fn write_all<W: AsyncWrite + Unpin>(
 ) -> io::Result<()> {
     let mut frames = Vec::with_capacity(FRAMES_AT_ONCE);
     let mut parts = Parts::default();
+    let mut pings = tokio::time::interval_at(Instant::now() + PING_EVERY, PING_EVERY);
+    pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let next = outgoing.recv_many(&mut frames, FRAMES_AT_ONCE);
-        match tokio::time::timeout(PING_EVERY, next).await {
-            Ok(0) => return Ok(()),
-            Ok(_) => frames.drain(..).for_each(|frame| parts.push(frame)),
-            Err(_) => parts.push(Outgoing::new(Kind::Ping, 0, Bytes::new())),
+        tokio::select! {
+            biased;
+            _ = pings.tick() => parts.push(Outgoing::new(Kind::Ping, 0, Bytes::new())),
+            count = outgoing.recv_many(&mut frames, FRAMES_AT_ONCE) => {
+                if count == 0 {
+                    return Ok(());
+                }
+                frames.drain(..).for_each(|frame| parts.push(frame));
+            }
         }
         loop {
             match parts.write_some(&mut writer).await? {
@@ -424,5 +431,28 @@ async fn write_all<W: AsyncWrite + Unpin>(
             }
         }
         writer.flush().await?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_that_sends_all_the_time_still_pings() {
+        let (writer, mut reader) = tokio::io::duplex(1 << 16);
+        let (frames, outgoing) = mpsc::channel(1);
+        let (start, ms) = (Instant::now(), AtomicU64::new(0));
+        tokio::spawn(async move { write_all(writer, outgoing, &LastHeard { start, ms }).await });
+        for id in 0..20 {
+            let poll = Outgoing::new(Kind::Request(0), id, Bytes::new());
+            assert!(frames.send(poll).await.is_ok());
+            let frame = frame::read(&mut reader, BODY_BYTES_MAX).await;
+            if frame.unwrap().unwrap().kind == Kind::Ping {
+                return;
+            }
+            tokio::time::sleep(SILENCE_MAX / 20).await;
+        }
+        panic!("no ping before the peer counts as silent");
     }
 }
