@@ -49,8 +49,9 @@ where
     F: Future<Output = Result<T, Unavailable>>,
 {
     let mut patience = None;
+    let mut last_asked = None;
     loop {
-        let leader = group.leader();
+        let (leader, began) = (group.leader(), last_asked.map(|_| Instant::now()));
         let result = match leader.place() {
             Ok(place) => attempt(place).await,
             Err(unavailable) => Err(unavailable),
@@ -59,6 +60,11 @@ where
             return result;
         }
         let now = Instant::now();
+        // A new leader has held a long poll for a while, and lost it: the search begins again.
+        let is_new = last_asked.replace(leader) != Some(leader);
+        if is_new && began.is_some_and(|began| now > began + LEADER_MAX) {
+            patience = None;
+        }
         let until = *patience.get_or_insert(now + LEADER_MAX);
         if now >= until.min(deadline) {
             return Err(no_leader(node));

@@ -357,6 +357,23 @@ async fn leadership_is_handed_over_and_long_polls_go_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_poll_outlasts_several_changes_of_the_leader() {
+    let rig = Rig::formed(3).await;
+    let node = rig.follower();
+    let orders = queue(&node, "orders", QueueConfig::default()).await;
+    let polling = async move { receive(&node, orders, 1, Duration::from_secs(30)).await };
+    let polling = tokio::spawn(polling);
+    for _ in 0..2 {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        rig.running[&rig.leader()].hand_over().await;
+        rig.settle().await;
+    }
+    send_at_last(&rig.follower(), orders, "one").await;
+    assert_eq!(events(&polling.await.unwrap()), [b"one"]);
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_added_catches_up_votes_and_is_removed() {
     let mut rig = Rig::formed(3).await;
     let orders = queue(&rig.follower(), "orders", QueueConfig::default()).await;
