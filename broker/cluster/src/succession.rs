@@ -57,10 +57,8 @@ pub(crate) async fn follow(group: Arc<Group>, peers: Arc<Peers>, waiters: Arc<Wa
         if group.leadership().set(now) {
             tracing::info!(group = %group.id(), leader = %now, term = seen.vote.leader_id().term, "leadership");
             waiters.wake_all();
-            if now == Leader::Here {
-                members::take_over(&group);
-            }
             if matches!(now, Leader::Here | Leader::Alone) {
+                members::take_over(&group);
                 let standing = &peers.standing;
                 members::correct_address(&group, standing.founding.list.get(&standing.own.node));
             }

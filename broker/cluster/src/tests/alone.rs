@@ -10,7 +10,9 @@ use tempfile::TempDir;
 
 use super::life::{events, queue, receive, send};
 use super::rig::{Rig, free_address};
+use crate::group::Group;
 use crate::leadership::Leader;
+use crate::types::Member;
 use crate::{Cluster, ClusterOptions};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -59,6 +61,35 @@ async fn a_node_that_was_alone_is_given_a_list_and_joined_by_another() {
     }
     rig.settle().await;
     rig.assert_equal().await;
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_learner_gets_its_vote_although_the_only_voter_restarts() {
+    let mut rig = Rig::new(2);
+    let address = rig.members.remove(&2).unwrap();
+    let first = rig.start(1).await;
+    rig.settle().await;
+    rig.members.insert(2, address.clone());
+    let incarnation = rig.start(2).await.node.standing().own.incarnation;
+    // The first step of an addition alone, as if the second had not come before the restart.
+    for group in first.node.groups() {
+        let learner = Member {
+            address: address.clone(),
+            incarnation,
+        };
+        group.raft().add_learner(2, learner, false).await.unwrap();
+    }
+    drop(first);
+    rig.kill(1).await;
+    let mut options = rig.options(1);
+    options.members.clear();
+    let first = Arc::new(Cluster::start(options).await.unwrap());
+    rig.running.insert(1, Arc::clone(&first));
+    let has_two_voters = |group: &Arc<Group>| group.raft().voter_ids().count() == 2;
+    rig.wait("votes", || first.node.groups().all(has_two_voters))
+        .await;
+    drop(first);
     rig.stop().await;
 }
 
