@@ -38,7 +38,8 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
             }
         };
         let before = kept(&group);
-        if let Err(unavailable) = give_way(&group, lacking).await {
+        let all = node.data().iter().map(|group| kept(group)).sum();
+        if let Err(unavailable) = give_way(&group, share(lacking, before, all)).await {
             tracing::debug!(group = %group.id(), %unavailable, "topics did not give way");
         }
         let dropped = before.saturating_sub(kept(&group));
@@ -50,6 +51,13 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
 /// Bytes of events that the topics of the group keep.
 fn kept(group: &Group) -> u64 {
     group.view().kept_bytes.load(Ordering::Relaxed)
+}
+
+/// The part of `lacking` bytes that a group drops, if it keeps `own` of `all` kept bytes. All
+/// groups share the disk and look at it at the same time, so none drops all that is lacking.
+fn share(lacking: u64, own: u64, all: u64) -> u64 {
+    let share = (u128::from(lacking) * u128::from(own)).div_ceil(u128::from(all.max(own).max(1)));
+    u64::try_from(share).unwrap_or(lacking)
 }
 
 /// Bytes that the fullest disk of the group lacks. Members that do not answer do not count: they
@@ -81,4 +89,18 @@ async fn give_way(group: &Group, bytes: u64) -> Result<(), Unavailable> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::share;
+
+    #[test]
+    fn groups_together_drop_the_bytes_that_are_lacking() {
+        let kept = [6 << 30, 2 << 30, 0];
+        let shares = kept.map(|own| share(400 << 20, own, 8 << 30));
+        assert_eq!(shares, [300 << 20, 100 << 20, 0]);
+        assert_eq!(share(400, 1, 1), 400);
+        assert_eq!(share(1, 1, u64::MAX), 1);
+    }
 }
