@@ -86,12 +86,14 @@ pub(crate) fn sources(topology: &Topology, queue: &Name) -> Vec<Name> {
 }
 
 /// Topics and names of the subscriptions that keep a queue, if all of them lead to it alone and no
-/// schedule needs the queue.
+/// schedule or notifier needs the queue.
 pub(crate) fn leading_only_to(topology: &Topology, queue: &Name) -> Option<Vec<(Name, Name)>> {
     let is_it = |to: DestinationRef<'_>| to == DestinationRef::Queue(queue);
     let mut schedules = topology.schedules.values();
     let has_schedule = schedules.any(|it| is_it(it.settings.config.to.as_ref()));
-    if has_schedule {
+    let notifiers = topology.notifiers.values();
+    let mut notified = notifiers.filter_map(|it| it.settings.config.inside());
+    if has_schedule || notified.any(|to| is_it(to.as_ref())) {
         return None;
     }
     let mut found = Vec::new();

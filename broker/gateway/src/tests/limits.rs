@@ -182,6 +182,21 @@ async fn an_idle_queue_that_takes_dead_letters_keeps_its_subscription() {
     following.abort();
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_idle_queue_that_a_notifier_names_keeps_its_subscription() {
+    let door = Door::new().with_orders().await;
+    let queue = json!({"idle_seconds": 60});
+    door.put("/v1/queues/work", &queue).await.expect(200);
+    let notifier = json!({"queue": "work"});
+    door.put("/v1/notifiers/log", &notifier).await.expect(201);
+    let following = tokio::spawn(door.gateway.service().clone().follow_idle_queues());
+    pass(&door, 70).await;
+    door.get("/v1/queues/work").await.expect(200);
+    let path = "/v1/topics/orders/subscriptions/all";
+    door.get(path).await.expect(200);
+    following.abort();
+}
+
 /// Lets so many seconds pass, for the broker's clock and for its timers.
 async fn pass(door: &Door, seconds: u64) {
     for _ in 0..seconds {
