@@ -51,8 +51,14 @@ impl Service {
 
     async fn detach(&self, principal: Principal, name: &Name) -> Result<(), Denied> {
         let topology = self.fresh().await?;
+        // Checked before the first change: a queue that stays must keep getting events.
+        let Some(subscriptions) = leading_only_to(&topology, name) else {
+            return Ok(());
+        };
+        self.may_detach(principal, &topology, name, &subscriptions)
+            .await?;
         let any = Precondition::default();
-        for (topic, subscription) in leading_only_to(&topology, name).unwrap_or_default() {
+        for (topic, subscription) in subscriptions {
             self.delete_subscription(principal, topic, subscription, &any)
                 .await?;
         }
@@ -68,6 +74,30 @@ impl Service {
             };
             self.put_queue(principal, source, config, &unchanged)
                 .await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses whoever lacks a right for one of the steps of `detach`.
+    async fn may_detach(
+        &self,
+        principal: Principal,
+        topology: &Topology,
+        name: &Name,
+        subscriptions: &[(Name, Name)],
+    ) -> Result<(), Denied> {
+        for (topic, subscription) in subscriptions {
+            let resource = Resource::Subscription(topic.as_str(), subscription.as_str());
+            self.authorize(principal, Action::Delete, resource).await?;
+        }
+        for source in sources(topology, name) {
+            self.authorize(principal, Action::Put, Resource::Queue(source.as_str()))
+                .await?;
+            let queue = catalog::queue(topology, source.as_str())?;
+            if queue.settings.config.push.is_some() {
+                self.authorize(principal, Action::Receive, Resource::Queue(source.as_str()))
+                    .await?;
+            }
         }
         Ok(())
     }

@@ -69,5 +69,6 @@ mod traces;
 mod transactions;
 mod trials;
 mod unseen;
+mod used_queues;
 mod users;
 mod whole;

@@ -1,0 +1,62 @@
+//! `DeleteQueue` of SQS, for a queue that something leads to.
+
+use millrace_tests::{Answer, Broker, Client};
+use serde_json::json;
+
+use crate::scene::{queue, queue_with, subscribe, topic};
+
+/// A queue `dead` that takes the dead letters of `work` and the events of a topic.
+fn scene() -> (Broker, Client) {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "dead");
+    let config = json!({"dead_letter": {"queue": "dead", "max_receives": 1}});
+    queue_with(&client, "work", &config);
+    topic(&client, "orders");
+    subscribe(&client, "orders", "all", &json!({"to": {"queue": "dead"}}));
+    (broker, client)
+}
+
+/// Asks to delete `dead`, as a new user who may take these actions.
+fn delete(client: &Client, actions: &[&str]) -> Answer {
+    let policy = json!({"statements": [{"actions": actions, "resources": ["*"]}]});
+    client.put("/v1/policies/own", &policy).expect(201);
+    let user = json!({"policies": ["own"]});
+    client.put("/v1/users/ann", &user).expect(201);
+    let key = client.post("/v1/users/ann/keys", &json!({}));
+    let key = key.with(201).json();
+    let bearer = format!("Bearer {}", key["token"].as_str().expect("a token"));
+    let headers = [
+        ("authorization", bearer.as_str()),
+        ("x-amz-target", "AmazonSQS.DeleteQueue"),
+        ("content-type", "application/x-amz-json-1.0"),
+    ];
+    client.send("POST", "/", &headers, br#"{"QueueUrl": "dead"}"#)
+}
+
+#[track_caller]
+fn assert_unchanged(client: &Client) {
+    let work = client.get("/v1/queues/work").with(200).text();
+    assert!(work.contains(r#""queue":"dead""#), "{work}");
+    let path = "/v1/topics/orders/subscriptions/all";
+    client.get(path).expect(200);
+}
+
+#[test]
+fn a_deletion_that_a_schedule_prevents_changes_nothing() {
+    let (_broker, client) = scene();
+    let schedule = json!({"every_seconds": 3600, "to": {"queue": "dead"}, "event": {"type": "t"}});
+    client.put("/v1/schedules/hourly", &schedule).expect(201);
+    let told = delete(&client, &["*"]).with(400).text();
+    assert!(told.contains("is used by"), "{told}");
+    assert_unchanged(&client);
+}
+
+#[test]
+fn a_deletion_that_lacks_a_right_changes_nothing() {
+    let (_broker, client) = scene();
+    let told = delete(&client, &["queue:delete", "subscription:delete"]);
+    let told = told.with(403).text();
+    assert!(told.contains("queue:put"), "{told}");
+    assert_unchanged(&client);
+}
