@@ -19,7 +19,7 @@ use crate::event::Taken;
 use crate::rates::Limited;
 use crate::{Denied, Incoming, Options, Permit, Principal, Refused, Service, catalog};
 
-pub(crate) use commit::{routed, wait};
+pub(crate) use commit::{late, routed, wait};
 pub(crate) use fate::{deduplication, fates, refused, results};
 
 /// The result of one event.

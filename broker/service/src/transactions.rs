@@ -22,7 +22,7 @@ use serde_json::value::RawValue;
 use crate::access::{Action, Resource};
 use crate::event::{Recognition, Taken};
 use crate::kept::id_crc;
-use crate::publish::routed;
+use crate::publish::{late, routed};
 use crate::{
     Denied, EventResult, Incoming, Options, PeekRequest, Principal, Service, across, catalog,
 };
@@ -232,7 +232,9 @@ impl Service {
         match &message.to {
             Destination::Queue(name) => {
                 let queue = catalog::queue(topology, name.as_str())?;
-                let taken = checked(topology, &message.to, Incoming::new(event))?;
+                let incoming = Incoming::new(event).in_time(queue, (self.clock().now(), None));
+                let incoming = incoming.map_err(|refused| refused.denied)?;
+                let taken = checked(topology, &message.to, incoming)?;
                 Ok(to_queue(topology, queue, taken))
             }
             Destination::Topic(name) => {
@@ -280,6 +282,9 @@ impl Service {
             .ok_or_else(|| Denied::bug("an event has a plan"))?;
         if let Some(rejection) = plan.rejection {
             return Err(rejection.into());
+        }
+        if let Some(denied) = late(topology, &plan, options.delay_ms_at(self.clock().now())) {
+            return Err(denied);
         }
         let (since, mut payloads) = (plan.since, vec![taken.stored]);
         let event = routed(plan, (options, id_crc), &mut payloads);

@@ -228,3 +228,19 @@ fn a_forged_transaction_can_do_no_more_than_a_real_one() {
     let keyless = forged("line", 1);
     end(&client, keyless, "commit").refused(422, "missing_partition_key");
 }
+
+#[test]
+fn a_commit_refuses_an_event_that_its_queue_would_drop_before_it_is_due() {
+    let (_broker, client) = scene();
+    queue_with(&client, "brief", &json!({"retention_seconds": 60}));
+    let brief = json!({"to": {"queue": "brief"}});
+    subscribe(&client, "orders", "brief", &brief);
+    let mut late = event(&json!(1));
+    late["deliverat"] = json!("2099-01-01T00:00:00Z");
+    for to in [json!({"queue": "brief"}), json!({"topic": "orders"})] {
+        let body = json!({"messages": [{"to": to, "event": late}]});
+        let prepared = client.post("/v1/queues/tx/transactions", &body);
+        let id = prepared.with(201).json()["id"].as_u64().expect("a number");
+        end(&client, id, "commit").refused(422, "out_of_range");
+    }
+}

@@ -216,7 +216,7 @@ impl Publishing<'_> {
 type Asked = (EventOptions, [u8; 4]);
 
 /// Why an event with this delay cannot go to all queues of its plan.
-fn late(topology: &Topology, plan: &Plan, delay_ms: Option<u64>) -> Option<Denied> {
+pub(crate) fn late(topology: &Topology, plan: &Plan, delay_ms: Option<u64>) -> Option<Denied> {
     delay_ms?;
     let queues = plan.deliveries.iter();
     let mut queues = queues.filter_map(|delivery| topology.queue(delivery.queue));
