@@ -188,3 +188,22 @@ fn several_destinations_without_a_plugin_all_get_the_event() {
     assert_eq!(drain(&client, "a"), [json!(7)]);
     assert_eq!(drain(&client, "b"), [json!(7)]);
 }
+
+/// Behind such a reference nothing would limit the work of a check.
+#[test]
+fn a_reference_leads_to_subschemas_alone() {
+    let broker = Broker::start();
+    let client = broker.client();
+    let hidden = json!({"$dynamicRef": "#/$defs/default"});
+    let put = |to: &str| {
+        let schema = json!({
+            "$ref": to, "$defs": {"default": {}}, "default": hidden, "own": {"$defs": hidden},
+        });
+        client.put("/v1/topics/orders", &json!({ "schema": schema }))
+    };
+    for to in ["#/default", "#/%64efault", "#/own/$defs"] {
+        let problem = put(to).refused(422, "invalid_schema");
+        assert_eq!(problem["pointer"], "/schema/$ref", "{to}");
+    }
+    put("#/$defs/default").expect(201);
+}

@@ -7,7 +7,7 @@ use jsonschema::uri::EncodedString;
 use millrace_model::{Problem, problem};
 use serde_json::{Map, Value};
 
-use super::{INVALID, find};
+use super::{DATA_KEYWORDS, INVALID, MAPS, find};
 
 /// The deepest nesting of subschemas during a check. A stack has room for twice as many.
 const DEPTH_MAX: usize = 500;
@@ -53,8 +53,26 @@ fn unknown(keywords: &Map<String, Value>, pointer: &str) -> Option<Problem> {
     }
     let to = text(keywords, "$ref")?;
     let detail = "must lead to a place in the same schema, as in `#/$defs/name`";
-    let is_known = to == "#" || to.starts_with("#/");
-    (!is_known).then(|| invalid(pointer, "$ref", detail))
+    if to != "#" && !to.starts_with("#/") {
+        return Some(invalid(pointer, "$ref", detail));
+    }
+    let detail = "must lead to a subschema: not into `const`, `default`, `enum` or `examples`, and \
+                  not to all of `$defs` or `properties`";
+    let is_checked = place(to).is_some_and(|place| is_subschema(&place));
+    (!is_checked).then(|| invalid(pointer, "$ref", detail))
+}
+
+/// Whether `find` reads the object at this JSON pointer as a subschema. Any other object could hide
+/// the references and ids that [`check`] refuses.
+fn is_subschema(place: &str) -> bool {
+    let mut is_map = false;
+    for name in place.split('/').skip(1) {
+        if !is_map && DATA_KEYWORDS.contains(&name) {
+            return false;
+        }
+        is_map = !is_map && MAPS.contains(&name);
+    }
+    !is_map
 }
 
 /// Finds an id or `$schema` in a subschema: it would change how references below it resolve.
@@ -188,9 +206,14 @@ fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
 
 /// The subschema that a reference leads to.
 fn target<'s>(schema: &'s Value, reference: &Value) -> Option<&'s Value> {
-    let pointer = reference.as_str()?.strip_prefix('#')?;
-    match EncodedString::new(pointer) {
-        Some(encoded) => schema.pointer(&encoded.decode().to_string_lossy()),
-        None => schema.pointer(pointer),
-    }
+    schema.pointer(&place(reference.as_str()?)?)
+}
+
+/// The JSON pointer of a reference into the same schema.
+fn place(reference: &str) -> Option<String> {
+    let pointer = reference.strip_prefix('#')?;
+    Some(match EncodedString::new(pointer) {
+        Some(encoded) => encoded.decode().to_string_lossy().into_owned(),
+        None => pointer.to_owned(),
+    })
 }
