@@ -185,7 +185,9 @@ impl Service {
             config,
             expect,
         };
-        let put = self.put_rights::<Collaborator>(principal, command).await?;
+        let put = self.put::<Collaborator>(principal, command).await?;
+        // A new entry can withdraw rights too: those that the policy of a queue or topic gives.
+        self.outlast_old_rights().await;
         Ok(Put {
             thing: shown(&put.thing),
             is_new: put.is_new,

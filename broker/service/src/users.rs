@@ -9,7 +9,7 @@ mod tests;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use millrace_model::access::{Deed, PolicyConfig, shipped};
+use millrace_model::access::{Deed, Effect, PolicyConfig, shipped};
 use millrace_model::catalog::{Named, Policy, SharedMap, User};
 use millrace_model::command::CatalogCommand;
 use millrace_model::id::KeyId;
@@ -286,18 +286,21 @@ impl Service {
         Denied::check(config.problems())?;
         let present = version(&self.fresh().await?.policies, &name);
         let expect = precondition.expect(present)?;
-        self.put_rights(
-            principal,
-            CatalogCommand::PutPolicy {
-                name,
-                config,
-                expect,
-            },
-        )
-        .await
+        let denies = config.statements.iter().any(|it| it.effect == Effect::Deny);
+        let command = CatalogCommand::PutPolicy {
+            name,
+            config,
+            expect,
+        };
+        let put = self.put_rights::<Policy>(principal, command).await?;
+        // Subjects of identity providers can have a policy before the catalog has it.
+        if put.is_new && denies {
+            self.outlast_old_rights().await;
+        }
+        Ok(put)
     }
 
-    /// Deletes a policy that no user has.
+    /// Deletes a policy that no user has. No node honours the policy once this returns.
     ///
     /// # Errors
     /// `forbidden`, `policy_not_found`, `in_use`, `already_exists` for a policy that every broker
@@ -313,8 +316,8 @@ impl Service {
         check_own(&name)?;
         let present = version(&self.fresh().await?.policies, &name);
         let expect = precondition.expect(present)?;
-        // No user has the policy, so nobody loses a right.
-        self.delete(principal, CatalogCommand::DeletePolicy { name, expect })
+        // No user has the policy, but subjects of identity providers may have it.
+        self.delete_rights(principal, CatalogCommand::DeletePolicy { name, expect })
             .await
     }
 

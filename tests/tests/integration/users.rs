@@ -191,6 +191,35 @@ fn what_was_withdrawn_counts_on_no_node_after_the_answer() {
     }
 }
 
+/// A node that is cut off goes by its copy of the rights for 3 seconds.
+#[test]
+fn changes_that_can_shut_out_others_than_users_wait_for_all_nodes() {
+    let mut cluster = Cluster::start(3);
+    let client = cluster.node(1).client();
+    let policy = |effect: &str| {
+        let statement = json!({"effect": effect, "actions": ["*"], "resources": ["*"]});
+        json!({ "statements": [statement] })
+    };
+    client.put("/v1/policies/old", &policy("allow")).expect(201);
+    let account = "/v1/accounts/123456789012";
+    client.put(account, &json!({})).expect(201);
+    let (guest, denying) = ("/v1/collaborators/123456789012:ann", policy("deny"));
+    let disabled = json!({"disabled": true});
+    std::thread::scope(|scope| {
+        scope.spawn(|| waits(201, || client.put(guest, &disabled)));
+        scope.spawn(|| waits(201, || client.put("/v1/policies/new", &denying)));
+        scope.spawn(|| waits(204, || client.delete("/v1/policies/old")));
+    });
+}
+
+/// The change is answered with this status, and not before old rights have ended.
+#[track_caller]
+fn waits(status: u16, change: impl FnOnce() -> Answer) {
+    let began = Instant::now();
+    change().expect(status);
+    assert!(began.elapsed() >= Duration::from_secs(3), "too early");
+}
+
 #[test]
 fn changes_are_saved_elsewhere_and_whoever_edits_them_is_found() {
     let broker = Broker::start();
