@@ -146,9 +146,12 @@ impl MessageStream {
                 () = left() => return Ok(None),
             }
         }
+        // The wait for room was silent too.
+        let seconds = until.saturating_duration_since(Instant::now()).as_secs();
+        let seconds = u32::try_from(seconds).unwrap_or(SILENT_SECONDS_MAX);
         match self.room() {
             0 => Ok(Some(Received::default())),
-            _ => Ok(Some(self.receive(SILENT_SECONDS_MAX, left).await?)),
+            _ => Ok(Some(self.receive(seconds, left).await?)),
         }
     }
 

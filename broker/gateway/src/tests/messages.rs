@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
+use millrace_service::{Principal, StreamRequest};
 use serde_json::{Value, json};
 
 use super::rig::Door;
@@ -43,6 +44,32 @@ async fn a_stream_acks_a_message_only_after_it_was_handed_out() {
     drop(body);
     let shown = door.get("/v1/queues/work").await.expect(200).json();
     assert_eq!(shown["counters"]["leased"], 1, "{shown}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_ack_does_not_prolong_the_silence_of_a_stream() {
+    let door = Door::new().with_orders().await;
+    sent(&door, 1).await;
+    let request = StreamRequest {
+        in_flight_max: 1,
+        visibility_seconds: None,
+        acks: false,
+    };
+    let service = door.gateway.service();
+    let stream = service.stream(Principal::BROKER, "work", request).await;
+    let mut stream = stream.expect("a stream");
+    let first = stream.next(std::future::pending).await.expect("no error");
+    let receipt = first.expect("a message").messages[0].lease.receipt;
+    let ack = async {
+        tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+        let body = json!({"receipts": [receipt.to_string()]});
+        let acked = door.post("/v1/queues/work/ack", &body).await;
+        assert_eq!(acked.expect(200).json()["acked"], 1);
+    };
+    let began = tokio::time::Instant::now();
+    let (next, ()) = tokio::join!(stream.next(std::future::pending), ack);
+    assert!(next.is_ok_and(|next| next.is_some()));
+    assert!(began.elapsed().as_secs() <= 15, "{:?}", began.elapsed());
 }
 
 #[tokio::test]
