@@ -255,7 +255,8 @@ impl Pushed {
 
     /// Posts messages, and sends them on to be settled. If the endpoint refuses a batch, one of its
     /// messages may be the reason: then each is posted alone, as long as there is time. In a FIFO
-    /// queue, those behind a refused one with their key wait for the next attempt.
+    /// queue, those behind a refused one with their key wait for the next attempt, unless the
+    /// refused one becomes a dead letter.
     async fn post(&self, parcel: Parcel, done: &mpsc::Sender<Done>) {
         let until = Instant::now() + self.timeout();
         let notary = self.keys.get().and_then(|keys| keys.notary.as_ref());
@@ -280,10 +281,12 @@ impl Pushed {
                 } = batch(vec![message.clone()]);
                 own = Some(self.try_once(headers, &messages, body).await);
             }
-            if own != Some(Verdict::Taken) {
+            let settling = self.settling(&message.lease, own.as_ref().unwrap_or(&verdict));
+            // The messages behind a dead letter have used up their attempts with the dead letter,
+            // so this is their only chance to be posted alone.
+            if own != Some(Verdict::Taken) && !matches!(settling, Settling::Reject(_)) {
                 held_keys.extend(key);
             }
-            let settling = self.settling(&message.lease, own.as_ref().unwrap_or(&verdict));
             let receipt = message.lease.receipt;
             // The settler outlives all senders.
             let _ = done.send(Done { receipt, settling }).await;

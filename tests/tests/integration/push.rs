@@ -1,5 +1,7 @@
 //! Queues that post their messages to an endpoint.
 
+mod fifo;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Write as _};
 use std::process::Command;
