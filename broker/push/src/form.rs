@@ -204,6 +204,15 @@ mod tests {
     }
 
     #[test]
+    fn endpoints_of_cmq_get_the_name_of_the_topic_without_its_account() {
+        let messages = vec![message(&event(&json!({"data": 1})))];
+        let whole = parcels(messages, &push("cmq"), "123456789012:orders.hook");
+        let body: Value = serde_json::from_slice(&whole[0].body).expect("JSON");
+        assert_eq!(body["topicName"], "orders");
+        assert_eq!(body["subscriptionName"], "hook");
+    }
+
+    #[test]
     fn other_forms_have_the_events_as_they_were_stored() {
         let events = [
             event(&json!({"data": 1})),

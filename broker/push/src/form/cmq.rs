@@ -1,8 +1,8 @@
 //! Requests as Tencent CMQ makes them (<https://cloud.tencent.com/document/product/406/7413>).
 
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, USER_AGENT};
-use millrace_model::Event;
 use millrace_model::ledger::Message;
+use millrace_model::{Account, Event};
 use serde_json::json;
 
 use super::{Parcel, structured};
@@ -16,6 +16,8 @@ pub(super) fn whole(message: Message, queue: &str) -> Parcel {
     let Ok(event) = Event::from_json(message.event.clone()) else {
         return structured(message);
     };
+    // The endpoint knows the topic by the name that the topic has in its account.
+    let (_, queue) = Account::split(queue);
     let (topic, subscription) = queue.rsplit_once('.').unwrap_or((queue, ""));
     let body = json!({
         "TopicOwner": 0,
