@@ -7,7 +7,7 @@
 mod alone;
 mod form;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -194,8 +194,9 @@ impl Shared {
     /// Tells a notifier all that it has to hear, in order, until nothing is left.
     async fn tell_all(&self, (notifier, of): &Task) {
         let mut pause = PAUSE_MIN;
-        // Records that were delivered or given up, which the catalog may not have noted yet.
-        let mut told = BTreeSet::new();
+        // Records that were delivered, or given up with a reason. The catalog may not have noted
+        // them yet.
+        let mut told = BTreeMap::new();
         loop {
             let untold = self.service.untold().into_iter();
             let own = untold.filter(|(name, record)| name == notifier && trial(record) == *of);
@@ -217,12 +218,12 @@ impl Shared {
         &self,
         notifier: &Name,
         records: &[Arc<Record>],
-        told: &mut BTreeSet<u64>,
+        told: &mut BTreeMap<u64, Option<String>>,
     ) -> bool {
         let mut is_done = true;
         for record in records {
             let mut failure = None;
-            if !told.contains(&record.number)
+            if !told.contains_key(&record.number)
                 && let Err(failed) = self.tell(notifier, record).await
             {
                 let age = self.service.clock().now().since(record.at);
@@ -239,12 +240,12 @@ impl Shared {
                 }
                 failure = Some(failed.reason);
             }
-            self.count(if failure.is_some() {
-                "given_up"
-            } else {
-                "told"
+            // If the catalog was not reached the first time, the first outcome still holds.
+            let failure = told.entry(record.number).or_insert_with(|| {
+                self.count(failure.as_ref().map_or("told", |_| "given_up"));
+                failure
             });
-            told.insert(record.number);
+            let failure = failure.clone();
             let ended = self.service.end_telling(record.number, notifier, failure);
             is_done &= ended.await.is_ok();
         }
