@@ -1,6 +1,6 @@
 //! Takes the samples, saves them, and answers who asks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -118,7 +118,7 @@ impl Watcher {
         past.end(at);
     }
 
-    /// Looks at the figures of every thing.
+    /// Looks at the figures of every thing, once.
     fn each(&self, mut look: impl FnMut(Thing, &[u64])) {
         let mut told = BTreeMap::new();
         self.told.each(|thing, figures| match thing {
@@ -127,10 +127,19 @@ impl Watcher {
             Thing::Queue(_) | Thing::Topic(_) => drop(told.insert(thing, figures.to_vec())),
             _ => look(thing, figures),
         });
+        // Two groups have a queue for a moment while the queue moves.
+        let mut seen = BTreeSet::new();
         for board in &self.boards {
-            board.each(|thing, figures| match told.get(&thing) {
-                Some(more) => look(thing, &together(figures, more)),
-                None => look(thing, figures),
+            board.each(|thing, figures| {
+                if let Thing::Queue(id) = thing
+                    && !seen.insert(id)
+                {
+                    return;
+                }
+                match told.get(&thing) {
+                    Some(more) => look(thing, &together(figures, more)),
+                    None => look(thing, figures),
+                }
             });
         }
     }
@@ -296,6 +305,29 @@ mod tests {
         let all = watcher.now(Thing::Topics);
         let all = all.and_then(|figures| TopicFigures::read(&figures));
         assert_eq!(all, Some(whole.with(of_nodes)));
+    }
+
+    #[test]
+    fn a_queue_that_moves_counts_once_among_all_queues() {
+        let state = QueueState {
+            ready: 3,
+            ..QueueState::default()
+        };
+        let figures = QueueFigures {
+            state,
+            ..QueueFigures::default()
+        };
+        let boards = vec![Arc::new(Board::default()), Arc::new(Board::default())];
+        for board in &boards {
+            BoardWriter::new(Arc::clone(board)).write(Thing::Queue(QueueId(1)), Some(&figures));
+        }
+        let folder = tempfile::tempdir().expect("a folder");
+        let watcher = Watcher::open(folder.path(), 1 << 20, boards, Arc::default());
+        watcher.sample(1_800_000_000);
+        for all in [watcher.now(Thing::Queues), watcher.last(Thing::Queues)] {
+            let all = all.and_then(|all| QueueFigures::read(&all));
+            assert_eq!(all.map(|all| all.state.ready), Some(3));
+        }
     }
 
     #[test]
