@@ -146,11 +146,13 @@ impl EventArgs {
 
     fn guess_content_type(&self, data: &[u8]) -> String {
         let name = self.file().and_then(Path::to_str).unwrap_or("");
+        // The parser does not check the UTF-8 of strings that it skips.
+        let text = std::str::from_utf8(data).ok();
         let guess = if name.ends_with(".cloudevent.json") {
             "application/cloudevents+json"
-        } else if serde_json::from_slice::<IgnoredAny>(data).is_ok() {
+        } else if text.is_some_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok()) {
             "application/json"
-        } else if std::str::from_utf8(data).is_ok() {
+        } else if text.is_some() {
             self.warn_of_broken_json(data);
             "text/plain; charset=utf-8"
         } else {
@@ -243,6 +245,13 @@ mod tests {
         ] {
             assert_eq!(headers(&[data]), [format!("content-type: {content_type}")]);
         }
+    }
+
+    #[test]
+    fn data_that_is_not_utf8_goes_out_as_bytes() {
+        let line = Line::try_parse_from(["x", "@latin.json"]).expect("a right command line");
+        let guess = line.event.guess_content_type(b"{\"a\":\"\xff\"}");
+        assert_eq!(guess, "application/octet-stream");
     }
 
     #[test]

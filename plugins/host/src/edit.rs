@@ -97,7 +97,10 @@ fn data_of(event: &Event, data: Bytes) -> Result<Data, Failure> {
         return Err(too_large(data.len()));
     }
     let is_deep = depth::is_deeper(&data, DATA_LEVELS_MAX);
-    let is_json = || !is_deep && serde_json::from_slice::<serde::de::IgnoredAny>(&data).is_ok();
+    // The parser does not check the UTF-8 of strings that it skips.
+    let text = std::str::from_utf8(&data).ok();
+    let is_parsed = |text: &str| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
+    let is_json = || !is_deep && text.is_some_and(is_parsed);
     match event.content_type.as_deref() {
         Some(media_type) if media_type::is_json(media_type) => {
             if is_json() {
@@ -108,7 +111,7 @@ fn data_of(event: &Event, data: Bytes) -> Result<Data, Failure> {
             )))
         }
         None if is_json() => Ok(Data::Json(data)),
-        Some(_) if std::str::from_utf8(&data).is_ok() => Ok(Data::Text(data)),
+        Some(_) if text.is_some() => Ok(Data::Text(data)),
         _ => Ok(Data::Binary(data)),
     }
 }
@@ -285,6 +288,16 @@ mod tests {
         assert!(matches!(form(None, deep.as_bytes()), Ok(Data::Binary(_))));
         assert!(matches!(form(None, b"[1]"), Ok(Data::Json(_))));
         assert!(matches!(form(None, b"[1"), Ok(Data::Binary(_))));
+    }
+
+    #[test]
+    fn data_that_is_not_utf8_is_not_json() {
+        let latin = || Payload::Replaced(b"{\"a\":\"\xff\"}".to_vec());
+        let failure = edited(&event(), output(latin(), &[]), None).unwrap_err();
+        assert_eq!(failure.code, "plugin_contract");
+        let untyped = output(latin(), &[("datacontenttype", None)]);
+        let untyped = edited(&event(), untyped, None).unwrap();
+        assert!(matches!(untyped.data, Data::Binary(_)));
     }
 
     #[test]
