@@ -44,6 +44,9 @@ pub(crate) fn edited(event: &Event, output: Output, id: Option<String>) -> Resul
     }
     if let Payload::Replaced(data) = output.payload {
         edited.data = data_of(&edited, data.into())?;
+    } else if edited.content_type != event.content_type && !matches!(event.data, Data::None) {
+        // The stored form follows the media type, so the old form would be read as other bytes.
+        edited.data = data_of(&edited, event.data.bytes())?;
     }
     check(&edited)?;
     Ok(edited)
@@ -298,6 +301,26 @@ mod tests {
         let untyped = output(latin(), &[("datacontenttype", None)]);
         let untyped = edited(&event(), untyped, None).unwrap();
         assert!(matches!(untyped.data, Data::Binary(_)));
+    }
+
+    #[test]
+    fn the_same_data_takes_the_form_of_a_new_media_type() {
+        let retyped = |event: &Event, media_type: &str| {
+            let edits = [("datacontenttype", Some(media_type))];
+            edited(event, output(Payload::Same, &edits), None)
+        };
+        let text = retyped(&event(), "text/plain").unwrap();
+        assert_eq!(json(&text)["data"], r#"{"n":1}"#);
+        let back = retyped(&text, "application/json").unwrap();
+        assert_eq!(json(&back)["data"], serde_json::json!({"n": 1}));
+        let with = |data| Event {
+            data,
+            ..text.clone()
+        };
+        let words = retyped(&with(Data::Text("words".into())), "application/json");
+        assert_eq!(words.unwrap_err().code, "plugin_contract");
+        let empty = retyped(&with(Data::None), "application/json").unwrap();
+        assert!(matches!(empty.data, Data::None));
     }
 
     #[test]
