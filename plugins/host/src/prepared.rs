@@ -24,6 +24,9 @@ struct Known {
     stored: Option<BTreeSet<String>>,
     /// Digests of stored versions that cannot be compiled here: nobody waits for them.
     failed: BTreeSet<String>,
+    /// Digests of unbound versions that were compiled ahead, or found on disk. If the folder evicts
+    /// such a version, it is compiled on demand: compiling ahead again would evict the next one.
+    precompiled: BTreeSet<String>,
 }
 
 /// Stored versions by digest.
@@ -84,21 +87,41 @@ impl Prepared {
             .is_some_and(|stored| stored.contains(digest))
     }
 
-    /// Compiles the first of these versions that is not on disk. Returns whether there may be more.
+    /// Compiles the first of these versions that was never on disk. Returns whether there may be
+    /// more.
     async fn bring_one(
         &self,
         compiler: &Arc<Compiler>,
         versions: impl Iterator<Item = &Arc<PluginVersion>>,
     ) -> bool {
+        // All versions are looked at first, because the compilation may evict some of them.
+        let mut first = None;
         for version in versions {
-            if !self.known().failed.contains(&version.digest)
-                && !compiler.is_on_disk(&version.digest)
-            {
-                self.bring(compiler, version, false).await;
-                return true;
+            if self.is_missing(compiler, &version.digest) {
+                first = first.or(Some(version));
             }
         }
-        false
+        let Some(version) = first else {
+            return false;
+        };
+        if self.bring(compiler, version, false).await {
+            self.known().precompiled.insert(version.digest.clone());
+        }
+        true
+    }
+
+    /// Whether a version that is not bound is still to be compiled. Notes a version that is on
+    /// disk.
+    fn is_missing(&self, compiler: &Compiler, digest: &str) -> bool {
+        let mut known = self.known();
+        if known.failed.contains(digest) || known.precompiled.contains(digest) {
+            return false;
+        }
+        let is_on_disk = compiler.is_on_disk(digest);
+        if is_on_disk {
+            known.precompiled.insert(digest.to_owned());
+        }
+        !is_on_disk
     }
 
     /// Prepares one version. Returns whether nothing is left to do for it.
@@ -131,6 +154,7 @@ impl Prepared {
         let before = {
             let mut known = self.known();
             known.failed.retain(|digest| stored.contains(digest));
+            known.precompiled.retain(|digest| stored.contains(digest));
             known.stored.replace(stored.clone())
         };
         match before {

@@ -306,6 +306,21 @@ async fn the_folder_is_bounded_and_bound_versions_stay() {
 }
 
 #[tokio::test]
+async fn compiling_ahead_ends_although_the_folder_cannot_hold_all_versions() {
+    let mut world = World::new();
+    for number in 0..3 {
+        world.push(&format!("p{number}"), variant(number)).await;
+    }
+    world.limits.cache_bytes_max = fs::metadata(&files(&world)[0]).unwrap().len() * 5 / 2;
+    fs::remove_file(&files(&world)[0]).unwrap();
+    world.restart();
+    assert!(world.host.prepare(&world.topology, true).await);
+    assert!(!world.host.prepare(&world.topology, true).await);
+    assert_eq!(files(&world).len(), 2);
+    assert_eq!(world.compiled_and_loaded().0, 1);
+}
+
+#[tokio::test]
 async fn an_upload_that_is_no_plugin_leaves_no_file() {
     let world = World::new();
     let refused = world.host.inspect(fixture("trap_in_describe").into()).await;
