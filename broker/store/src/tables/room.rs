@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use millrace_model::Fault;
 use rustix::fs::FallocateFlags;
+use rustix::io::Errno;
 
 use crate::disk::{File, OpenOptions, fallocate, statvfs};
 
@@ -109,18 +110,15 @@ impl Room {
         if lacking == 0 || self.free()? < lacking + 3 * SPARE_BYTES {
             return Ok(());
         }
-        let all = fallocate(&self.reserve, FallocateFlags::empty(), 0, self.bytes_wanted);
-        // If another writer took the space first, or the file system lacks `fallocate`, the reserve
-        // stays short.
-        let filled = all.is_ok();
-        self.bytes = if filled {
-            self.bytes_wanted
-        } else {
-            self.bytes
-        };
-        if !filled {
-            let failed = |error| Fault::new("keep the reserve of tables", error);
-            self.reserve.set_len(self.bytes).map_err(failed)?;
+        match fallocate(&self.reserve, FallocateFlags::empty(), 0, self.bytes_wanted) {
+            Ok(()) => self.bytes = self.bytes_wanted,
+            // The file system cannot keep a reserve, so none is wanted: flushes wait for room.
+            Err(Errno::OPNOTSUPP) => (self.bytes_wanted, self.bytes_max) = (self.bytes, self.bytes),
+            // Another writer took the space first: the reserve stays short.
+            Err(_) => {
+                let failed = |error| Fault::new("keep the reserve of tables", error);
+                self.reserve.set_len(self.bytes).map_err(failed)?;
+            }
         }
         Ok(())
     }
@@ -138,4 +136,28 @@ pub(crate) fn is_there(dir: &Path, bytes: usize) -> Result<bool, Fault> {
 fn free(dir: &Path) -> Result<u64, Fault> {
     let stat = statvfs(dir).map_err(|error| Fault::new("ask for room for tables", error))?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+#[cfg(test)]
+#[cfg(not(simulation))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_system_without_fallocate_does_not_count_as_full() {
+        // The files of `/proc` answer `fallocate` with EOPNOTSUPP. Nothing is written to the file.
+        let reserve = OpenOptions::new().write(true).open("/proc/self/comm");
+        let mut room = Room {
+            dir: std::env::temp_dir(),
+            reserve: reserve.expect("a file of this process"),
+            bytes: 0,
+            bytes_wanted: STEP_BYTES,
+            bytes_max: 2 * STEP_BYTES,
+            written: 0,
+        };
+        room.refill().expect("no fault");
+        assert!(!room.is_short());
+        assert!(room.make(1, || 2 * LITTLE_BYTES).expect("no fault"));
+        assert!(!room.is_short(), "tables that have grown want no reserve");
+    }
 }
