@@ -13,6 +13,9 @@ const CODE_BYTES_MAX: usize = 64;
 /// Longest detail of a failure, in bytes.
 pub(crate) const DETAIL_BYTES_MAX: usize = 1024;
 
+/// The code of a [`Failure`]: a queue that may be missing is missing.
+pub(crate) const QUEUE_GONE: &str = "queue_gone";
+
 /// Why a plugin failed, with a stable code. The codes of the host begin with `plugin_`; a plugin
 /// may use its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,9 +82,11 @@ pub(crate) fn problem(pointer: String, own: &str, detail: &str) -> Problem {
     Problem::new(pointer, code(own), cut(detail, DETAIL_BYTES_MAX))
 }
 
-/// The code that a plugin gives; `rejected` if the code is invalid.
+/// The code that a plugin gives; `rejected` if the code is invalid. [`QUEUE_GONE`] is invalid too,
+/// because the host drops an event with this code, whatever `on_failure` says.
 fn code(text: &str) -> &str {
     let is_code = text.len() <= CODE_BYTES_MAX
+        && text != QUEUE_GONE
         && text.starts_with(|first: char| first.is_ascii_lowercase())
         && text
             .bytes()
@@ -167,5 +172,20 @@ impl CallError {
             }
             None => failed("plugin_contract", text),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plugin_cannot_give_the_code_that_drops_an_event() {
+        let reason = contract::Reason {
+            code: QUEUE_GONE.to_owned(),
+            detail: String::new(),
+        };
+        let failure = Failure::of_plugin(contract::Failure::Reject(reason));
+        assert_eq!(failure.code, "rejected");
     }
 }

@@ -15,12 +15,12 @@ use crate::binding::Verdict;
 use crate::contract::Output;
 use crate::draft::Traveller;
 use crate::edit;
-use crate::failure::Failure;
+use crate::failure::{Failure, QUEUE_GONE};
 use crate::instance::Decision;
 use crate::planner::{Here, Planner};
 use crate::ready_route::Ready;
 use crate::sight::Sight;
-use crate::targets::{QUEUE_GONE, Target};
+use crate::targets::Target;
 
 /// An output that is known to be good.
 struct Prepared<'r> {

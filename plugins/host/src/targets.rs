@@ -6,10 +6,7 @@ use millrace_model::name::Name;
 use millrace_model::subscription::{DESTINATION_DEFAULT, DestinationRef};
 use millrace_model::{QueueKind, SubscriptionConfig, limit};
 
-use crate::failure::Failure;
-
-/// The code of a [`Failure`]: a queue that may be missing is missing.
-pub(crate) const QUEUE_GONE: &str = "queue_gone";
+use crate::failure::{Failure, QUEUE_GONE};
 
 /// Where a delivery goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
