@@ -38,7 +38,7 @@ fn leaves(attribute: MessageAttribute) -> Vec<Leaf<'static>> {
     }
     let leaf = match attribute.base_kind() {
         "String" => Some(Leaf::Text(Cow::Owned(attribute.value))),
-        "Number" => Number::read(&attribute.value).map(|it| Leaf::Number(it.into_owned())),
+        "Number" => Number::read_loosely(&attribute.value).map(|it| Leaf::Number(it.into_owned())),
         _ => None,
     };
     leaf.into_iter().collect()
@@ -96,6 +96,19 @@ mod tests {
         );
         let bytes = ("Store-Id", "Binary", "AAE=");
         assert!(!takes(&json!({"Store-Id": [{"exists": true}]}), &[bytes]));
+    }
+
+    #[test]
+    fn a_number_counts_in_every_form_that_sqs_and_sns_take() {
+        let is = |text: &str, wanted| takes(&json!({"n": [wanted]}), &[("n", "Number", text)]);
+        for text in ["07", "+7", "7.", " 7 ", ".7e1", "+0070.E-1"] {
+            assert!(is(text, json!(7)), "{text:?}");
+        }
+        assert!(is("-.5", json!(-0.5)));
+        assert!(is("00", json!(0)));
+        for text in [".", "+", "+-7", "e1", "7.7.7", "nan"] {
+            assert!(!is(text, json!({"exists": true})), "{text:?}");
+        }
     }
 
     #[test]

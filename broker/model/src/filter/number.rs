@@ -25,10 +25,7 @@ impl<'a> Number<'a> {
             Some(text) => (true, text),
             None => (false, text),
         };
-        let (mantissa, exponent) = match text.find(['e', 'E']) {
-            Some(at) => (&text[..at], read_exponent(&text[at + 1..])?),
-            None => (text, 0),
-        };
+        let (mantissa, exponent) = split_exponent(text)?;
         let (whole, fraction) = match mantissa.split_once('.') {
             Some((_, "")) => return None,
             Some(parts) => parts,
@@ -39,6 +36,28 @@ impl<'a> Number<'a> {
             return None;
         }
         Some(Self::new(is_negative, (whole, fraction), exponent))
+    }
+
+    /// Parses a number as SQS and SNS take it in an attribute: also `07`, `+7`, `7.` and `.5`, and
+    /// with white space around.
+    pub(super) fn read_loosely(text: &'a str) -> Option<Self> {
+        let text = text.trim();
+        let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+        let (mantissa, exponent) = split_exponent(unsigned)?;
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        if (whole.is_empty() && fraction.is_empty()) || !are_digits(whole) || !are_digits(fraction)
+        {
+            return None;
+        }
+        let whole = match whole.trim_start_matches('0') {
+            "" => "0",
+            whole => whole,
+        };
+        Some(Self::new(
+            text.starts_with('-'),
+            (whole, fraction),
+            exponent,
+        ))
     }
 
     fn new(is_negative: bool, (whole, fraction): (&'a str, &'a str), exponent: i64) -> Self {
@@ -90,6 +109,14 @@ fn length(text: &str) -> i64 {
 
 fn are_digits(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// The text before the exponent, and the exponent: 0 if there is none.
+fn split_exponent(text: &str) -> Option<(&str, i64)> {
+    match text.split_once(['e', 'E']) {
+        Some((mantissa, exponent)) => Some((mantissa, read_exponent(exponent)?)),
+        None => Some((text, 0)),
+    }
 }
 
 fn read_exponent(text: &str) -> Option<i64> {
