@@ -1,6 +1,5 @@
 //! JSON request bodies, and JSON answers.
 
-mod exact;
 mod read_only;
 mod words;
 
@@ -8,7 +7,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, ETAG};
 use http::{HeaderValue, StatusCode};
 use millrace_model::event::media_type;
-use millrace_model::{Name, Problem, Revision, limit, problem};
+use millrace_model::{Name, Problem, Revision, exact, limit, problem};
 use millrace_service::{Charge, Denied};
 use serde::Serialize;
 use serde::de::{Deserialize, DeserializeOwned, IgnoredAny};

@@ -20,6 +20,7 @@ pub mod digest;
 pub mod document;
 mod encoding;
 pub mod event;
+pub mod exact;
 pub mod fault;
 pub mod filter;
 pub mod finding;

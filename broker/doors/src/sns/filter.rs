@@ -3,6 +3,7 @@
 //! The filters of the broker allow more than SNS does. So this module checks policies against the
 //! limits of SNS, and refuses them with the error messages of SNS.
 
+use millrace_model::exact;
 use millrace_model::filter::{FilterConfig, Scope};
 use serde_json::{Map, Value, json};
 
@@ -40,12 +41,16 @@ const STEPS: f64 = 100_000.0;
 ///
 /// # Errors
 /// A message that says why the policy is invalid.
-pub(super) fn filter(policy: &str, scope: &str) -> Result<Option<FilterConfig>, String> {
+pub(super) fn filter(text: &str, scope: &str) -> Result<Option<FilterConfig>, String> {
     let policy: Value =
-        serde_json::from_str(policy).map_err(|error| format!("failed to parse JSON. {error}"))?;
+        serde_json::from_str(text).map_err(|error| format!("failed to parse JSON. {error}"))?;
     let Value::Object(members) = policy else {
         return Err("Filter is not an object".to_owned());
     };
+    if let Some(problem) = exact::problem(text.as_bytes()) {
+        let place = problem.pointer.trim_start_matches('/');
+        return Err(format!("{place} {}", problem.detail));
+    }
     if members.is_empty() {
         return Ok(None);
     }
@@ -319,6 +324,13 @@ mod tests {
         assert!(filter(&policy(5).to_string(), ATTRIBUTES).is_ok());
         let why = refused(&policy(6), ATTRIBUTES);
         assert_eq!(why, "Filter policy is too complex");
+    }
+
+    #[test]
+    fn a_number_that_would_be_rounded_is_refused() {
+        let why = filter(r#"{"id": [123456789012345678901]}"#, ATTRIBUTES).expect_err("too long");
+        assert!(why.starts_with("id/0 must be a number that"), "{why}");
+        assert!(filter(r#"{"id": [12345678901234567890]}"#, ATTRIBUTES).is_ok());
     }
 
     #[test]

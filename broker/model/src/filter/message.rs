@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::event::Event;
 use crate::event::message::MessageAttribute;
@@ -30,11 +30,15 @@ pub(super) fn read(names: &[Box<str>], event: &Event) -> Vec<Found<'static>> {
 /// The values of an attribute. A binary attribute has none for filters.
 fn leaves(attribute: MessageAttribute) -> Vec<Leaf<'static>> {
     if attribute.kind == ARRAY {
-        return match serde_json::from_str(&attribute.value) {
-            Ok(Value::Array(items)) => items.iter().filter_map(leaf).collect(),
-            Ok(value) => leaf(&value).into_iter().collect(),
-            Err(_) => Vec::new(),
-        };
+        // The items stay text, so that no number is rounded to a double.
+        let text = attribute.value.as_str();
+        let items: Result<Vec<&RawValue>, _> = serde_json::from_str(text)
+            .or_else(|_| serde_json::from_str::<&RawValue>(text).map(|one| vec![one]));
+        return items
+            .unwrap_or_default()
+            .into_iter()
+            .filter_map(leaf)
+            .collect();
     }
     let leaf = match attribute.base_kind() {
         "String" => Some(Leaf::Text(Cow::Owned(attribute.value))),
@@ -44,15 +48,17 @@ fn leaves(attribute: MessageAttribute) -> Vec<Leaf<'static>> {
     leaf.into_iter().collect()
 }
 
-fn leaf(value: &Value) -> Option<Leaf<'static>> {
-    match value {
-        Value::Null => Some(Leaf::Null),
-        Value::Bool(value) => Some(Leaf::Boolean(*value)),
-        Value::Number(number) => {
-            Number::read(&number.to_string()).map(|it| Leaf::Number(it.into_owned()))
+/// The value of an item of an array. An array or an object has none.
+fn leaf(item: &RawValue) -> Option<Leaf<'static>> {
+    match item.get() {
+        "null" => Some(Leaf::Null),
+        "true" => Some(Leaf::Boolean(true)),
+        "false" => Some(Leaf::Boolean(false)),
+        text if text.starts_with('"') => {
+            let text: String = serde_json::from_str(text).ok()?;
+            Some(Leaf::Text(Cow::Owned(text)))
         }
-        Value::String(text) => Some(Leaf::Text(Cow::Owned(text.clone()))),
-        Value::Array(_) | Value::Object(_) => None,
+        other => Number::read(other).map(|it| Leaf::Number(it.into_owned())),
     }
 }
 
@@ -109,6 +115,13 @@ mod tests {
         for text in [".", "+", "+-7", "e1", "7.7.7", "nan"] {
             assert!(!is(text, json!({"exists": true})), "{text:?}");
         }
+    }
+
+    #[test]
+    fn numbers_in_an_array_are_not_rounded() {
+        let ids = ("ids", "String.Array", "[ 100000000000000000001 ]");
+        assert!(takes(&json!({"ids": [{"numeric": [">", 1e20]}]}), &[ids]));
+        assert!(!takes(&json!({"ids": [1e20]}), &[ids]));
     }
 
     #[test]

@@ -5,15 +5,17 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::{Problem, problem};
 use serde_json::value::RawValue;
+
+use crate::problem::{self, Problem};
 
 /// Digits that tell each double from all others: past them a number is meant to be more exact than
 /// that.
 const DOUBLE_DIGITS: usize = 17;
 
 /// The first number that would change; `text` is JSON.
-pub(super) fn problem(text: &[u8]) -> Option<Problem> {
+#[must_use]
+pub fn problem(text: &[u8]) -> Option<Problem> {
     let text = std::str::from_utf8(text).ok()?;
     if numbers(text).all(is_kept) {
         return None;
