@@ -138,8 +138,8 @@ fn free(dir: &Path) -> Result<u64, Fault> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-#[cfg(test)]
 #[cfg(not(simulation))]
+#[cfg(test)]
 mod tests {
     use super::*;
 
