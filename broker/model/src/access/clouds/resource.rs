@@ -47,13 +47,20 @@ enum Whom {
 struct Asked {
     /// Where a request comes from.
     from: Vec<IpNet>,
-    /// The topics named by `aws:SourceArn`. If set, the statement applies to them alone.
+    /// The topics that `aws:SourceArn` and `aws:SourceAccount` leave. If set, the statement applies
+    /// to them alone.
     topics: Option<BTreeSet<String>>,
-    /// Whether `aws:SourceAccount` is given. Without named topics, it means all topics of the
-    /// account.
-    by_account: bool,
     /// Whether a condition can never hold, so that the statement is dropped.
     never: bool,
+}
+
+/// What the conditions of a statement say about the topic that a request comes from.
+#[derive(Default)]
+struct Sources<'a> {
+    /// The patterns of account and name in `aws:SourceArn`.
+    topics: Option<Vec<(&'a str, &'a str)>>,
+    /// The accounts in `aws:SourceAccount`.
+    accounts: Option<&'a [String]>,
 }
 
 /// Converts the policy of one queue or topic, which belongs to `account`.
@@ -151,7 +158,7 @@ impl Reader<'_> {
     }
 
     fn asked(&self, conditions: &Conditions, effect: Effect) -> Result<Asked, String> {
-        let mut asked = Asked::default();
+        let (mut asked, mut sources) = (Asked::default(), Sources::default());
         let all = conditions.iter();
         let all = all.flat_map(|(operator, keys)| keys.iter().map(move |it| (operator, it)));
         for (operator, (key, values)) in all {
@@ -162,49 +169,49 @@ impl Reader<'_> {
             }
             // Conditions on topics work only with `Allow`: deliveries are not checked for denials.
             let is_allowed = effect == Effect::Allow;
-            let is_new = is_allowed && asked.topics.is_none();
+            let is_new = is_allowed && sources.topics.is_none();
             match (&*operator.to_lowercase(), &*key.to_lowercase()) {
                 ("arnequals" | "arnlike" | "stringlike", "aws:sourcearn") if is_new => {
-                    asked.topics = Some(self.topics(values)?);
+                    sources.topics = Some(topics_among(values)?);
                 }
                 ("stringequals", "aws:sourcearn") if is_new => {
-                    let mut topics = self.topics(values)?;
-                    topics.retain(|name| !name.contains('*'));
-                    asked.topics = Some(topics);
+                    let mut topics = topics_among(values)?;
+                    topics.retain(|(account, name)| !account.contains('*') && !name.contains('*'));
+                    sources.topics = Some(topics);
                 }
-                ("stringequals", "aws:sourceaccount") if is_allowed => {
-                    asked.never |= !values.0.iter().any(|it| it == self.account);
-                    asked.by_account = true;
+                ("stringequals", "aws:sourceaccount")
+                    if is_allowed && sources.accounts.is_none() =>
+                {
+                    sources.accounts = Some(values.0.as_slice());
                 }
                 // The account itself, which needs no right: SNS puts this into each policy.
                 ("stringequals", "aws:sourceowner") if is_allowed => asked.never = true,
                 _ => return Err(no_condition(operator, key)),
             }
         }
-        if asked.by_account && asked.topics.is_none() {
-            asked.topics = Some(BTreeSet::from(["*".to_owned()]));
-        }
+        asked.topics = self.topics(sources);
         Ok(asked)
     }
 
-    /// The topics among the sources of requests. A topic of another account gets the account as a
-    /// prefix.
-    fn topics(&self, arns: &List<String>) -> Result<BTreeSet<String>, String> {
-        if let Some(text) = arns.0.iter().find(|text| text.contains('?')) {
-            return Err(format!(
-                "? in {text:?} has no equal here: `*` stands for any text"
-            ));
+    /// The topics for which both conditions hold; `None` without conditions. A topic of another
+    /// account gets the account as a prefix.
+    fn topics(&self, sources: Sources<'_>) -> Option<BTreeSet<String>> {
+        let all = sources.accounts.map(|_| vec![("*", "*")]);
+        let mut topics = BTreeSet::new();
+        for (pattern, name) in sources.topics.or(all)? {
+            let accounts: Vec<&str> = match sources.accounts {
+                Some(listed) => listed.iter().map(String::as_str).collect(),
+                None => vec![self.account, pattern],
+            };
+            for account in accounts.into_iter().filter(|it| is_like(pattern, it)) {
+                if account == self.account {
+                    topics.insert(name.to_owned());
+                } else if is_account(account) {
+                    topics.insert(format!("{account}:{name}"));
+                }
+            }
         }
-        let topic = |text: &String| match text.splitn(6, ':').collect::<Vec<_>>()[..] {
-            ["arn", _, "sns", _, account, name] if is_like(account, self.account) => {
-                Some(name.to_owned())
-            }
-            ["arn", _, "sns", _, account, name] if is_account(account) => {
-                Some(format!("{account}:{name}"))
-            }
-            _ => None,
-        };
-        Ok(arns.0.iter().filter_map(topic).collect())
+        Some(topics)
     }
 
     fn whom(&self, principal: &Value) -> Result<Vec<Whom>, String> {
@@ -253,6 +260,22 @@ impl Reader<'_> {
             _ => Err(no_equal(principal)),
         }
     }
+}
+
+/// Account and name of the topics among the sources of requests.
+fn topics_among(arns: &List<String>) -> Result<Vec<(&str, &str)>, String> {
+    let mut topics = Vec::new();
+    for text in &arns.0 {
+        if text.contains('?') {
+            return Err(format!(
+                "? in {text:?} has no equal here: `*` stands for any text"
+            ));
+        }
+        if let ["arn", _, "sns", _, account, name] = text.splitn(6, ':').collect::<Vec<_>>()[..] {
+            topics.push((account, name));
+        }
+    }
+    Ok(topics)
 }
 
 fn is_account(text: &str) -> bool {
@@ -358,8 +381,7 @@ mod tests {
             "arn:aws:sns:x:111111111111:sales",
             "arn:aws:s3:::pictures",
         ];
-        let account = json!({ "aws:SourceAccount": OWN });
-        let condition = json!({ "ArnLike": { "aws:SourceArn": arns }, "StringEquals": account });
+        let condition = json!({ "ArnLike": { "aws:SourceArn": arns } });
         for principal in [service, json!("*")] {
             let fields = json!({ "Principal": principal, "Condition": condition });
             assert_eq!(
@@ -369,6 +391,28 @@ mod tests {
         }
         let s3 = json!({ "Service": "s3.amazonaws.com" });
         assert_eq!(with(&json!({ "Principal": s3 })), Ok(json!([])));
+    }
+
+    #[test]
+    fn the_source_account_is_the_account_of_the_topic() {
+        const OTHER: &str = "111111111111";
+        let let_in = |account: &str, arns: &[&str]| {
+            let mut condition = json!({ "StringEquals": { "aws:SourceAccount": account } });
+            if !arns.is_empty() {
+                condition["ArnLike"] = json!({ "aws:SourceArn": arns });
+            }
+            principals(&json!({ "Condition": condition }))
+        };
+        let both = [
+            "arn:aws:sns:x:000000000000:news",
+            "arn:aws:sns:x:111111111111:sales",
+        ];
+        assert_eq!(let_in(OWN, &both), json!(["topic/news"]));
+        let sales = json!(["topic/111111111111:sales"]);
+        assert_eq!(let_in(OTHER, &both), sales);
+        assert_eq!(let_in(OTHER, &["arn:aws:sns:*:*:sales"]), sales);
+        assert_eq!(let_in(OWN, &[]), json!(["topic/*"]));
+        assert_eq!(let_in(OTHER, &[]), json!(["topic/111111111111:*"]));
     }
 
     #[test]
