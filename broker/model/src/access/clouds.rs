@@ -2,7 +2,8 @@
 //! queues and topics (`resource`).
 //!
 //! A feature without an equivalent is refused with an error that names it, so that a converted
-//! policy never allows more.
+//! policy never allows more. The one account that a user policy names is taken for the user's own:
+//! accounts of a cloud have other numbers than those of the broker.
 
 mod actions;
 mod resource;
@@ -79,10 +80,29 @@ pub fn policy(document: &Value) -> Result<PolicyConfig, String> {
     let document = document.map_err(|why| refused(&why.to_string()))?;
     let all = document.statement.0.iter().map(OfUser::convert);
     let all = all.collect::<Result<Vec<_>, _>>()?;
+    check_one_account(&document.statement.0)?;
     let statements: Vec<_> = all.into_iter().flatten().collect();
     match statements.is_empty() {
         true => Err("the policy says nothing about SQS, SNS or CMQ".to_owned()),
         false => Ok(PolicyConfig { statements }),
+    }
+}
+
+/// Refuses statements about things of several accounts. The conversion drops the account, so rights
+/// to the things of a partner would become rights to the user's own things.
+fn check_one_account(statements: &[OfUser]) -> Result<(), String> {
+    let resources = statements.iter().flat_map(|it| &it.resource.0);
+    let ours = resources.filter(|text| things(text).is_ok_and(|found| !found.is_empty()));
+    let accounts = ours.filter_map(|text| text.split(':').nth(4));
+    let accounts: BTreeSet<_> = accounts
+        .filter(|it| !it.is_empty() && !it.contains('*'))
+        .collect();
+    match accounts.len() {
+        0 | 1 => Ok(()),
+        _ => Err(format!(
+            "the policy names several accounts, {accounts:?}: convert the statements about your \
+             own account, and write the things of others as in `queue/123456789012:orders`"
+        )),
     }
 }
 
@@ -285,6 +305,20 @@ mod tests {
             "from": ["10.1.2.3/32"]
         }]);
         assert_eq!(statements(&document), Ok(expected));
+    }
+
+    #[test]
+    fn things_of_several_accounts_are_not_taken_for_own_things() {
+        let beside = |other: &str| {
+            let all = ["arn:aws:sqs:x:123456789012:orders", other]
+                .map(|arn| json!({ "Effect": "Allow", "Action": "sqs:*", "Resource": arn }));
+            statements(&json!({ "Statement": all }))
+        };
+        let why = beside("arn:aws:sqs:x:111111111111:*").expect_err("two accounts");
+        assert!(why.contains("111111111111"), "{why}");
+        for harmless in ["*", "arn:aws:sqs:x:*:a", "arn:aws:kms:x:111111111111:key/a"] {
+            assert!(beside(harmless).is_ok(), "{harmless}");
+        }
     }
 
     #[test]
