@@ -16,10 +16,11 @@ impl Timestamp {
     /// The end of time: later than every due time.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// Reads RFC 3339. A time before 1970 reads as the start of 1970.
+    /// Reads RFC 3339. A time before 1970 reads as the start of 1970, and a time in the last 26
+    /// hours of the year 9999 as the last time before these hours.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
-        let time = text.parse::<jiff::Timestamp>().ok()?;
+        let time: jiff::Timestamp = text.parse().ok().or_else(|| end_of_9999(text))?;
         Some(Self(u64::try_from(time.as_millisecond()).unwrap_or(0)))
     }
 
@@ -34,6 +35,15 @@ impl Timestamp {
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
+}
+
+/// The last time that jiff has, for a well-formed time of the year 9999. Many programs write
+/// 9999-12-31T23:59:59Z for "never", which is past the range of jiff.
+fn end_of_9999(text: &str) -> Option<jiff::Timestamp> {
+    // The year before has the same days, and is in the range.
+    let earlier = format!("9998{}", text.strip_prefix("9999")?);
+    let is_time = earlier.parse::<jiff::Timestamp>().is_ok();
+    is_time.then_some(jiff::Timestamp::MAX)
 }
 
 impl fmt::Display for Timestamp {
@@ -94,6 +104,15 @@ mod tests {
             "2025-11-13T02:13:20.123Z"
         );
         assert!(Timestamp::MAX.to_string().starts_with("9999-"));
+    }
+
+    #[test]
+    fn reads_the_last_day_of_the_year_9999() {
+        let never = Timestamp::read("9999-12-31T23:59:59.9999999Z").expect("RFC 3339");
+        assert!(Some(never) > Timestamp::read("9999-12-30T00:00:00Z"));
+        assert_eq!(Timestamp::read(&never.to_string()), Some(never));
+        assert_eq!(Timestamp::read("9999-12-32T00:00:00Z"), None);
+        assert_eq!(Timestamp::read("9999-12-31T23:59:59"), None);
     }
 
     #[test]
