@@ -117,6 +117,44 @@ fn a_certificate_of_another_authority_is_refused_and_none_is_needed() {
 }
 
 #[test]
+fn certificates_from_before_renewals_are_revoked_too() {
+    let folder = TempDir::new().expect("a temporary folder");
+    let cert = |words: &[&str]| {
+        let mut command = Command::new(millrace());
+        command
+            .arg("cert")
+            .args(words)
+            .arg(folder.path())
+            .arg("ann");
+        let done = command.output().expect("the binary can be run");
+        assert!(done.status.success(), "{done:?}");
+    };
+    // Each certificate ends within a tenth of the time of the next one, and is renewed.
+    let stolen = ["2", "100", "3000"].map(|days| {
+        cert(&["user", "--days", days]);
+        let copy = folder.path().join(format!("stolen-{days}.pem"));
+        std::fs::copy(folder.path().join("user-ann.pem"), &copy).expect("copied");
+        copy
+    });
+    cert(&["revoke"]);
+    let own = certify(folder.path(), "ann");
+    let broker = closed(folder.path());
+    let made = run(
+        &broker,
+        None,
+        Some(TOKEN),
+        "user create ann --policy viewer",
+    );
+    assert!(made.status.success(), "{made:?}");
+    let listed = run(&broker, Some(&own), None, "queue list");
+    assert!(listed.status.success(), "{listed:?}");
+    for file in stolen {
+        let refused = run(&broker, file.to_str(), None, "queue list");
+        assert!(!refused.status.success(), "{}", file.display());
+    }
+}
+
+#[test]
 fn a_stolen_certificate_is_revoked_while_its_thief_receives() {
     let folder = TempDir::new().expect("a temporary folder");
     let ann = certify(folder.path(), "ann");

@@ -19,6 +19,9 @@ const URI: &str = "millrace:user/";
 /// The list of the certificates that were revoked.
 const REVOKED: &str = "revoked.pem";
 
+/// What the key in the file of a user begins with. The certificate stands before the key.
+const KEY_BEGIN: &str = "-----BEGIN PRIVATE KEY-----";
+
 /// Makes a certificate and its key, in one file, unless there is one that is good for a while yet.
 pub(super) fn make(dir: &Path, user: &Name, days: u32, output: Output) -> Result<()> {
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
@@ -31,6 +34,9 @@ pub(super) fn make(dir: &Path, user: &Name, days: u32, output: Output) -> Result
     let valid = Duration::from_secs(u64::from(days) * 24 * 3_600);
     let is_new = !is_good_until(dir, &file, SystemTime::now() + valid / 10);
     if is_new {
+        if is_good_until(dir, &file, SystemTime::now()) {
+            keep(&file, &renewed_of(dir, user))?;
+        }
         let key = key_of(&file)?;
         let until = SystemTime::now() + valid;
         let made = authority.certify_client(&format!("{URI}{user}"), user.as_str(), &key, until);
@@ -59,7 +65,7 @@ pub(super) fn make(dir: &Path, user: &Name, days: u32, output: Output) -> Result
     output.done(&text, &made)
 }
 
-/// Revokes the certificate of a user, and removes its file.
+/// Revokes the certificate of a user and those from before renewals, and removes their files.
 pub(super) fn revoke(dir: &Path, user: &Name, output: Output) -> Result<()> {
     let (file, list) = (file_of(dir, user), dir.join(REVOKED));
     let (shown, list_shown) = (file.display(), list.display());
@@ -67,9 +73,14 @@ pub(super) fn revoke(dir: &Path, user: &Name, output: Output) -> Result<()> {
         let why = "what is revoked is the certificate in this file";
         return Err(anyhow!("there is no {shown}: {why}"));
     }
-    let revoked = authority(dir)?.revoke(&list, &[file.as_path()]);
+    let renewed = renewed_of(dir, user);
+    let kept = kept_in(&renewed)?;
+    let all: Vec<_> = kept.iter().chain([&file]).map(PathBuf::as_path).collect();
+    let revoked = authority(dir)?.revoke(&list, &all);
     write(&list, &revoked.map_err(|why| anyhow!(why))?)?;
     fs::remove_file(&file).with_context(|| format!("cannot remove {shown}"))?;
+    // A folder that stays does no harm: its certificates would be listed once more.
+    let _ = fs::remove_dir_all(&renewed);
     let text = format!(
         "Revoked the certificate of user {user}, and removed {shown}.\n\
          Copy {list_shown} to all nodes that were started with --client-crl."
@@ -82,16 +93,46 @@ fn file_of(dir: &Path, user: &Name) -> PathBuf {
     dir.join(format!("user-{user}.pem"))
 }
 
+/// The folder with the certificates that a user had before renewals.
+fn renewed_of(dir: &Path, user: &Name) -> PathBuf {
+    dir.join(format!("renewed-{user}"))
+}
+
+/// Copies the certificate in `file` to `folder`, without its key. The certificate stays good after
+/// a renewal, so a revocation must name it, too.
+fn keep(file: &Path, folder: &Path) -> Result<()> {
+    let text =
+        fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let certificate = text.split(KEY_BEGIN).next().unwrap_or_default();
+    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    let mut names = (1..u32::MAX).map(|number| folder.join(format!("{number}.pem")));
+    let free = names.find(|name| !name.exists());
+    replace(&free.context("too many renewals")?, certificate)
+}
+
+/// The files that [`keep`] has put into a folder.
+fn kept_in(folder: &Path) -> Result<Vec<PathBuf>> {
+    if !folder.exists() {
+        return Ok(Vec::new());
+    }
+    let unreadable = || format!("cannot read {}", folder.display());
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).with_context(unreadable)? {
+        files.push(entry.with_context(unreadable)?.path());
+    }
+    files.retain(|file| file.extension().is_some_and(|it| it == "pem"));
+    Ok(files)
+}
+
 /// The key in the file of a certificate, or a new one.
 fn key_of(file: &Path) -> Result<String> {
-    const BEGIN: &str = "-----BEGIN PRIVATE KEY-----";
     let text = match file.exists() {
         true => {
             fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?
         }
         false => String::new(),
     };
-    match text.find(BEGIN) {
+    match text.find(KEY_BEGIN) {
         Some(at) => Ok(text[at..].to_owned()),
         None => new_key().map_err(|why| anyhow!(why)),
     }
