@@ -10,6 +10,7 @@ use millrace_cli::client::Endpoint;
 use millrace_cli::failure::Problem;
 use millrace_cli::output::{self, Output, OutputForm};
 use millrace_cluster::{BackupError, BackupWriter, ClusterOptions, Manifest};
+use millrace_service::NODE_MAX;
 use serde_json::json;
 
 #[derive(Debug, Args)]
@@ -41,7 +42,8 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
     /// Number of the node that gets it
-    #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(long, value_name = "N", default_value_t = 1,
+          value_parser = clap::value_parser!(u64).range(1..=NODE_MAX))]
     node: u64,
 }
 
@@ -72,12 +74,12 @@ pub(crate) fn run(args: BackupArgs) -> Result<()> {
 pub(crate) fn restore(args: &RestoreArgs) -> Result<()> {
     let options = ClusterOptions::new(&args.data, args.node);
     let manifest = millrace_cluster::restore(&args.dir, &options).map_err(told)?;
-    let data = args.data.display();
+    let (data, node) = (args.data.display(), args.node);
     let sentence = format!("{data} has what the cluster held at {}", manifest.taken_at);
     show(Output::new(OutputForm::Table), &sentence, &manifest)?;
     output::tell(&format!(
-        "Start it with `millrace serve --data {data}`, and with the tokens, certificates and shared \
-         secrets of before: they are not part of a backup."
+        "Start it with `millrace serve --data {data} --node {node}`, and with the tokens, \
+         certificates and shared secrets of before: they are not part of a backup."
     ));
     Ok(())
 }

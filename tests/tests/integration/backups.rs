@@ -288,6 +288,23 @@ fn what_is_restored_has_the_same_digests() {
 }
 
 #[test]
+fn restore_takes_a_node_that_can_start_and_tells_how_to_start_it() {
+    let broker = Broker::start();
+    let folder = tempfile::tempdir().expect("a folder");
+    let (backup, data) = (folder.path().join("backup"), folder.path().join("data"));
+    back_up(broker.url(), &backup);
+    let (from, to) = (text(&backup), text(&data));
+    let restore = |node: &str| run(&["restore", from, "--data", to, "--node", node]);
+    for wrong in ["0", "2147483648"] {
+        assert!(!restore(wrong).status.success(), "{wrong}");
+        assert!(!data.exists(), "{wrong}");
+    }
+    let said = String::from_utf8(restore("2").stderr).expect("text");
+    let start = format!("`millrace serve --data {to} --node 2`");
+    assert!(said.contains(&start), "{said}");
+}
+
+#[test]
 fn a_backup_that_was_changed_is_refused_and_nothing_is_written_over() {
     let broker = Broker::start();
     let client = broker.client();
