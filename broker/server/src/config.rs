@@ -257,7 +257,8 @@ impl Config {
                 "idle_timeout_seconds: must be 1 to {IDLE_TIMEOUT_SECONDS_MAX}"
             )));
         }
-        if let Some(wrong) = self.cors_origins.iter().find(|it| !is_origin(it)) {
+        let is_wrong = |it: &&String| *it != "*" && !is_origin(it);
+        if let Some(wrong) = self.cors_origins.iter().find(is_wrong) {
             return Err(Usage::new(format!(
                 "cors_origins: {wrong:?} is no origin; give https://HOST, http://HOST:PORT, or *"
             )));
@@ -326,14 +327,14 @@ impl Config {
 }
 
 /// Whether a text is an origin as browsers send it: scheme, host in small letters and port, and
-/// nothing behind; or `*`.
+/// nothing behind.
 fn is_origin(text: &str) -> bool {
     let Ok(uri) = text.parse::<Uri>() else {
         return false;
     };
     let parts = (uri.scheme_str(), uri.authority());
     let is_whole = matches!(parts, (Some(scheme), Some(authority)) if text == format!("{scheme}://{authority}"));
-    text == "*" || (is_whole && !text.contains(['@', '*']) && text == text.to_ascii_lowercase())
+    is_whole && !text.contains(['@', '*']) && text == text.to_ascii_lowercase()
 }
 
 /// Names the file and the setting that are wrong, and what would be right.

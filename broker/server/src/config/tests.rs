@@ -154,6 +154,14 @@ fn origins_are_what_browsers_send() {
 }
 
 #[test]
+fn the_public_url_is_one_origin() {
+    let load = |url: &str| Config::load(&args(&file(&format!("public_url = {url:?}\n"))));
+    assert!(load("https://queues.example.com").is_ok());
+    let error = load("*").expect_err("no address");
+    assert!(error.to_string().contains("public_url"), "{error}");
+}
+
+#[test]
 fn data_groups_are_bounded() {
     assert_eq!(
         Config::load(&args(&file("groups = 16\n")))
