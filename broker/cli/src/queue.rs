@@ -21,7 +21,7 @@ use crate::resource_policy::ResourcePolicyVerb;
 use kind::Kind;
 
 /// The fields of a queue's configuration.
-const FIELDS: [&str; 22] = [
+const FIELDS: [&str; 23] = [
     "visibility_seconds",
     "retention_seconds",
     "delay_seconds",
@@ -34,6 +34,7 @@ const FIELDS: [&str; 22] = [
     "max_received_per_second",
     "idle_seconds",
     "ttl_seconds",
+    "kind",
     "content_deduplication",
     "deduplication_by_key",
     "deduplication_seconds",

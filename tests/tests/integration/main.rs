@@ -69,6 +69,7 @@ mod traces;
 mod transactions;
 mod trials;
 mod unseen;
+mod updates;
 mod used_queues;
 mod users;
 mod whole;
