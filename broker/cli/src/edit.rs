@@ -104,8 +104,8 @@ pub(crate) fn has(present: &Value, wanted: &Value) -> bool {
 /// Changes some fields and leaves the rest, unless somebody else changed it meanwhile.
 ///
 /// `known` are the fields that a configuration has; the rest of what `GET` shows (counters, say) is
-/// not sent back. `changes` sees the present configuration, for fields of which only a part is
-/// given.
+/// not sent back. `changes` sees the present configuration without the `unset` fields, for fields
+/// of which only a part is given.
 pub(crate) async fn update(
     client: &mut Client,
     out: Output,
@@ -127,7 +127,8 @@ pub(crate) async fn update(
         }
         config.remove(field);
     }
-    config.extend(changes(&shown)?.0);
+    let Fields(given) = changes(&Value::Object(config.clone()))?;
+    config.extend(given);
     let answer = client
         .put(endpoint, &Value::Object(config), current.etag.as_deref())
         .await?;

@@ -165,10 +165,14 @@ pub(crate) async fn run(args: NotifierArgs) -> Result<()> {
         NotifierVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
         NotifierVerb::Update { name, config } => {
             // A notifier has one target, so a new target replaces the old one.
-            let others = match config.has_place() || !config.secret.is_empty() {
+            let mut others = match config.has_place() || !config.secret.is_empty() {
                 true => PLACES.map(str::to_owned).to_vec(),
                 false => Vec::new(),
             };
+            if config.is_secret() {
+                // A new secret goes with the present URL.
+                others.retain(|place| place != "webhook");
+            }
             let changes = |present: &Value| config.fields(present);
             edit::update(client, out, endpoint(&name), &FIELDS, changes, &others).await
         }

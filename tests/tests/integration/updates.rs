@@ -105,3 +105,15 @@ fn an_update_knows_every_setting_of_the_contract() {
         }
     }
 }
+
+#[test]
+fn an_option_does_not_bring_back_the_rest_of_an_unset_setting() {
+    let broker = scene();
+    said(
+        &broker,
+        &words("user update ann --unset limits --requests-per-second 9"),
+    );
+    let limits = &exported(&broker)["users"]["ann"]["limits"];
+    assert_eq!(limits["requests_per_second"], 9, "{limits}");
+    assert!(limits["connections"].is_null(), "{limits}");
+}
