@@ -290,10 +290,10 @@ fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Change> {
     changes
 }
 
-/// Whether the file names every setting that a thing has.
+/// Whether the file names every setting that a thing has, at any depth.
 fn names_all(wanted: &Value, present: &Value) -> bool {
-    let mut fields = present.as_object().into_iter().flat_map(Map::keys);
-    fields.all(|field| wanted.get(field).is_some())
+    let mut fields = present.as_object().into_iter().flatten();
+    fields.all(|(name, value)| wanted.get(name).is_some_and(|it| names_all(it, value)))
 }
 
 /// Applies the changes. A change that depends on another one is tried again after the others. A

@@ -79,7 +79,7 @@ pub(crate) async fn create(
         return out.done(&format!("{name} exists already"), &present);
     }
     let fields = wanted.as_object().into_iter().flatten();
-    let different = fields.filter(|(field, value)| !has(&present[*field], value));
+    let different = fields.filter(|(field, value)| !has_field(&present, field, value));
     let different: Vec<_> = different
         .map(|(field, value)| format!("{field} is {}, not {value}", present[field]))
         .collect();
@@ -89,15 +89,34 @@ pub(crate) async fn create(
     )
 }
 
-/// Whether `present` contains `wanted`. Objects in `present` may have extra fields, at any depth,
-/// since the broker adds some.
+/// The fields that hold a document of the user. The broker adds nothing to such a document, so an
+/// extra key is a difference.
+const DOCUMENTS: [&str; 6] = [
+    "match",
+    "config",
+    "schema",
+    "destinations",
+    "labels",
+    "data",
+];
+
+/// Whether `present` contains `wanted`. Objects in `present` may have extra fields, since the
+/// broker adds some. The `DOCUMENTS` must be equal.
 pub(crate) fn has(present: &Value, wanted: &Value) -> bool {
     match wanted {
         Value::Object(fields) => {
             let mut fields = fields.iter();
-            fields.all(|(name, value)| has(&present[name], value))
+            present.is_object() && fields.all(|(name, value)| has_field(present, name, value))
         }
         _ => present == wanted,
+    }
+}
+
+/// Whether the field `name` of `present` contains `wanted`.
+fn has_field(present: &Value, name: &str, wanted: &Value) -> bool {
+    match DOCUMENTS.contains(&name) {
+        true => present[name] == *wanted,
+        false => has(&present[name], wanted),
     }
 }
 

@@ -6,6 +6,9 @@ use millrace_tests::{Broker, millrace};
 use serde_json::{Value, json};
 use std::process::Command;
 
+use crate::first_minute::refused;
+use crate::scene::{queue, queue_with, subscribe, topic};
+
 fn config(broker: &Broker, arguments: &[&str]) -> Value {
     let output = Command::new(millrace())
         .args(["config"])
@@ -102,4 +105,50 @@ fn what_is_refused_keeps_nothing_else_from_being_done() {
     }
     let client = broker.client();
     client.get("/v1/topics/t/subscriptions/q").expect(200);
+}
+
+/// A broker with the subscription `t/s`, whose filter has two keys.
+fn with_filter() -> Broker {
+    let broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "t");
+    queue(&client, "q");
+    let filter = json!({"match": {"region": ["eu"], "type": ["a"]}});
+    subscribe(
+        &client,
+        "t",
+        "s",
+        &json!({"to": {"queue": "q"}, "filter": filter}),
+    );
+    broker
+}
+
+#[test]
+fn a_change_inside_a_setting_is_applied() {
+    let broker = with_filter();
+    let transactions = json!({"transactions": {"max_queries": 3}});
+    queue_with(&broker.client(), "tx", &transactions);
+    let mut whole = config(&broker, &["export"]);
+    let policy = json!({"type": ["a"]});
+    whole["subscriptions"]["t/s"]["filter"]["match"] = policy.clone();
+    whole["queues"]["q"]["transactions"] = json!({});
+    whole["queues"]["tx"]["transactions"] = json!({"first_query_seconds": 30});
+    let folder = tempfile::TempDir::new().expect("a folder");
+    let file = folder.path().join("broker.json");
+    fs::write(&file, whole.to_string()).expect("written");
+    let done = changes(&config(&broker, &["apply", file.to_str().expect("text")]));
+    assert_eq!(done, ["change q", "confirm tx", "change t/s"]);
+    let after = config(&broker, &["export"]);
+    assert_eq!(after["subscriptions"]["t/s"]["filter"]["match"], policy);
+    for name in ["q", "tx"] {
+        assert_eq!(after["queues"][name]["transactions"]["max_queries"], 10);
+    }
+}
+
+#[test]
+fn a_subscription_with_a_stricter_filter_is_not_the_one_to_be_created() {
+    let line = r#"subscription create t s --to q --match {"type":["a"]}"#;
+    let line: Vec<_> = line.split(' ').collect();
+    let refusal = refused(&with_filter(), &line);
+    assert!(refusal.contains("another configuration"), "{refusal}");
 }
