@@ -264,7 +264,8 @@ impl BacktestArgs {
         {
             sleep(LOOK_EVERY).await;
             let behind = report["to_sequence"].as_u64().map(|last| last + 1);
-            let range = json!({"from_sequence": behind, "sample": self.judgement.sample});
+            let from = behind.or(self.from_sequence);
+            let range = json!({"from_sequence": from, "sample": self.judgement.sample});
             match self.candidate.compare(client, range).await {
                 Err(error) if is_without_events(&error) => {}
                 more => report::add(&mut report, more?),
@@ -343,7 +344,31 @@ impl Judgement {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+
     use super::*;
+    use crate::client::scripted::{Scripted, reply};
+    use crate::output::OutputForm;
+
+    #[derive(Debug, Parser)]
+    struct Line {
+        #[command(flatten)]
+        backtest: BacktestArgs,
+    }
+
+    #[tokio::test]
+    async fn a_backtest_that_waits_for_events_keeps_its_first_sequence() {
+        let none = reply(400, r#"{"code": "event_not_kept"}"#);
+        let done = reply(200, r#"{"state": "done", "report": {"changed": 1}}"#);
+        let broker = Scripted::start(vec![none, done]).await;
+        let mut client = Client::new(&broker.url).expect("a client");
+        let line = "x p@2 --on t/s --from-sequence 41 --follow 600 --fail-if changed>0";
+        let line = Line::try_parse_from(line.split(' ')).expect("a right command line");
+        let out = Output::new(OutputForm::Json);
+        let ended = line.backtest.run(&mut client, out).await;
+        assert!(ended.expect_err("the condition holds").is::<Judged>());
+        assert_eq!(broker.requests()[1].json()["from_sequence"], 41);
+    }
 
     #[test]
     fn conditions_name_a_figure_and_a_limit() {
