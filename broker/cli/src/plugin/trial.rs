@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::choice::{JsonArg, PluginVersion};
 use crate::client::{Client, Endpoint};
+use crate::failure::Usage;
 use crate::output::{self, Output};
 
 #[derive(Debug, Args)]
@@ -103,7 +104,13 @@ pub(super) fn read(file: &Path) -> Result<Value> {
 /// Writes the answers into the file of the trial, as what is expected from now on.
 pub(super) fn update(file: &Path, mut trial: Value, results: &[Value]) -> Result<()> {
     for (at, result) in results.iter().enumerate() {
-        trial["cases"][at]["expect"] = result["answer"].clone();
+        let case = trial.get_mut("cases").and_then(|cases| cases.get_mut(at));
+        let Some(Value::Object(case)) = case else {
+            let name = file.display();
+            let why = format!("--update writes answers into `cases`, and {name} has none");
+            return Err(Usage::new(why).into());
+        };
+        case.insert("expect".to_owned(), result["answer"].clone());
     }
     let text = serde_json::to_string_pretty(&trial)? + "\n";
     fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
@@ -144,5 +151,15 @@ mod tests {
             "1 of 2 answers are not what is expected"
         );
         assert!(said(&[wrong, impure]).starts_with("another answer to 1 event when"));
+    }
+
+    #[test]
+    fn a_trial_on_stored_events_cannot_be_updated() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("trial.json");
+        let trial = json!({"stored": {"topic": "orders"}});
+        let updated = update(&file, trial, &[json!({"answer": {"to": []}})]);
+        assert!(updated.expect_err("no cases").is::<Usage>());
+        assert!(!file.exists(), "nothing is written");
     }
 }
