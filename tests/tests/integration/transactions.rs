@@ -6,6 +6,7 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client, Endpoint};
 use serde_json::{Value, json};
 
+use crate::first_minute::said;
 use crate::push;
 use crate::scene::{
     counter, drain, eventually, queue, queue_with, receive, send, settle, subscribe, topic,
@@ -243,4 +244,20 @@ fn a_commit_refuses_an_event_that_its_queue_would_drop_before_it_is_due() {
         let id = prepared.with(201).json()["id"].as_u64().expect("a number");
         end(&client, id, "commit").refused(422, "out_of_range");
     }
+}
+
+#[test]
+fn the_command_prepares_data_as_it_was_typed() {
+    let broker = Broker::start();
+    let client = broker.client();
+    furnish(&client, &json!({"transactions": {}}));
+    let data = r#"{"id":12345678901234567890123}"#;
+    let line = format!("queue prepare tx {data} --to credits --output json");
+    let line: Vec<_> = line.split(' ').collect();
+    let prepared: Value = serde_json::from_str(&said(&broker, &line)).expect("JSON");
+    let id = prepared["id"].to_string();
+    said(&broker, &["queue", "commit", "tx", &id]);
+    let received = client.post("/v1/queues/credits/receive", &json!({"wait_seconds": 20}));
+    let received = received.with(200).text();
+    assert!(received.contains(data), "{received}");
 }

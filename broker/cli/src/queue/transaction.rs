@@ -1,12 +1,16 @@
 //! `millrace queue prepare`, `commit` and `rollback`.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use clap::Args;
+use hyper::Method;
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::choice::Pair;
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, Payload};
 use crate::output::Output;
 use crate::subscription::Destination;
 
@@ -36,18 +40,29 @@ pub(super) struct EndArgs {
 }
 
 impl PrepareArgs {
-    pub(super) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
-        let data: Value = serde_json::from_str(&self.data).unwrap_or_else(|_| json!(self.data));
-        let mut event = json!({
-            "specversion": "1.0", "id": Uuid::now_v7(), "type": self.kind,
-            "source": format!("/queues/{}", self.name), "data": data,
-        });
+    /// The event as JSON. The data stays text, because a `Value` would round long numbers.
+    fn event(&self) -> serde_json::Result<String> {
+        let data = serde_json::from_str::<Box<RawValue>>(&self.data);
+        let mut event = BTreeMap::from([
+            ("specversion", to_raw_value("1.0")?),
+            ("id", to_raw_value(&Uuid::now_v7())?),
+            ("type", to_raw_value(&self.kind)?),
+            ("source", to_raw_value(&format!("/queues/{}", self.name))?),
+            ("data", data.or_else(|_| to_raw_value(&self.data))?),
+        ]);
         for Pair { name, value } in &self.attribute {
-            event[name] = json!(value);
+            event.insert(name.as_str(), to_raw_value(value)?);
         }
-        let body = json!({ "messages": [{ "to": self.to, "event": event }] });
+        serde_json::to_string(&event)
+    }
+
+    pub(super) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
+        let (to, event) = (json!(self.to), self.event()?);
+        let body = format!(r#"{{"messages":[{{"to":{to},"event":{event}}}]}}"#);
         let endpoint = super::endpoint(&self.name).then("transactions");
-        let answer = client.post(endpoint, &body).await?;
+        let headers = [("content-type", "application/json")];
+        let sent = client.send(Method::POST, endpoint, &headers, Payload::bytes(body));
+        let answer = sent.await?.json()?;
         let (name, id) = (&self.name, &answer["id"]);
         let text = format!(
             "transaction {id} waits in {name}: millrace queue commit {name} {id}, or rollback"
