@@ -120,6 +120,11 @@ impl Client {
         if host.is_empty() {
             return Err(wrong("the host is missing"));
         }
+        let address = uri.authority().map_or("", |it| it.as_str());
+        // Otherwise the token would go to the default port, where another program may listen.
+        if uri.port_u16().is_none() && address.rsplit('@').next() != Some(host) {
+            return Err(wrong("the port is not a number up to 65535"));
+        }
         Ok(Self {
             authority: format!("{host}:{}", uri.port_u16().unwrap_or(port)),
             tls,
@@ -437,5 +442,14 @@ mod tests {
             let client = Client::new(url).expect(url);
             assert_eq!(client.authority, authority);
         }
+    }
+
+    #[test]
+    fn a_mistyped_port_is_refused() {
+        for url in ["localhost:74400", "http://a:744o", "a:", "[::1]:74400"] {
+            assert!(Client::new(url).is_err(), "{url}");
+        }
+        let client = Client::new("http://[::1]").expect("no port");
+        assert_eq!(client.authority, "[::1]:80");
     }
 }
