@@ -36,12 +36,15 @@ pub(super) async fn look(client: &mut Client, known: &[Finding]) -> Vec<Finding>
 /// Whether a finding is about the object of an alarm.
 fn is_known(state: &Value, known: &[Finding]) -> bool {
     let object = text(&state["object"]);
-    let named = match text(&state["metric"]).split('.').next() {
-        Some("queue") => format!("{object}: "),
-        Some(kind @ ("node" | "group")) => format!("{kind} {object} "),
-        _ => return false,
-    };
-    known.iter().any(|finding| finding.text.contains(&named))
+    let mut texts = known.iter().map(|finding| &finding.text);
+    match text(&state["metric"]).split('.').next() {
+        // The name of one queue may be the end of the name of another.
+        Some("queue") => texts.any(|it| it.starts_with(&format!("{object}: "))),
+        Some(kind @ ("node" | "group")) => {
+            texts.any(|it| it.contains(&format!("{kind} {object} ")))
+        }
+        _ => false,
+    }
 }
 
 fn found(alarm: &str, states: &[&Value], note: String) -> Finding {
@@ -95,5 +98,13 @@ mod tests {
         let text = "the alarm parked fires for t/a, t/b, t/c and 1 more";
         let expected = Finding::new(Severity::Bad, "alarm_fires", text, "Look at the reasons.");
         assert_eq!(found, [expected]);
+    }
+
+    #[test]
+    fn a_finding_covers_the_alarms_of_its_own_queue_alone() {
+        let known = [Finding::new(Severity::Bad, "x", "big-orders: Full.", "")];
+        let state = |queue: &str| json!({"metric": "queue.ready", "object": queue});
+        assert!(is_known(&state("big-orders"), &known));
+        assert!(!is_known(&state("orders"), &known));
     }
 }
