@@ -16,8 +16,8 @@ use crate::output::{self, Output};
 /// Most keys of one request (the contract's limit).
 const REQUEST_KEYS_MAX: usize = 1_000;
 
-/// Most bytes of one request: the contract's limit of 512 KiB, less some room for the largest key
-/// and what is around the keys.
+/// Most bytes of one request: the contract's limit of 512 KiB, less some room for what is around
+/// the keys. A longer line goes alone: the largest key and value fit the contract, even if escaped.
 const REQUEST_BYTES_MAX: usize = 384 * 1024;
 
 /// What can be done with the state of a subscription.
@@ -122,15 +122,16 @@ async fn import(
     (file, mut resets): (&Path, bool),
 ) -> Result<()> {
     let place = || format!("cannot read {}", file.display());
-    let mut lines = BufReader::new(File::open(file).with_context(place)?).lines();
+    let reader = BufReader::new(File::open(file).with_context(place)?);
+    let mut lines = reader.lines().peekable();
     let mut count = 0;
     loop {
-        let (mut items, mut bytes, mut is_last) = (Vec::new(), 0, false);
-        while items.len() < REQUEST_KEYS_MAX && bytes < REQUEST_BYTES_MAX {
-            let Some(line) = lines.next() else {
-                is_last = true;
-                break;
-            };
+        let (mut items, mut bytes) = (Vec::new(), 0_usize);
+        while let Some(line) = lines.next_if(|line| {
+            let length = line.as_ref().map_or(0, String::len);
+            let fits = items.len() < REQUEST_KEYS_MAX && bytes + length < REQUEST_BYTES_MAX;
+            fits || items.is_empty()
+        }) {
             let line = line.with_context(place)?;
             bytes += line.len() + 1;
             let number = count + items.len() + 1;
@@ -142,7 +143,7 @@ async fn import(
         let body = json!({"items": items, "reset": resets});
         let answer = client.post(endpoint.clone(), &body).await?;
         resets = false;
-        if is_last {
+        if lines.peek().is_none() {
             return imported(out, count, &answer);
         }
     }
@@ -185,5 +186,23 @@ mod tests {
         let told: Vec<_> = told.collect();
         let expected = [(Some(1_000), Some(true)), (Some(1), Some(false))];
         assert_eq!(told, expected);
+    }
+
+    #[tokio::test]
+    async fn values_that_grow_by_escaping_stay_within_the_limit_of_a_request() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("state");
+        let line = |size: usize| json!({"key": "k", "value": "\0".repeat(size * 1024)});
+        std::fs::write(&file, format!("{}\n{}\n", line(50), line(64))).expect("a file");
+        let answer = || reply(200, r#"{"keys": 1, "bytes": 1}"#);
+        let broker = Scripted::start(vec![answer(), answer()]).await;
+        let mut client = Client::new(&broker.url).expect("a client");
+        let out = Output::new(OutputForm::Json);
+        let endpoint = Endpoint::of(["state"]);
+        let import = import(&mut client, out, &endpoint, (&file, false));
+        import.await.expect("the file is taken");
+        let requests = broker.requests();
+        assert_eq!(requests.len(), 2);
+        assert!(requests.iter().all(|it| it.body.len() <= 512 * 1024));
     }
 }
