@@ -120,9 +120,10 @@ impl Client {
         if host.is_empty() {
             return Err(wrong("the host is missing"));
         }
-        let address = uri.authority().map_or("", |it| it.as_str());
+        let address = uri.authority();
+        let has_port = address.is_some_and(|it| it.as_str().rsplit('@').next() != Some(host));
         // Otherwise the token would go to the default port, where another program may listen.
-        if uri.port_u16().is_none() && address.rsplit('@').next() != Some(host) {
+        if has_port && uri.port_u16().is_none() {
             return Err(wrong("the port is not a number up to 65535"));
         }
         Ok(Self {
