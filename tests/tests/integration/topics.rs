@@ -201,7 +201,7 @@ fn a_reference_leads_to_subschemas_alone() {
         });
         client.put("/v1/topics/orders", &json!({ "schema": schema }))
     };
-    for to in ["#/default", "#/%64efault", "#/own/$defs"] {
+    for to in ["#/default", "#/%64efault", "#/%64efault/?", "#/own/$defs"] {
         let problem = put(to).refused(422, "invalid_schema");
         assert_eq!(problem["pointer"], "/schema/$ref", "{to}");
     }

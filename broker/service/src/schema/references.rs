@@ -212,8 +212,9 @@ fn target<'s>(schema: &'s Value, reference: &Value) -> Option<&'s Value> {
 /// The JSON pointer of a reference into the same schema.
 fn place(reference: &str) -> Option<String> {
     let pointer = reference.strip_prefix('#')?;
-    Some(match EncodedString::new(pointer) {
-        Some(encoded) => encoded.decode().to_string_lossy().into_owned(),
-        None => pointer.to_owned(),
-    })
+    match EncodedString::new(pointer) {
+        Some(encoded) => Some(encoded.decode().to_string_lossy().into_owned()),
+        // The validator would decode a pointer that is encoded in part, and arrive elsewhere.
+        None => (!pointer.contains('%')).then(|| pointer.to_owned()),
+    }
 }
