@@ -80,7 +80,7 @@ impl Followed for BacktestTask {
 /// Begins a backtest.
 pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let wanted: Backtest = json::body(&mut call).await?;
+    let wanted: Backtest = json::exact_body(&mut call).await?;
     let names = (call.param("topic"), call.param("subscription"));
     let task = call.service().start_backtest(call.principal, names, wanted);
     let task = task.await?;

@@ -201,7 +201,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn deploy(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let names = (call.name("topic")?, call.name("subscription")?);
-    let wanted: Deploy = json::body(&mut call).await?;
+    let wanted: Deploy = json::exact_body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let service = call.service();
     let deployed = service.deploy(call.principal, names, wanted, &precondition);

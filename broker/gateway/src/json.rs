@@ -83,7 +83,22 @@ pub(crate) async fn config<T: DeserializeOwned>(
         Some(rest) => parse(&rest)?,
         None => parse(&body)?,
     };
-    match exact::problem(&body) {
+    if_exact(parsed, &body)
+}
+
+/// The body of a request that may hold the configuration of a plugin, whose numbers are stored as
+/// they were sent.
+///
+/// # Errors
+/// Those of [`body`], and 400 `invalid_value` at a number that no 64-bit integer or double holds.
+pub(crate) async fn exact_body<T: DeserializeOwned>(call: &mut Call) -> Result<T, Failure> {
+    let body = read(call).await?;
+    if_exact(parse(&body)?, &body)
+}
+
+/// What was parsed from `text`, unless a number was rounded on the way.
+fn if_exact<T>(parsed: T, text: &[u8]) -> Result<T, Failure> {
+    match exact::problem(text) {
         None => Ok(parsed),
         Some(problem) => Err(Denied::Problems(vec![problem]).into()),
     }

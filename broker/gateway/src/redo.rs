@@ -152,7 +152,7 @@ impl<'a> From<&'a Redone> for RedoView<'a> {
 /// Begins a redo.
 pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let body: RedoBody = json::body(&mut call).await?;
+    let body: RedoBody = json::exact_body(&mut call).await?;
     let order = RedoOrder {
         from: body.from,
         to: body.to,

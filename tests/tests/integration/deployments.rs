@@ -397,3 +397,17 @@ fn a_plugin_that_remembers_is_not_deployed() {
     }
     assert!(history(&client).is_empty());
 }
+
+#[test]
+fn a_number_that_would_be_rounded_is_refused_in_the_configuration_of_a_candidate() {
+    let broker = Broker::start();
+    let body =
+        br#"{"plugin":{"name":"p","version":"1.0.0","config":{"id":123456789012345678901}}}"#;
+    let headers = [("content-type", "application/json")];
+    for verb in ["deployments", "backtests"] {
+        let path = format!("{SUBSCRIPTION}/{verb}");
+        let answer = broker.client().send("POST", &path, &headers, body);
+        let said = answer.with(400).text();
+        assert!(said.contains("/plugin/config/id"), "{verb}: {said}");
+    }
+}
