@@ -1,7 +1,20 @@
-//! The APIs of AWS as people ask them without an SDK.
+//! The APIs of AWS and CMQ as people ask them without an SDK.
 
-use millrace_tests::Broker;
-use serde_json::json;
+use millrace_tests::{Answer, Broker, Client};
+use serde_json::{Value, json};
+
+use crate::scene::queue;
+
+/// Asks SQS in JSON.
+#[track_caller]
+fn sqs(client: &Client, action: &str, body: &Value) -> Answer {
+    let target = format!("AmazonSQS.{action}");
+    let headers = [
+        ("x-amz-target", target.as_str()),
+        ("content-type", "application/x-amz-json-1.0"),
+    ];
+    client.send("POST", "/", &headers, body.to_string().as_bytes())
+}
 
 #[test]
 fn aws_is_asked_by_hand_and_answers_in_json() {
@@ -30,4 +43,25 @@ fn aws_is_asked_by_hand_and_answers_in_json() {
     assert_eq!(refused["Error"]["Code"], "InvalidAction");
     let text = get(&asked, "*/*").with(200).text();
     assert!(text.contains("<Name>DelaySeconds</Name>"), "{text}");
+}
+
+#[test]
+fn a_standard_queue_keeps_all_entries_with_one_deduplication_id() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "q");
+    let entry = |id: &str| json!({"Id": id, "MessageBody": id, "MessageDeduplicationId": "same"});
+    let batch = json!({"QueueUrl": "q", "Entries": [entry("a"), entry("b")]});
+    sqs(&client, "SendMessageBatch", &batch).expect(200);
+    let receive = json!({
+        "QueueUrl": "q", "MaxNumberOfMessages": 10,
+        "AttributeNames": ["All"], "MessageAttributeNames": ["All"],
+    });
+    let received = sqs(&client, "ReceiveMessage", &receive).with(200).json();
+    for (at, body) in ["a", "b"].into_iter().enumerate() {
+        let message = &received["Messages"][at];
+        assert_eq!(message["Body"], body, "{received}");
+        assert_eq!(message["Attributes"]["MessageDeduplicationId"], "same");
+        assert_eq!(message["MessageAttributes"], Value::Null);
+    }
 }

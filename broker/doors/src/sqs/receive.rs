@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use millrace_model::event::message::SEQUENCE;
+use millrace_model::event::message::{IGNORED_ID, SEQUENCE};
 use millrace_model::ledger::Message as Leased;
 use millrace_model::{Event, QueueId, QueueKind};
 use millrace_service::{Attempt, ReceiveRequest, Received};
@@ -239,7 +239,8 @@ impl Wanted {
         // A standard queue hides the group id and the deduplication id of a FIFO topic's messages.
         let is_told = self.is_fifo || event.extension(SEQUENCE).is_none();
         let own = |name: &str| attribute(name).filter(|_| is_told);
-        let duplicate = own("deduplicationid").or_else(|| has_digest.then(content));
+        let duplicate = own("deduplicationid").or_else(|| attribute(IGNORED_ID));
+        let duplicate = duplicate.or_else(|| has_digest.then(content));
         let sender = || call.settings.account.clone();
         let all = [
             ("SenderId", Some(attribute("authid").unwrap_or_else(sender))),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use millrace_model::Event;
 use millrace_model::catalog::Queue;
 use millrace_model::event::Attribute as Extension;
+use millrace_model::event::message::IGNORED_ID;
 use millrace_model::{QueueKind, limit};
 use millrace_service::{EventResult, Incoming, Options, Who};
 use serde::{Deserialize, Serialize};
@@ -251,9 +252,15 @@ impl Message {
         // In a FIFO queue, a message cannot override the delay of the queue.
         let is_fifo = queue.settings.config.kind == QueueKind::Fifo;
         let delay_seconds = self.delay_seconds.filter(|_| !is_fifo);
+        // Every queue of the broker acts on `deduplicationid`, but in SQS only FIFO queues do.
+        let id_name = if is_fifo {
+            "deduplicationid"
+        } else {
+            IGNORED_ID
+        };
         for (name, value) in [
             ("partitionkey", self.message_group_id),
-            ("deduplicationid", self.message_deduplication_id),
+            (id_name, self.message_deduplication_id),
             ("awstraceheader", trace),
             ("authid", sender.map(str::to_owned)),
         ] {

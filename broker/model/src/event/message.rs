@@ -27,15 +27,19 @@ pub const TEXTS: &str = "messagetexts";
 /// The extension that tells the order of events from one source, as CloudEvents has it.
 pub const SEQUENCE: &str = "sequence";
 
+/// The extension with a deduplication id that a standard queue of SQS shows, and does not act on.
+pub const IGNORED_ID: &str = "awsdeduplicationid";
+
 /// Prefix of the message attributes that hold attributes of a CloudEvent.
 const CLOUD_EVENT: &str = "ce_";
 
 /// Extensions that are no attributes of a message: the broker reads them, or they have a place of
 /// their own in a message.
-const OWN: [&str; 12] = [
+const OWN: [&str; 13] = [
     ATTRIBUTES,
     TEXTS,
     SEQUENCE,
+    IGNORED_ID,
     "authid",
     "awstraceheader",
     "deduplicationid",
