@@ -65,3 +65,17 @@ fn a_standard_queue_keeps_all_entries_with_one_deduplication_id() {
         assert_eq!(message["MessageAttributes"], Value::Null);
     }
 }
+
+#[test]
+fn a_long_batch_is_refused_before_its_ids_are_compared() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "q");
+    let entries = vec![json!({"Id": "a", "ReceiptHandle": "x"}); 11];
+    let batch = json!({"QueueUrl": "q", "Entries": entries});
+    let refused = sqs(&client, "DeleteMessageBatch", &batch).with(400).text();
+    assert!(
+        refused.contains("TooManyEntriesInBatchRequest"),
+        "{refused}"
+    );
+}

@@ -69,6 +69,14 @@ pub(crate) fn check(entry: &str, ids: &[&str]) -> Result<(), Fault> {
                        underscores. It can be at most 80 letters long.";
         return Err(Fault::new(&Kind::BATCH_ID, message));
     }
+    if ids.len() > ENTRIES_MAX {
+        let message = format!(
+            "Maximum number of entries per request are {ENTRIES_MAX}. You have sent {}.",
+            ids.len()
+        );
+        return Err(Fault::new(&Kind::BATCH_TOO_MANY, message));
+    }
+    // The search takes quadratic time, so the length is checked first.
     let repeated = ids
         .iter()
         .enumerate()
@@ -76,13 +84,6 @@ pub(crate) fn check(entry: &str, ids: &[&str]) -> Result<(), Fault> {
     if let Some((_, id)) = repeated {
         let message = format!("Id {id} repeated.");
         return Err(Fault::new(&Kind::BATCH_IDS_REPEAT, message));
-    }
-    if ids.len() > ENTRIES_MAX {
-        let message = format!(
-            "Maximum number of entries per request are {ENTRIES_MAX}. You have sent {}.",
-            ids.len()
-        );
-        return Err(Fault::new(&Kind::BATCH_TOO_MANY, message));
     }
     Ok(())
 }
