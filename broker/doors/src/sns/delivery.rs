@@ -1,6 +1,7 @@
 //! `DeliveryPolicy`: the retries and the rate limit of deliveries to an HTTP endpoint.
 
 use millrace_model::TopicConfig;
+use millrace_model::document;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -109,13 +110,13 @@ impl Retries {
             self.num_min_delay_retries,
         ];
         let own = own.into_iter().fold(0, u32::saturating_add);
-        let delays = self.min_delay_target..=self.max_delay_target.min(DELAY_SECONDS_MAX);
+        let (least, most) = (self.min_delay_target, self.max_delay_target);
         if self.num_retries > RETRIES_MAX || own > self.num_retries {
             return Err(format!(
                 "numRetries must be at most {RETRIES_MAX}, and at least the sum of all others"
             ));
         }
-        if self.min_delay_target == 0 || delays.is_empty() {
+        if least == 0 || least > most || most > DELAY_SECONDS_MAX {
             return Err(format!(
                 "minDelayTarget must be at least 1, and maxDelayTarget between that and \
                  {DELAY_SECONDS_MAX}"
@@ -227,7 +228,7 @@ pub(super) fn read_topic(text: &str) -> Result<String, String> {
     let policy: OfTopic = serde_json::from_str(text).map_err(wrong)?;
     let retries = policy.http.default_healthy_retry_policy;
     retries.map_or(Ok(()), Retries::check)?;
-    let mut shown: Value = serde_json::from_str(text).map_err(wrong)?;
+    let mut shown = document::value(text.as_bytes()).map_err(wrong)?;
     if let Some(http) = shown.get_mut("http").and_then(Value::as_object_mut) {
         http.retain(|_, value| !value.is_null());
         let overrides = http.entry("disableSubscriptionOverrides");
@@ -280,6 +281,17 @@ mod tests {
         ] {
             let policy = json!({ "healthyRetryPolicy": wrong }).to_string();
             assert!(Policy::read(&policy).is_err(), "{policy}");
+        }
+    }
+
+    #[test]
+    fn a_delay_of_more_than_an_hour_is_refused() {
+        for (most, is_good) in [(3_600, true), (3_601, false), (u32::MAX, false)] {
+            let retries = json!({ "maxDelayTarget": most });
+            let own = json!({ "healthyRetryPolicy": retries }).to_string();
+            assert_eq!(Policy::read(&own).is_ok(), is_good, "{own}");
+            let topic = json!({"http": {"defaultHealthyRetryPolicy": retries}}).to_string();
+            assert_eq!(read_topic(&topic).is_ok(), is_good, "{topic}");
         }
     }
 
