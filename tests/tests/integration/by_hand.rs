@@ -3,7 +3,21 @@
 use millrace_tests::{Answer, Broker, Client};
 use serde_json::{Value, json};
 
-use crate::scene::queue;
+use crate::scene::{queue, topic};
+
+/// An endpoint to which the broker posts nothing, because the address is not public.
+const URL: &str = "http://127.0.0.1:9/hook";
+
+const FORM: [(&str, &str); 1] = [("content-type", "application/x-www-form-urlencoded")];
+
+/// Asks CMQ for something that must succeed.
+#[track_caller]
+fn cmq(client: &Client, parameters: &str) -> Value {
+    let answer = client.send("POST", "/v2/index.php", &FORM, parameters.as_bytes());
+    let answer = answer.with(200).json();
+    assert_eq!(answer["code"], 0, "{parameters}: {answer}");
+    answer
+}
 
 /// Asks SQS in JSON.
 #[track_caller]
@@ -78,4 +92,29 @@ fn a_long_batch_is_refused_before_its_ids_are_compared() {
         refused.contains("TooManyEntriesInBatchRequest"),
         "{refused}"
     );
+}
+
+#[test]
+fn a_subscription_of_cmq_leaves_the_endpoint_of_another_one_alone() {
+    let broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "a");
+    topic(&client, "b");
+    let ask = |parameters: String| cmq(&client, &parameters);
+    let first = "topicName=a&subscriptionName=s";
+    let second = "topicName=b&subscriptionName=x";
+    ask(format!(
+        "Action=Subscribe&{first}&protocol=http&endpoint={URL}"
+    ));
+    ask(format!(
+        "Action=Subscribe&{second}&protocol=queue&endpoint=a.s"
+    ));
+    let shown = ask(format!("Action=GetSubscriptionAttributes&{second}"));
+    ask(format!("Action=Unsubscribe&{second}"));
+    client.get("/v1/topics/b/subscriptions/x").expect(404);
+    client.get("/v1/topics/a/subscriptions/s").expect(200);
+    client.get("/v1/queues/a.s").expect(200);
+    assert_eq!(shown["endpoint"], "a.s");
+    ask(format!("Action=Unsubscribe&{first}"));
+    client.get("/v1/queues/a.s").expect(404);
 }

@@ -3,7 +3,9 @@
 //! The endpoint of a subscription has a queue of its own, which posts its messages in the form of
 //! CMQ. So what waits for an endpoint is kept, and tried again, as in every queue that pushes.
 
-use millrace_model::catalog::Subscription;
+use std::sync::Arc;
+
+use millrace_model::catalog::{Queue, Subscription};
 use millrace_model::push::PushFormat;
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{Name, QueueConfig, SubscriptionConfig};
@@ -147,11 +149,21 @@ pub(super) fn strategy(config: &QueueConfig) -> Strategy {
 }
 
 /// Where a subscription leads, if that is a queue.
-pub(super) fn destination(config: &SubscriptionConfig) -> Option<&Name> {
+fn destination(config: &SubscriptionConfig) -> Option<&Name> {
     match config.to.iter().next()?.1 {
         DestinationRef::Queue(name) => Some(name),
         DestinationRef::Topic(_) => None,
     }
+}
+
+/// The queue behind the endpoint of a subscription of the request's topic, if there is one. The
+/// name must fit: a subscription to a queue may lead to the queue of another one's endpoint.
+pub(super) fn behind(call: &Call, subscription: &Subscription) -> Option<Arc<Queue>> {
+    let topic = Name::new(call.parameters.text("topicName")?).ok()?;
+    let own = queue_name(&topic, &subscription.name)?;
+    let name = destination(&subscription.settings.config).filter(|name| **name == own)?;
+    let queue = call.service().known_queue(name.as_str())?;
+    is_one(&queue.settings.config).then_some(queue)
 }
 
 /// Protocol and endpoint of a subscription.
@@ -160,8 +172,7 @@ pub(super) fn of(call: &Call, subscription: &Subscription) -> (&'static str, Str
         // A subscription that was made with the broker's own API may lead to another topic.
         return ("topic", String::new());
     };
-    let queue = call.service().known_queue(name.as_str());
-    let queue = queue.filter(|queue| is_one(&queue.settings.config));
+    let queue = behind(call, subscription);
     let push = queue.and_then(|queue| queue.settings.config.push.clone());
     match push {
         Some(push) => ("http", push.url),

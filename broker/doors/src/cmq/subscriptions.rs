@@ -132,13 +132,6 @@ async fn subscription(call: &Call) -> Result<Arc<Subscription>, Fault> {
     Ok(subscription.await?)
 }
 
-/// The queue behind the endpoint of a subscription, if it has one.
-fn behind(call: &Call, config: &SubscriptionConfig) -> Option<Arc<millrace_model::catalog::Queue>> {
-    let queue = endpoint::destination(config)?;
-    let queue = call.service().known_queue(queue.as_str())?;
-    endpoint::is_one(&queue.settings.config).then_some(queue)
-}
-
 /// All attributes of a subscription.
 pub(super) async fn of(call: &Call, subscription: &Subscription) -> Result<Value, Fault> {
     let (config, settings) = (&subscription.settings.config, &subscription.settings);
@@ -148,7 +141,7 @@ pub(super) async fn of(call: &Call, subscription: &Subscription) -> Result<Value
         .labels
         .get(&label(STRATEGY))
         .unwrap_or(Strategy::Decay.text());
-    if let Some(queue) = behind(call, config) {
+    if let Some(queue) = endpoint::behind(call, subscription) {
         let counted = call
             .service()
             .counted_queue(call.principal, queue.name.as_str());
@@ -188,7 +181,7 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
         Err(fault) if fault.kind == &Kind::BINDING_KEY => config.filter,
         filter => filter?.or(config.filter),
     };
-    match behind(call, &config) {
+    match endpoint::behind(call, &subscription) {
         Some(queue) => change_endpoint(call, &queue).await?,
         None => {
             check_content_of_queue(call)?;
@@ -255,8 +248,8 @@ async fn put(
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let subscription = subscription(call).await?;
     let (service, principal) = (call.service(), call.principal);
-    if let Some(queue) = behind(call, &subscription.settings.config) {
-        // The subscription goes with the queue, which it alone leads to.
+    if let Some(queue) = endpoint::behind(call, &subscription) {
+        // The subscription goes with the queue, as do all others that lead only there.
         service
             .delete_used_queue(principal, queue.name.clone())
             .await?;
