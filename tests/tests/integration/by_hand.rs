@@ -118,3 +118,65 @@ fn a_subscription_of_cmq_leaves_the_endpoint_of_another_one_alone() {
     ask(format!("Action=Unsubscribe&{first}"));
     client.get("/v1/queues/a.s").expect(404);
 }
+
+/// Gives the queue of an endpoint settings of its own, which must outlast `change`. Returns the
+/// queue as it is shown afterwards.
+#[track_caller]
+fn tuned_and_changed(client: &Client, name: &str, format: &str, change: impl FnOnce()) -> Value {
+    let path = format!("/v1/queues/{name}");
+    let push = json!({"url": URL, "format": format, "max_in_flight": 1, "paused": true});
+    let config = json!({"retention_seconds": 600, "retry_seconds": [7], "push": push});
+    client.put(&path, &config).expect(200);
+    change();
+    let shown = client.get(&path).with(200).json();
+    assert_eq!(shown["retention_seconds"], 600, "{shown}");
+    assert_eq!(shown["push"]["max_in_flight"], 1, "{shown}");
+    assert_eq!(shown["push"]["paused"], true, "{shown}");
+    shown
+}
+
+#[test]
+fn a_changed_subscription_of_cmq_keeps_the_other_settings_of_its_queue() {
+    let broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "a");
+    let ask = |action: &str, more: &str| {
+        let names = "topicName=a&subscriptionName=s";
+        cmq(&client, &format!("Action={action}&{names}&{more}"));
+    };
+    let change = |more: &str| ask("SetSubscriptionAttributes", more);
+    ask("Subscribe", &format!("protocol=http&endpoint={URL}"));
+    let simplify = || change("notifyContentFormat=SIMPLIFIED");
+    let shown = tuned_and_changed(&client, "a.s", "cmq", simplify);
+    assert_eq!(shown["push"]["format"], "cmq-simplified");
+    assert_eq!(shown["retry_seconds"], json!([7]));
+    change(&format!("endpoint={URL}2"));
+    let shown = client.get("/v1/queues/a.s").with(200).json();
+    assert_eq!(shown["push"]["paused"], false);
+}
+
+#[test]
+fn a_changed_subscription_of_sns_keeps_the_other_settings_of_its_queue() {
+    let broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "a");
+    let sns = |parameters: String| {
+        let body = format!("Version=2010-03-31&{parameters}");
+        let answer = client.send("POST", "/", &FORM, body.as_bytes());
+        answer.with(200).text()
+    };
+    let arn = "arn:aws:sns:us-east-1:000000000000:a";
+    let told = sns(format!(
+        "Action=Subscribe&TopicArn={arn}&Protocol=http&Endpoint={URL}&ReturnSubscriptionArn=true"
+    ));
+    let (before, _) = told.split_once("</SubscriptionArn>").expect("an ARN");
+    let (_, id) = before.rsplit_once(':').expect("an id");
+    let policy = json!({"throttlePolicy": {"maxReceivesPerSecond": 7}});
+    let shown = tuned_and_changed(&client, &format!("sns-{id}"), "sns", || {
+        sns(format!(
+            "Action=SetSubscriptionAttributes&SubscriptionArn={arn}:{id}&\
+             AttributeName=DeliveryPolicy&AttributeValue={policy}"
+        ));
+    });
+    assert_eq!(shown["push"]["max_per_second"], 7);
+}

@@ -6,10 +6,9 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, Subscription};
-use millrace_model::push::PushFormat;
+use millrace_model::push::{Push, PushFormat};
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{Name, QueueConfig, SubscriptionConfig};
-use serde_json::json;
 
 use super::call::Call;
 use super::fault::{Fault, Kind};
@@ -95,7 +94,7 @@ pub(super) fn queue_name(topic: &Name, subscription: &Name) -> Option<Name> {
     Name::new(&format!("{topic}.{subscription}")).ok()
 }
 
-/// Sets how a queue posts its messages.
+/// Sets how a queue posts its messages. Settings that the subscription does not decide stay.
 ///
 /// # Errors
 /// 10500, or 10570.
@@ -108,17 +107,24 @@ pub(super) fn set(
     if url.contains(char::is_whitespace) {
         return Err(Fault::new(&Kind::BLANKS, format!("got {url:?}")));
     }
-    let format = match content {
-        Content::Json => "cmq",
-        Content::Simplified => "cmq-simplified",
-    };
-    // Built from JSON, so that the other fields get the defaults of the broker's own API.
-    let push = serde_json::from_value(json!({ "url": url, "format": format }));
-    config.push = Some(push.expect("a push has a URL and a format"));
-    config.retention_seconds = Some(RETENTION_SECONDS);
-    config.retry_seconds = match strategy {
-        Strategy::Backoff => BACKOFF.to_vec(),
-        Strategy::Decay => DECAY.to_vec(),
+    let is_new = config.push.is_none();
+    if is_new {
+        config.retention_seconds = Some(RETENTION_SECONDS);
+    }
+    if is_new || strategy != self::strategy(config) {
+        config.retry_seconds = match strategy {
+            Strategy::Backoff => BACKOFF.to_vec(),
+            Strategy::Decay => DECAY.to_vec(),
+        };
+    }
+    let new = || Box::new(Push::new(url.to_owned()));
+    let push = config.push.get_or_insert_with(new);
+    // An answer 410 pauses the queue, and says nothing about another endpoint.
+    push.paused &= push.url == url;
+    url.clone_into(&mut push.url);
+    push.format = match content {
+        Content::Json => PushFormat::Cmq,
+        Content::Simplified => PushFormat::CmqSimplified,
     };
     match config.problems().into_iter().next() {
         Some(problem) => Err(Fault::new(&Kind::ENDPOINT, problem.detail)),

@@ -17,6 +17,7 @@ use millrace_trust::{Notary, open, seal};
 use serde_json::json;
 use uuid::Uuid;
 
+use super::subscriptions::ATTEMPTS_MAX;
 use super::topics::{self, absent};
 use super::{fault, settings, subscriptions};
 use crate::aws::call::Call;
@@ -93,29 +94,24 @@ async fn new_key(service: &Service) -> Option<SigningKey> {
     Some(SigningKey::sealed(&seal(&sealing, &key.ok()?.ok()?)))
 }
 
-/// Creates the queue of an endpoint, or gives an existing one the settings of its subscription.
-/// `is_new` leaves an existing one as it is.
-pub(super) async fn put(
+/// Creates the queue of an endpoint. An existing queue stays as it is.
+pub(super) async fn create(
     call: &Call,
     (topic, name): (&Topic, &Name),
     config: &SubscriptionConfig,
-    is_new: bool,
 ) -> Result<(), Fault> {
-    let mut queue = queue_config(call, (topic, name), config);
-    if let Some(push) = queue.push.as_mut().filter(|_| is_new) {
+    let mut queue = QueueConfig::default();
+    set(call, (topic, name), config, &mut queue);
+    if let Some(push) = &mut queue.push {
         push.signing_key = new_key(call.service()).await;
     }
-    let precondition = match is_new {
-        true => absent(),
-        false => Precondition::default(),
-    };
-    let own = queue_name(name)?;
+    let (own, absent) = (queue_name(name)?, absent());
     let put = call
         .service()
-        .put_queue(call.principal, own, queue, &precondition);
+        .put_queue(call.principal, own, queue, &absent);
     match put.await {
         Ok(_) => Ok(()),
-        Err(denied) if is_new && denied.code() == "precondition_failed" => Ok(()),
+        Err(denied) if denied.code() == "precondition_failed" => Ok(()),
         Err(denied) if denied.code() == "invalid_url" => {
             let what = format!("Endpoint Reason: the URL {denied}");
             Err(fault::parameter(what))
@@ -124,57 +120,84 @@ pub(super) async fn put(
     }
 }
 
-/// Resumes the queue of an endpoint that answered 410 Gone, when it is subscribed again.
-pub(super) async fn resume(call: &Call, subscription: &Name) -> Result<(), Fault> {
-    let own = queue_name(subscription)?;
-    let Some(queue) = call.service().known_queue(own.as_str()) else {
-        return Ok(());
-    };
-    let mut config = queue.settings.config.clone();
-    match &mut config.push {
-        Some(push) if push.paused => push.paused = false,
-        _ => return Ok(()),
-    }
-    let unchanged = Precondition {
-        matches: vec![Tag::Version(queue.settings.version)],
-        matches_none: Vec::new(),
-    };
-    let put = call
-        .service()
-        .put_queue(call.principal, own, config, &unchanged);
-    match put.await {
-        // Whoever else has changed the queue has resumed it.
-        Err(denied) if denied.code() != "precondition_failed" => Err(denied.into()),
-        _ => Ok(()),
-    }
-}
-
-fn queue_config(
+/// Gives the queue of an endpoint the settings of its changed subscription.
+pub(super) async fn change(
     call: &Call,
     (topic, name): (&Topic, &Name),
     config: &SubscriptionConfig,
-) -> QueueConfig {
+) -> Result<(), Fault> {
+    edit(call, name, |queue| set(call, (topic, name), config, queue)).await
+}
+
+/// Resumes the queue of an endpoint that answered 410 Gone, when it is subscribed again.
+pub(super) async fn resume(call: &Call, subscription: &Name) -> Result<(), Fault> {
+    let resumed = edit(call, subscription, |queue| {
+        if let Some(push) = &mut queue.push {
+            push.paused = false;
+        }
+    });
+    resumed.await
+}
+
+/// Changes a part of the queue of an endpoint, and retries after a concurrent change. A missing
+/// queue counts as one with the defaults.
+async fn edit(
+    call: &Call,
+    subscription: &Name,
+    change: impl Fn(&mut QueueConfig),
+) -> Result<(), Fault> {
+    let (service, own) = (call.service(), queue_name(subscription)?);
+    let mut attempt = 0;
+    loop {
+        attempt += 1;
+        let (present, unchanged) = match service.known_queue(own.as_str()) {
+            Some(queue) => (queue.settings.config.clone(), unchanged(&queue)),
+            None => (QueueConfig::default(), absent()),
+        };
+        let mut config = present.clone();
+        change(&mut config);
+        if config == present {
+            return Ok(());
+        }
+        let put = service.put_queue(call.principal, own.clone(), config, &unchanged);
+        match put.await {
+            Ok(_) => return Ok(()),
+            Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
+            Err(denied) => return Err(denied.into()),
+        }
+    }
+}
+
+fn unchanged(queue: &Queue) -> Precondition {
+    Precondition {
+        matches: vec![Tag::Version(queue.settings.version)],
+        matches_none: Vec::new(),
+    }
+}
+
+/// Sets the settings of a queue that its subscription decides. The others stay.
+fn set(
+    call: &Call,
+    (topic, name): (&Topic, &Name),
+    config: &SubscriptionConfig,
+    queue: &mut QueueConfig,
+) {
     let (_, url) = settings::consumer(call, config);
     let policy = settings::delivery_policy(topic, config);
     let (retry_seconds, tries) = policy.tries();
-    let dead_letter = settings::dead_letters(call, config).map(|queue| DeadLetter {
+    queue.retry_seconds = retry_seconds;
+    queue.dead_letter = settings::dead_letters(call, config).map(|queue| DeadLetter {
         queue,
         max_receives: tries,
         expired: false,
     });
-    let arn = call.subscription_arn(topic.name.as_str(), name.as_str());
-    QueueConfig {
-        retry_seconds,
-        dead_letter,
-        push: Some(Box::new(Push {
-            format: PushFormat::Sns,
-            max_per_second: policy.per_second(),
-            subscription_arn: Some(arn),
-            content_type: policy.content_type(),
-            ..Push::new(url)
-        })),
-        ..QueueConfig::default()
-    }
+    let new = || Box::new(Push::new(String::new()));
+    let push = queue.push.get_or_insert_with(new);
+    push.url = url;
+    push.format = PushFormat::Sns;
+    push.max_per_second = policy.per_second();
+    push.subscription_arn = Some(call.subscription_arn(topic.name.as_str(), name.as_str()));
+    push.content_type = policy.content_type();
 }
 
 /// Deletes the queue of a deleted subscription, if it had one. An earlier, interrupted request may

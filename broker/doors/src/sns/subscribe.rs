@@ -193,7 +193,7 @@ async fn subscribe_endpoint(
     if let Some(notification) = &mut config.notification {
         notification.pending = true;
     }
-    endpoint::put(call, (topic, &name), &config, true).await?;
+    endpoint::create(call, (topic, &name), &config).await?;
     let subscription = put(call, (topic, &name), config, request).await?;
     endpoint::resume(call, &name).await?;
     if subscription.settings.config.is_pending() {

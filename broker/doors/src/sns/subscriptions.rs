@@ -16,7 +16,7 @@ use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 
 /// Most attempts at a change that conflicts with concurrent changes.
-const ATTEMPTS_MAX: usize = 8;
+pub(super) const ATTEMPTS_MAX: usize = 8;
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -85,7 +85,7 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
     let (topic, subscription) = edit(call, call.principal, &names, set).await?;
     if endpoint::has_own_queue(call, &topic, &subscription) {
         let config = &subscription.settings.config;
-        endpoint::put(call, (&topic, &names.1), config, false).await?;
+        endpoint::change(call, (&topic, &names.1), config).await?;
     }
     Ok(Output::nothing())
 }
