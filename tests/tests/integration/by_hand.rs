@@ -180,3 +180,22 @@ fn a_changed_subscription_of_sns_keeps_the_other_settings_of_its_queue() {
     });
     assert_eq!(shown["push"]["max_per_second"], 7);
 }
+
+#[test]
+fn answers_in_xml_have_no_control_characters() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "q");
+    let ask = |parameters: &str| {
+        let body = format!("Version=2012-11-05&QueueUrl=q&{parameters}");
+        client.send("POST", "/", &FORM, body.as_bytes()).text()
+    };
+    cmq(&client, "Action=SendMessage&queueName=q&msgBody=a%01b");
+    let received = ask("Action=ReceiveMessage");
+    assert!(received.contains("<Body>a\u{fffd}b</Body>"), "{received:?}");
+    // The digest is that of the body in the answer.
+    let digest = "<MD5OfBody>ff6405018d5ab2642e35fdba389b7c51<";
+    assert!(received.contains(digest), "{received:?}");
+    let refused = ask("Action=SendMessage&MessageBody=x&MessageGroupId=a%01b");
+    assert!(refused.contains("Value a\u{fffd}b for"), "{refused:?}");
+}

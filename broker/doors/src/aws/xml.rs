@@ -1,5 +1,6 @@
 //! Answers of the query protocol: the shapes of JSON, written as XML.
 
+use millrace_model::document;
 use serde_json::{Map, Value};
 
 /// Members of answers of SQS that are lists or maps, and the element of each of their items.
@@ -37,7 +38,7 @@ pub(crate) fn answer(
     shape: &[u8],
     request: &str,
 ) -> Vec<u8> {
-    let shape: Map<String, Value> = serde_json::from_slice(shape).unwrap_or_default();
+    let shape = document::object(shape).unwrap_or_default();
     let mut text = format!("<?xml version=\"1.0\"?><{action}Response xmlns=\"{space}\">");
     // Clients of SNS look for a result even where it is empty.
     if !shape.is_empty() || lists == Lists::Wrapped {
@@ -140,6 +141,14 @@ fn wrapped(text: &mut String, name: &str, value: &Value) {
     }
 }
 
+/// The character itself, or U+FFFD for one that XML 1.0 cannot hold, not even escaped.
+pub(crate) fn allowed(letter: char) -> char {
+    match letter {
+        '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'.. => letter,
+        _ => char::REPLACEMENT_CHARACTER,
+    }
+}
+
 /// An element with a text.
 pub(crate) fn element(text: &mut String, name: &str, value: &str) {
     open(text, name);
@@ -151,7 +160,7 @@ pub(crate) fn element(text: &mut String, name: &str, value: &str) {
             '"' => text.push_str("&quot;"),
             // XML parsers turn an unescaped carriage return into a line feed.
             '\r' => text.push_str("&#xD;"),
-            letter => text.push(letter),
+            letter => text.push(allowed(letter)),
         }
     }
     close(text, name);

@@ -11,10 +11,10 @@ use sha2::{Digest as _, Sha256};
 
 use super::settle::visibility;
 use crate::aws::action::Output;
-use crate::aws::call::Call;
+use crate::aws::call::{Call, Input};
 use crate::aws::fault::Fault;
 use crate::aws::message::{self, Attributes};
-use crate::aws::number;
+use crate::aws::{number, xml};
 
 /// Most messages of one receive.
 const MESSAGES_MAX: i64 = 10;
@@ -127,7 +127,7 @@ pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
         ..wanted
     };
     let messages = messages.iter().map(|leased| {
-        let read = read(leased);
+        let read = read(call, leased);
         let digest = message::md5(read.1.as_bytes());
         wanted.message(call, leased, read, digest)
     });
@@ -139,10 +139,13 @@ pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
     })
 }
 
-/// An event with its text.
-fn read(leased: &Leased) -> (Event, String) {
+/// An event with its text, as the client will see it: SDKs check the digest of the text.
+fn read(call: &Call, leased: &Leased) -> (Event, String) {
     let event = Event::from_stored(leased.event.clone()).unwrap_or_default();
-    let body = event.message_text();
+    let mut body = event.message_text();
+    if matches!(call.input, Input::Form(_)) && !message::is_xml(&body) {
+        body = body.chars().map(xml::allowed).collect();
+    }
     (event, body)
 }
 
