@@ -199,3 +199,23 @@ fn answers_in_xml_have_no_control_characters() {
     let refused = ask("Action=SendMessage&MessageBody=x&MessageGroupId=a%01b");
     assert!(refused.contains("Value a\u{fffd}b for"), "{refused:?}");
 }
+
+#[test]
+fn a_new_queue_of_sqs_has_neither_reserved_nor_too_many_tags() {
+    let broker = Broker::start();
+    let client = broker.client();
+    let create = |tags: Value| {
+        let request = json!({"QueueName": "q", "tags": tags});
+        sqs(&client, "CreateQueue", &request)
+    };
+    let many = |count: u32| {
+        (0..count)
+            .map(|at| (format!("k{at}"), "v"))
+            .collect::<Value>()
+    };
+    for tags in [json!({"aws:x": "1"}), many(51)] {
+        let refused = create(tags).with(400).text();
+        assert!(refused.contains("InvalidParameterValue"), "{refused}");
+    }
+    create(many(50)).expect(200);
+}

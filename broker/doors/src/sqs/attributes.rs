@@ -10,6 +10,7 @@ use super::{permissions, policy};
 use crate::aws::call::{Call, RETRIES};
 use crate::aws::fault::{Fault, Kind};
 use crate::aws::permissions::POLICY;
+use crate::aws::tags::{TAGS_MAX, is_reserved};
 
 /// Attributes of a queue that a client sets, under their AWS names.
 pub(super) type Attributes = BTreeMap<String, String>;
@@ -288,4 +289,27 @@ pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Vec<(S
     let all = all.into_iter();
     all.filter_map(|(name, value)| Some((name.to_owned(), value?)))
         .collect()
+}
+
+/// Adds tags to the configuration of the queue `name`.
+///
+/// # Errors
+/// When the queue would have too many tags, or a key is reserved.
+pub(super) fn set_tags(
+    name: &str,
+    config: &mut QueueConfig,
+    tags: &BTreeMap<String, String>,
+) -> Result<(), Fault> {
+    let labels = &mut config.labels.0;
+    labels.extend(tags.clone());
+    if labels.keys().filter(|key| !is_reserved(key)).count() > TAGS_MAX {
+        let message = format!("Too many tags added for queue {name}.");
+        return Err(Fault::parameter(message));
+    }
+    match tags.keys().find(|key| is_reserved(key)) {
+        Some(key) => Err(Fault::parameter(format!(
+            "Tag key {key} is invalid: keys that begin with aws: or qcs: are reserved."
+        ))),
+        None => Ok(()),
+    }
 }

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use millrace_model::access::ResourcePolicyConfig;
 use millrace_model::catalog::Queue;
+use millrace_model::document;
 use millrace_model::{Name, QueueConfig};
 use millrace_service::{Denied, Precondition, Span, Tag};
 use serde::Deserialize;
@@ -57,7 +58,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let name = queue_name(given, &request.attributes)?;
     let mut config = QueueConfig::default();
     attributes::set(call, &mut config, &request.attributes)?;
-    config.labels.0.extend(request.tags);
+    attributes::set_tags(given, &mut config, &request.tags)?;
     let policy = read_policy(call, &name, &request.attributes).await?;
     strict::create(call, &name).await?;
     let service = call.service();
@@ -151,7 +152,7 @@ fn check_same(call: &Call, queue: &Queue, wanted: &Attributes) -> Result<(), Fau
 
 /// Whether this is the policy of a queue; the white space does not matter.
 fn has_policy(call: &Call, queue: &Queue, wanted: &str) -> bool {
-    let read = |text: &str| serde_json::from_str::<Value>(text).ok();
+    let read = |text: &str| document::value(text.as_bytes()).ok();
     let own = attributes::document(call, queue);
     own.and_then(|text| read(&text)) == read(wanted)
 }

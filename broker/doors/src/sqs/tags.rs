@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::attributes;
 use super::queues::edit;
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
-use crate::aws::tags::{TAGS_MAX, is_reserved};
+use crate::aws::tags::is_reserved;
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -41,20 +42,7 @@ pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
         return Err(Fault::missing("Tags"));
     }
     edit(call, queue.name.as_str(), &BTreeMap::new(), |config| {
-        let labels = &mut config.labels.0;
-        labels.extend(request.tags.clone());
-        let tags = labels.keys().filter(|key| !is_reserved(key));
-        if tags.count() > TAGS_MAX {
-            return Err(Fault::parameter(format!(
-                "Too many tags added for queue {name}."
-            )));
-        }
-        match request.tags.keys().find(|key| is_reserved(key)) {
-            Some(key) => Err(Fault::parameter(format!(
-                "Tag key {key} is invalid: keys that begin with aws: or qcs: are reserved."
-            ))),
-            None => Ok(()),
-        }
+        attributes::set_tags(name, config, &request.tags)
     })
     .await?;
     Ok(Output::nothing())
