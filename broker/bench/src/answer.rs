@@ -66,11 +66,11 @@ pub(crate) fn is_done(body: &[u8]) -> bool {
     code.is_some_and(|code| code.starts_with(b"0,"))
 }
 
-/// How many events of a batch an answer to `publish` refuses, or one of another API. CMQ refuses a
-/// request as a whole, which counts as one.
-pub(crate) fn refused(body: &[u8]) -> u64 {
+/// How many of the `events` of a request an answer to `publish` refuses, or one of another API. CMQ
+/// refuses a request as a whole.
+pub(crate) fn refused(body: &[u8], events: u64) -> u64 {
     if body.starts_with(CMQ) {
-        return u64::from(!is_done(body));
+        return if is_done(body) { 0 } else { events };
     }
     let refused = ERROR.find_iter(body).count();
     // XML names it twice.
@@ -119,12 +119,19 @@ mod tests {
         assert_eq!(acked(br#"{"code":"x"}"#), 0);
         let deletion =
             br#"{"Successful":[{"Id":"0"},{"Id":"1"}],"Failed":[{"Id":"2","SenderFault":true}]}"#;
-        assert_eq!((deleted(deletion), refused(deletion)), (2, 1));
+        assert_eq!((deleted(deletion), refused(deletion, 3)), (2, 1));
         assert_eq!(
-            refused(br#"{"messages":[{"id":"1","sequence":2},{"error":{"code":"x"}}]}"#),
+            refused(
+                br#"{"messages":[{"id":"1","sequence":2},{"error":{"code":"x"}}]}"#,
+                2
+            ),
             1
         );
-        assert_eq!(refused(br#"{"code":0,"message":"","msgId":"1"}"#), 0);
-        assert_eq!(refused(br#"{"code":4440,"message":"(10100)"}"#), 1);
+    }
+
+    #[test]
+    fn cmq_refuses_all_events_of_a_request_or_none() {
+        assert_eq!(refused(br#"{"code":0,"message":"","msgId":"1"}"#, 16), 0);
+        assert_eq!(refused(br#"{"code":4440,"message":"(10100)"}"#, 16), 16);
     }
 }

@@ -173,7 +173,7 @@ impl Publisher {
             if !tally.judge(reply) {
                 continue;
             }
-            let refused = answer::refused(reply.body);
+            let refused = answer::refused(reply.body, self.events);
             for _ in 0..refused {
                 tally.error(|| answer::quote(reply.body));
             }

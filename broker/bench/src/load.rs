@@ -213,7 +213,7 @@ async fn once(
     if tally.judge(reply)
         && let Some(began) = began
     {
-        let refused = answer::refused(reply.body);
+        let refused = answer::refused(reply.body, events);
         for _ in 0..refused {
             tally.error(|| answer::quote(reply.body));
         }
