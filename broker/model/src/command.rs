@@ -110,6 +110,18 @@ pub enum Command {
 
 json_text::texts!(CatalogCommand, Adopt);
 
+impl CatalogCommand {
+    /// Checks that replicas can read the command from the log. An entry that cannot be read stops
+    /// every replica, at every start.
+    ///
+    /// # Errors
+    /// The error that a replica would get.
+    pub fn check_readable(&self) -> serde_json::Result<()> {
+        let text = json_text::Text::write(self)?;
+        <Self as json_text::Text>::read(&text).map(drop)
+    }
+}
+
 /// A change of the catalog (group 0).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CatalogCommand {

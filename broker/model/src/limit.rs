@@ -301,6 +301,9 @@ pub const FILTER_DEPTH_MAX: usize = 16;
 /// Most problems that are reported of one document: enough to work with, and a bound on the answer.
 pub const PROBLEMS_MAX: usize = 32;
 
+/// Deepest nesting of a schema or a plugin's configuration. Commands and rows add some levels.
+pub const DOCUMENT_LEVELS_MAX: usize = 100;
+
 /// Largest configuration document of one plugin binding, in bytes.
 pub const PLUGIN_CONFIG_BYTES_MAX: usize = 256 * 1024;
 

@@ -162,10 +162,12 @@ impl PluginBinding {
     #[must_use]
     pub fn problem(&self, pointer: &str) -> Option<Problem> {
         let most = limit::PLUGIN_CONFIG_BYTES_MAX;
-        (self.config.0.to_string().len() > most).then(|| {
+        let pointer = format!("{pointer}/config");
+        if self.config.0.to_string().len() > most {
             let detail = format!("must be at most {most} bytes");
-            Problem::new(format!("{pointer}/config"), "out_of_range", detail)
-        })
+            return Some(Problem::new(pointer, "out_of_range", detail));
+        }
+        self.config.depth_problem(&pointer)
     }
 }
 

@@ -163,7 +163,9 @@ impl TopicConfig {
         };
         let admission = self.admission.iter();
         let admission = admission.filter_map(|it| it.plugin.problem("/admission/plugin"));
-        let found = wrong.map(problem).chain(admission);
+        let schema = self.schema.iter();
+        let schema = schema.filter_map(|it| it.depth_problem("/schema"));
+        let found = wrong.map(problem).chain(schema).chain(admission);
         found.chain(self.labels.problems()).collect()
     }
 

@@ -9,7 +9,7 @@ use millrace_model::catalog::{
 };
 use millrace_model::command::{CatalogCommand, Paired};
 use millrace_model::user::Key;
-use millrace_model::{Answer, GroupId, Outcome, PluginVersion, Proposal, Query, Refusal};
+use millrace_model::{Answer, Command, GroupId, Outcome, PluginVersion, Proposal, Query, Refusal};
 
 use crate::catalog::Put;
 use crate::{Denied, Principal, Service};
@@ -38,6 +38,12 @@ impl Service {
         proposal: Proposal,
         read: fn(Outcome) -> Option<T>,
     ) -> Answered<T> {
+        if let Command::Catalog(command) = &proposal.command {
+            command.check_readable().map_err(|error| {
+                let detail = format!("the configuration cannot be stored: {error}");
+                Denied::problem("", "invalid_value", detail)
+            })?;
+        }
         match self.ledger().commit(group, proposal).await? {
             Outcome::Refused(refusal) => Ok(Err(refusal)),
             outcome => match read(outcome) {

@@ -4,6 +4,8 @@
 
 use std::fmt;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
 use serde::Deserialize;
@@ -75,6 +77,9 @@ impl JwtKeys {
     /// Why it is not taken.
     pub fn verify(&self, token: &[u8], issuer: &str, audience: &str) -> Result<Claims, BadToken> {
         let wrong = |why: &dyn fmt::Display| BadToken::Wrong(why.to_string());
+        if has_reserved_name(token) {
+            return Err(wrong(&"it has a member with a reserved name"));
+        }
         let header = decode_header(token).map_err(|error| wrong(&error))?;
         if header.crit.is_some() {
             return Err(wrong(&"it has critical parameters"));
@@ -151,6 +156,19 @@ fn algorithm(key: &Jwk) -> Option<Algorithm> {
     own.contains(&named).then_some(named)
 }
 
+/// Whether a token may have a member named `$serde_json::private::RawValue`. `serde_json` reads the
+/// string of such a member as JSON with a new count of levels, so a token could overflow the stack.
+fn has_reserved_name(token: &[u8]) -> bool {
+    // The header is read before the signature is checked, so a stranger chooses its escapes.
+    let beginnings: [&[&str]; 2] = [&["\"$", "\"\\u0024"], &["\"$serde_json::"]];
+    let parts = token.split(|byte| *byte == b'.');
+    parts.zip(beginnings).any(|(part, beginnings)| {
+        let text = URL_SAFE_NO_PAD.decode(part).unwrap_or_default();
+        let text = String::from_utf8_lossy(&text);
+        beginnings.iter().any(|beginning| text.contains(*beginning))
+    })
+}
+
 /// The issuer that a token names. Nothing was checked.
 #[must_use]
 pub fn alleged_issuer(token: &[u8]) -> Option<String> {
@@ -186,8 +204,6 @@ mod tests {
     use std::time::{SystemTime, UNIX_EPOCH};
 
     use aws_lc_rs::signature::{KeyPair as _, RsaKeyPair, RsaPublicKeyComponents};
-    use base64::Engine as _;
-    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
     use jsonwebtoken::{EncodingKey, Header, encode};
     use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
     use serde_json::json;
@@ -265,6 +281,20 @@ mod tests {
             .duration_since(UNIX_EPOCH)
             .unwrap()
             .as_secs()
+    }
+
+    #[test]
+    fn strings_of_a_token_are_never_read_as_more_levels() {
+        let signer = signer(Algorithm::EdDSA);
+        let keys = keys(&[signer.public("1", &json!({}))]);
+        let deeper = json!({"x": {"$serde_json::private::RawValue": "[[1]]"}});
+        let in_claims = signer.sign(Some("1"), &claims(&deeper));
+        let header = r#"{"alg":"EdDSA","x":{"\u0024serde_json::private::RawValue":"[[1]]"}}"#;
+        for token in [in_claims, format!("{}.e30.AA", text(header))] {
+            let verified = keys.verify(token.as_bytes(), "https://id.example", "millrace");
+            let why = "it has a member with a reserved name".to_owned();
+            assert_eq!(verified, Err(BadToken::Wrong(why)));
+        }
     }
 
     /// Good claims, with others in place of some.

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use millrace_model::Name;
-use millrace_model::document::JsonDocument;
+use millrace_model::document::{self, JsonDocument};
 use millrace_model::limit::DESTINATIONS_MAX;
 use millrace_model::plugin::{Description, PluginDestination, is_version};
 use millrace_model::router::Inspection;
-use serde_json::Value;
 
 use crate::compiled::Compiled;
 use crate::contract;
@@ -89,12 +88,16 @@ fn schema(text: &str) -> Result<JsonDocument, String> {
             "its configuration schema is larger than {SCHEMA_BYTES_MAX} bytes"
         ));
     }
-    let schema: Value = serde_json::from_str(text)
+    let schema = document::value(text.as_bytes())
         .map_err(|error| format!("its configuration schema is not JSON: {error}"))?;
     if !schema.is_object() && !schema.is_boolean() {
         return Err("its configuration schema is neither an object nor a boolean".into());
     }
-    Ok(JsonDocument(schema))
+    let schema = JsonDocument(schema);
+    match schema.depth_problem("") {
+        Some(problem) => Err(format!("its configuration schema {}", problem.detail)),
+        None => Ok(schema),
+    }
 }
 
 fn destinations(said: Vec<contract::Destination>) -> Result<Vec<PluginDestination>, String> {
@@ -120,4 +123,16 @@ fn check_summary(what: &str, text: &str) -> Result<(), String> {
         return Err(format!("{what} is longer than {SUMMARY_BYTES_MAX} bytes"));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_schema_that_is_nested_too_deeply_is_refused() {
+        let nested = |n: usize| format!(r#"{{"default":{}{}}}"#, "[".repeat(n), "]".repeat(n));
+        assert!(schema(&nested(99)).is_ok());
+        assert!(schema(&nested(100)).is_err());
+    }
 }

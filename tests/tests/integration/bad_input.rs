@@ -1,6 +1,6 @@
 //! Bad requests other than bad events: names, fields, values, media types, and HTTP itself.
 
-use millrace_tests::raw;
+use millrace_tests::{Answer, raw};
 use serde_json::json;
 
 use crate::door::{Door, JSON, SEND};
@@ -78,6 +78,77 @@ fn unknown_fields_and_values_out_of_range_are_named() {
     door.client
         .get("/v1/queues/new")
         .refused(404, "queue_not_found");
+}
+
+/// `inner` inside so many arrays.
+fn nested(levels: usize, inner: &str) -> String {
+    format!("{}{inner}{}", "[".repeat(levels), "]".repeat(levels))
+}
+
+fn put_text(door: &Door, path: &str, body: &str) -> Answer {
+    let headers = [("content-type", JSON)];
+    door.client.send("PUT", path, &headers, body.as_bytes())
+}
+
+#[test]
+fn documents_that_are_nested_too_deeply_are_refused() {
+    let mut door = Door::open();
+    let schema = |levels| format!(r#"{{"schema":{{"default":{}}}}}"#, nested(levels, ""));
+    for levels in [125, 100] {
+        let answer = put_text(&door, "/v1/topics/t", &schema(levels));
+        assert_eq!(answer.refused(400, "invalid_value")["pointer"], "/schema");
+    }
+    let plugin = format!(
+        r#"{{"name":"p","version":"1","config":{}}}"#,
+        nested(101, "")
+    );
+    let body = format!(r#"{{"to":{{"queue":"q"}},"plugin":{plugin}}}"#);
+    let answer = put_text(&door, "/v1/topics/t/subscriptions/s", &body);
+    let problem = answer.refused(400, "invalid_value");
+    assert_eq!(problem["pointer"], "/plugin/config");
+    // The deepest schema can be read from the disk again.
+    put_text(&door, "/v1/topics/t", &schema(99)).expect(200);
+    door.broker.kill();
+    door.broker.restart();
+    let topic = door.broker.client().get("/v1/topics/t").with(200).json();
+    assert_eq!(topic["schema"]["default"].to_string(), nested(99, ""));
+}
+
+#[test]
+fn the_member_that_the_json_parser_reserves_is_refused() {
+    let door = Door::open();
+    // The first member would be parsed as more levels. The second one would be stored in front of
+    // the other members, where no node could read it.
+    for schema in [
+        r#"{"default":{"$serde_json::private::RawValue":"[[1]]"}}"#,
+        r#"{"title":"a","$serde_json::private::RawValue":1}"#,
+    ] {
+        let body = format!(r#"{{"schema":{schema}}}"#);
+        put_text(&door, "/v1/topics/t", &body).refused(400, "invalid_value");
+    }
+    door.client.put("/v1/topics/new", &json!({})).expect(201);
+}
+
+#[test]
+fn read_only_members_are_ignored_at_any_depth() {
+    let door = Door::open();
+    for (name, levels) in [("flat", 1), ("deep", 100_000)] {
+        let body = format!(r#"{{"version":{}}}"#, nested(levels, "1e999"));
+        put_text(&door, &format!("/v1/queues/{name}"), &body).expect(201);
+    }
+}
+
+#[test]
+fn names_whose_paths_belong_to_other_routes_are_refused() {
+    let door = Door::open();
+    for path in [
+        "/v1/plugins/check/versions/1",
+        "/v1/alarms/%63heck",
+        "/v1/policies/%63onvert",
+    ] {
+        let answer = door.client.put(path, &json!({}));
+        answer.refused(400, "invalid_name");
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Reads lists and maps in requests. An empty one arrives as an empty string.
 
+use millrace_model::document::JsonDocument;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize as _, Deserializer};
 use serde_json::Value;
@@ -12,7 +13,7 @@ where
     D: Deserializer<'de>,
     T: DeserializeOwned + Default,
 {
-    match Value::deserialize(deserializer)? {
+    match JsonDocument::deserialize(deserializer)?.0 {
         Value::String(text) if text.is_empty() => Ok(T::default()),
         value => {
             let is_repeated = value.as_array().is_some_and(|items| has_keys(items));

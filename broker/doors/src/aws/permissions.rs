@@ -6,6 +6,7 @@
 
 use millrace_model::access::{PolicyOwner, ResourcePolicyConfig, clouds};
 use millrace_model::catalog::ResourcePolicy;
+use millrace_model::document;
 use millrace_service::{Precondition, Tag};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -77,8 +78,8 @@ impl Guarded<'_> {
 
     fn convert(&self, text: String) -> Result<ResourcePolicyConfig, Fault> {
         let wrong = self.words.wrong;
-        let document: Value =
-            serde_json::from_str(&text).map_err(|_| wrong("failed to parse JSON"))?;
+        let document =
+            document::value(text.as_bytes()).map_err(|_| wrong("failed to parse JSON"))?;
         let account = &self.call.settings.account;
         let statements = clouds::resource_statements(&document, &self.owner, account);
         Ok(ResourcePolicyConfig {
@@ -188,7 +189,7 @@ impl Guarded<'_> {
             return Ok((self.words.empty)(self.call, &self.arn));
         };
         let text = self.shown(policy);
-        let document = text.and_then(|text| serde_json::from_str(&text).ok());
+        let document = text.and_then(|text| document::value(text.as_bytes()).ok());
         document.ok_or_else(|| {
             let why = "the policy was set in the words of the broker: change it there, with \
                        `millrace queue policy` or `millrace topic policy`";

@@ -1,6 +1,7 @@
 //! Answers of the query protocol in JSON, for clients that accept JSON and speak the protocol by
 //! hand.
 
+use millrace_model::document;
 use serde_json::{Map, Value, json};
 
 /// Maps of SQS that are lists of pairs here, and what the first of a pair is called.
@@ -8,7 +9,7 @@ const PAIRS: [(&str, &str); 2] = [("Attributes", "Name"), ("Tags", "Key")];
 
 /// The answer of `action` with the JSON text of its shape.
 pub(crate) fn answer(action: &str, shape: &[u8], request: &str) -> Vec<u8> {
-    let shape: Map<String, Value> = serde_json::from_slice(shape).unwrap_or_default();
+    let shape = document::object(shape).unwrap_or_default();
     let shape = shape.into_iter().map(|(name, value)| {
         let value = listed(&name, value);
         (name, value)

@@ -1,7 +1,7 @@
 //! Answers of the query protocol: the shapes of JSON, written as XML.
 
 use millrace_model::document;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 /// Members of answers of SQS that are lists or maps, and the element of each of their items.
 const ITEMS: [(&str, &str); 9] = [

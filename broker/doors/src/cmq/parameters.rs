@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use millrace_model::document;
 use percent_encoding::percent_decode;
 use serde_json::Value;
 
@@ -50,8 +51,7 @@ impl Parameters {
     /// When it is none, or has too many members.
     pub(super) fn of_json(text: &[u8]) -> Result<Self, Fault> {
         let mut all = Self::default();
-        let value = serde_json::from_slice(text);
-        let value: Value = value.map_err(|error| {
+        let value = document::value(text).map_err(|error| {
             Fault::of("the body", &Kind::MALFORMED, format!("no JSON: {error}"))
         })?;
         if !value.is_object() {

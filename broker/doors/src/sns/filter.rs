@@ -3,8 +3,8 @@
 //! The filters of the broker allow more than SNS does. So this module checks policies against the
 //! limits of SNS, and refuses them with the error messages of SNS.
 
-use millrace_model::exact;
 use millrace_model::filter::{FilterConfig, Scope};
+use millrace_model::{document, exact};
 use serde_json::{Map, Value, json};
 
 /// The attribute of a subscription that holds the policy.
@@ -42,8 +42,8 @@ const STEPS: f64 = 100_000.0;
 /// # Errors
 /// A message that says why the policy is invalid.
 pub(super) fn filter(text: &str, scope: &str) -> Result<Option<FilterConfig>, String> {
-    let policy: Value =
-        serde_json::from_str(text).map_err(|error| format!("failed to parse JSON. {error}"))?;
+    let policy = document::value(text.as_bytes())
+        .map_err(|error| format!("failed to parse JSON. {error}"))?;
     let Value::Object(members) = policy else {
         return Err("Filter is not an object".to_owned());
     };

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use millrace_model::catalog::Topic;
 use millrace_model::event::Attribute as Extension;
 use millrace_model::event::message::{SEQUENCE, TEXTS};
-use millrace_model::{Event, limit};
+use millrace_model::{Event, document, limit};
 use millrace_service::Who;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{attributes, fault, list};
@@ -174,9 +174,8 @@ fn texts(message: &str, structure: &str) -> Result<(String, Option<String>), Fau
         let message = "MessageStructure must be 'json' if provided";
         return Err(fault::plain(message));
     }
-    let texts = serde_json::from_str::<Map<String, Value>>(message);
-    let texts = texts
-        .map_err(|_| fault::parameter("Message Structure - JSON message body failed to parse"))?;
+    let texts = document::object(message.as_bytes())
+        .ok_or_else(|| fault::parameter("Message Structure - JSON message body failed to parse"))?;
     let text = |name: &str| texts.get(name).and_then(Value::as_str);
     let default = text("default").ok_or_else(|| {
         fault::parameter("Message Structure - No default entry in JSON message body")

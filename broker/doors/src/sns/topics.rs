@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Subscription, Topic};
-use millrace_model::{Name, TopicConfig};
+use millrace_model::{Name, TopicConfig, document};
 use millrace_service::{Precondition, Principal, Span, Tag};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{attributes, endpoint, fault, list, permissions, tags};
 use crate::aws::action::Output;
@@ -114,7 +114,7 @@ fn check_same(call: &Call, topic: &Topic, is_fifo: bool, request: &Request) -> R
     let mut wanted = request.attributes.clone();
     wanted.retain(|name, value| !attributes::is_default(present, name, value));
     attributes::set(&mut config, &wanted)?;
-    let read = |text: &str| serde_json::from_str::<Value>(text).ok();
+    let read = |text: &str| document::value(text.as_bytes()).ok();
     let own = || attributes::policy(call, topic).and_then(|text| read(&text));
     let policy = request.attributes.get(POLICY);
     if config != *present

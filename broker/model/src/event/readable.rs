@@ -5,15 +5,17 @@
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+use crate::document;
+
 /// The value of JSON text; nothing when the text is not JSON, or is nested too deeply.
 pub(super) fn value(text: &[u8]) -> Option<Value> {
     let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-    if let Ok(value) = serde_json::from_slice(text) {
+    if let Ok(value) = document::value(text) {
         return Some(value);
     }
     let text = std::str::from_utf8(text).ok()?;
     serde_json::from_str::<IgnoredAny>(text).ok()?;
-    serde_json::from_str(&readable(text)).ok()
+    document::value(readable(text).as_bytes()).ok()
 }
 
 /// JSON text with all that `serde_json` cannot read replaced. The text has passed the grammar.

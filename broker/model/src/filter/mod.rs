@@ -45,6 +45,7 @@ pub struct FilterConfig {
     pub keys: Option<Vec<String>>,
     /// An SNS filter policy.
     #[serde(default, rename = "match", skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::document::optional")]
     pub policy: Option<Value>,
     /// What `match` looks at; `attributes` when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]

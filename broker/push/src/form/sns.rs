@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, USER_AGENT};
 use millrace_model::Event;
+use millrace_model::document;
 use millrace_model::event::message::NOTIFICATION;
 use millrace_model::ledger::Message;
 use millrace_model::push::Push;
@@ -107,7 +108,7 @@ pub(crate) async fn signed(parcel: &Parcel, notary: Arc<Notary>) -> Bytes {
 }
 
 fn sign(body: &Bytes, notary: &Notary) -> Option<Bytes> {
-    let mut told: Map<String, Value> = serde_json::from_slice(body).ok()?;
+    let mut told = document::object(body)?;
     let signature = notary.signature(&covered(&told))?;
     told.insert("SignatureVersion".to_owned(), NOTARY_VERSION.into());
     told.insert("Signature".to_owned(), signature.into());

@@ -4,8 +4,10 @@ use bytes::Bytes;
 use millrace_model::backtest::{
     BacktestReport, Costs, Edit, FailureReason, Failures, Reroute, Reroutes,
 };
+use millrace_model::event::depth;
 use millrace_model::router::{Compared, Plan};
 use millrace_model::score::{Both, Spread};
+use millrace_model::{document, limit};
 use serde_json::{Value, json};
 
 /// Sequences, and changes of events, that are told of each group.
@@ -170,7 +172,7 @@ fn sent(report: &mut BacktestReport, sequence: u64, from: &[Sent<'_>], to: &[Sen
 
 /// Whether two stored events say the same, however they are written.
 fn is_same_event(one: &Bytes, other: &Bytes) -> bool {
-    let read = |event: &Bytes| serde_json::from_slice::<Value>(event).ok();
+    let read = |event: &Bytes| document::value(event).ok();
     one == other || read(one).is_some_and(|one| Some(one) == read(other))
 }
 
@@ -179,11 +181,11 @@ fn names(sent: &[Sent<'_>]) -> Vec<String> {
 }
 
 fn documents(sent: &[Sent<'_>]) -> Value {
-    let document = |one: &Sent<'_>| {
-        let event: Value = serde_json::from_slice(one.event).unwrap_or_default();
+    let delivery = |one: &Sent<'_>| {
+        let event = document::value(one.event).unwrap_or_default();
         json!({"to": one.to, "delay_ms": one.delay_ms, "event": event})
     };
-    sent.iter().map(document).collect()
+    sent.iter().map(delivery).collect()
 }
 
 fn changes(from: &Value, to: &Value) -> Vec<Value> {
@@ -191,8 +193,10 @@ fn changes(from: &Value, to: &Value) -> Vec<Value> {
     let operations = json_patch::diff(from, to).0.into_iter();
     let operations = operations.filter_map(|one| serde_json::to_value(one).ok());
     let fits = |one: &Value| {
-        bytes += one.to_string().len();
-        bytes <= CHANGES_BYTES_MAX
+        let text = one.to_string();
+        bytes += text.len();
+        // Other nodes and clients read the changes inside a backtest, which adds levels.
+        bytes <= CHANGES_BYTES_MAX && !depth::is_deeper(text.as_bytes(), limit::DOCUMENT_LEVELS_MAX)
     };
     operations.take_while(fits).collect()
 }
@@ -254,6 +258,13 @@ mod tests {
     use millrace_model::router::Explained;
 
     use super::*;
+
+    #[test]
+    fn a_change_that_is_nested_too_deeply_is_left_out() {
+        let nested = |levels: usize| (0..levels).fold(json!(1), |it, _| json!([it]));
+        assert_eq!(changes(&json!(0), &nested(10)).len(), 1);
+        assert!(changes(&json!(0), &nested(limit::DATA_LEVELS_MAX)).is_empty());
+    }
 
     const STORED: &str = r#"{"id":"1","data":{"n":1}}"#;
 
