@@ -79,11 +79,9 @@ pub(crate) async fn config<T: DeserializeOwned>(
     read_only: &[&str],
 ) -> Result<T, Failure> {
     let body = read(call).await?;
-    let parsed = match read_only::without(&body, name, read_only)? {
-        Some(rest) => parse(&rest)?,
-        None => parse(&body)?,
-    };
-    if_exact(parsed, &body)
+    let rest = read_only::without(&body, name, read_only)?;
+    let text = rest.as_deref().unwrap_or(&body[..]);
+    if_exact(parse(text)?, text)
 }
 
 /// The body of a request that may hold the configuration of a plugin, whose numbers are stored as

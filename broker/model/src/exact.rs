@@ -7,18 +7,24 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
+use crate::event::depth;
 use crate::problem::{self, Problem};
 
 /// Digits that tell each double from all others: past them a number is meant to be more exact than
 /// that.
 const DOUBLE_DIGITS: usize = 17;
 
+/// Most levels in which the place of a number is looked for: all that `serde_json` parses. Members
+/// that a parser skips can have any depth, and the search is recursive.
+const LEVELS_MAX: usize = 128;
+
 /// The first number that would change; `text` is JSON.
 #[must_use]
 pub fn problem(text: &[u8]) -> Option<Problem> {
     let text = std::str::from_utf8(text).ok()?;
-    if numbers(text).all(is_kept) {
-        return None;
+    let number = numbers(text).find(|number| !is_kept(number))?;
+    if depth::is_deeper(text.as_bytes(), LEVELS_MAX) {
+        return Some(changed(number, ""));
     }
     find(serde_json::from_str(text).ok()?, "")
 }
@@ -114,6 +120,12 @@ fn decimal(number: &str) -> (String, i64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_number_at_any_depth_is_refused() {
+        let text = format!("{}1e999{}", "[".repeat(100_000), "]".repeat(100_000));
+        assert!(problem(text.as_bytes()).is_some());
+    }
 
     #[test]
     fn a_number_is_kept_or_refused_with_its_place() {
