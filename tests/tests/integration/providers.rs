@@ -2,11 +2,12 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::Barrier;
 use std::time::{Duration, Instant, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use millrace_tests::{Answer, Broker};
+use millrace_tests::{Answer, Broker, Client};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -94,6 +95,30 @@ fn ask(broker: &Broker, token: &str, method: &str, path: &str) -> Answer {
     let bearer = format!("Bearer {token}");
     let headers = [("authorization", &*bearer)];
     broker.client().send(method, path, &headers, b"")
+}
+
+#[test]
+fn first_requests_with_one_token_are_all_served() {
+    const REQUESTS: usize = 8;
+    let folder = TempDir::new().expect("a temporary folder");
+    let provider = Provider(folder.path());
+    provider.publish("1");
+    let broker = provider.broker(&["administrator"]);
+    let url = broker.url();
+    for round in 0..20 {
+        let claims = json!({"sub": format!("user-{round}"), "groups": ["team-a"]});
+        let bearer = format!("Bearer {}", provider.sign("1", claims));
+        let together = Barrier::new(REQUESTS);
+        std::thread::scope(|scope| {
+            for _ in 0..REQUESTS {
+                scope.spawn(|| {
+                    let (client, headers) = (Client::new(url), [("authorization", &*bearer)]);
+                    together.wait();
+                    client.send("GET", "/v1/queues", &headers, b"").expect(200);
+                });
+            }
+        });
+    }
 }
 
 #[test]

@@ -26,13 +26,16 @@ impl Logins {
         self.lock().all.get(&token).map(LoggedIn::id)
     }
 
-    /// Remembers a token.
+    /// Remembers a token. A token that is known keeps its first login: requests may be using that
+    /// login, and dropping it would end them.
     pub(super) fn add(&self, token: Digest, login: LoggedIn) -> LoginId {
         let id = login.id();
         let mut logins = self.lock();
-        if logins.all.insert(token, login).is_none() {
-            logins.order.push_back(token);
+        if let Some(first) = logins.all.get(&token) {
+            return first.id();
         }
+        logins.all.insert(token, login);
+        logins.order.push_back(token);
         if logins.order.len() > LOGINS_MAX
             && let Some(oldest) = logins.order.pop_front()
         {
