@@ -71,7 +71,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     let account = call
         .service()
         .account_called(call.principal, call.param("account"));
-    Ok(named::one(StatusCode::OK, &*account.await?))
+    named::show(&call, &*account.await?)
 }
 
 /// Creates, changes or confirms an account.

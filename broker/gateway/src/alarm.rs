@@ -78,13 +78,13 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let alarm = call.service().alarm(call.principal, call.param("alarm"));
     let alarm = alarm.await?;
-    Ok(named::one(StatusCode::OK, &*alarm))
+    named::show(&call, &*alarm)
 }
 
 /// Creates, changes or confirms an alarm.
 pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let name = call.name("alarm")?;
+    let name = call.name_other_than("alarm", "check")?;
     let config: AlarmConfig = json::config(&mut call, &name, ADDED).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call

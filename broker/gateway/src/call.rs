@@ -53,6 +53,19 @@ impl Call {
         Name::new(self.param(name)).map_err(|error| bad_name(name, &error.to_string()))
     }
 
+    /// As [`Call::name`], for a thing that is put. A route has the path of a thing called
+    /// `reserved`, so such a thing could not be shown.
+    ///
+    /// # Errors
+    /// 400 `invalid_name`.
+    pub(crate) fn name_other_than(&self, name: &str, reserved: &str) -> Result<Name, Failure> {
+        if self.param(name) == reserved {
+            let why = format!("the name {reserved:?} is reserved: another route has its path");
+            return Err(bad_name(name, &why));
+        }
+        self.name(name)
+    }
+
     /// The `sequence` of the path.
     ///
     /// # Errors

@@ -28,7 +28,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     let found = call
         .service()
         .collaborator(call.principal, call.param("collaborator"));
-    Ok(named::one(StatusCode::OK, &*found.await?))
+    named::show(&call, &*found.await?)
 }
 
 /// Creates, changes or confirms a collaborator.

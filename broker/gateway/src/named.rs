@@ -7,9 +7,11 @@ use millrace_model::catalog::Named;
 use millrace_service::Put;
 use serde::Serialize;
 
+use crate::call::Call;
+use crate::problem::Failure;
 use crate::response::Response;
 use crate::view::{Kind, View};
-use crate::{json, page};
+use crate::{etag, json, page};
 
 /// A page of a list.
 pub(crate) fn list<C: Kind + Serialize>(things: &[Arc<Named<C>>], limit: u32) -> Response {
@@ -22,8 +24,22 @@ pub(crate) fn list<C: Kind + Serialize>(things: &[Arc<Named<C>>], limit: u32) ->
     json::answer(StatusCode::OK, &page)
 }
 
+/// The answer to a `GET` of one thing: 304 if the client knows its version.
+///
+/// # Errors
+/// 400 `invalid_header`.
+pub(crate) fn show<C: Kind + Serialize>(
+    call: &Call,
+    thing: &Named<C>,
+) -> Result<Response, Failure> {
+    if etag::is_known(&call.head.headers, thing.settings.version)? {
+        return Ok(json::not_modified(thing.settings.version));
+    }
+    Ok(one(StatusCode::OK, thing))
+}
+
 /// One thing.
-pub(crate) fn one<C: Kind + Serialize>(status: StatusCode, thing: &Named<C>) -> Response {
+fn one<C: Kind + Serialize>(status: StatusCode, thing: &Named<C>) -> Response {
     let view = View::new(&thing.name, &thing.settings);
     json::versioned(status, thing.settings.version, &view)
 }

@@ -229,7 +229,7 @@ pub(crate) async fn show_version(call: Call) -> Result<Response, Failure> {
 /// Stores a version. The path names it; what the component calls itself is for people.
 pub(crate) async fn put_version(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let name = call.name("plugin")?;
+    let name = call.name_other_than("plugin", "check")?;
     // Before a component is read, and before the broker tells which ones it takes.
     let plugin = Resource::Plugin(name.as_str());
     call.service()

@@ -29,13 +29,13 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let policy = call.service().policy(call.principal, call.param("policy"));
-    Ok(named::one(StatusCode::OK, &*policy.await?))
+    named::show(&call, &*policy.await?)
 }
 
 /// Creates, changes or confirms a policy.
 pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let name = call.name("policy")?;
+    let name = call.name_other_than("policy", "convert")?;
     let config: PolicyConfig = json::config(&mut call, &name, ADDED).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call

@@ -25,7 +25,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let owner = owner(&call)?;
     let policy = call.service().resource_policy(call.principal, &owner);
-    Ok(named::one(StatusCode::OK, &*policy.await?))
+    named::show(&call, &*policy.await?)
 }
 
 /// Sets the policy.

@@ -23,7 +23,7 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let team = call.service().team(call.principal, call.param("team"));
-    Ok(named::one(StatusCode::OK, &*team.await?))
+    named::show(&call, &*team.await?)
 }
 
 /// Creates, changes or confirms a team.

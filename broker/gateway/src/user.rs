@@ -169,7 +169,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         .service()
         .user(call.principal, call.param("user"))
         .await?;
-    Ok(named::one(StatusCode::OK, &user))
+    named::show(&call, &user)
 }
 
 /// Creates, changes or confirms a user.

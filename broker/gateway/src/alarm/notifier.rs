@@ -44,7 +44,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         .service()
         .notifier(call.principal, call.param("notifier"));
     let notifier = notifier.await?;
-    Ok(named::one(StatusCode::OK, &*notifier))
+    named::show(&call, &*notifier)
 }
 
 /// Creates, changes or confirms a notifier.

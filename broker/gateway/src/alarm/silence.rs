@@ -27,7 +27,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         .service()
         .silence(call.principal, call.param("silence"));
     let silence = silence.await?;
-    Ok(named::one(StatusCode::OK, &*silence))
+    named::show(&call, &*silence)
 }
 
 /// Creates, changes or confirms a silence.

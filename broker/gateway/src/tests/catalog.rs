@@ -117,6 +117,18 @@ async fn preconditions_guard_changes() {
 }
 
 #[tokio::test]
+async fn users_and_teams_are_not_sent_again_to_a_client_that_knows_their_version() {
+    let door = Door::new();
+    for path in ["/v1/users/ann", "/v1/teams/shop"] {
+        let put = door.put(path, &json!({})).await.expect(201);
+        let known = [("if-none-match", put.header("etag"))];
+        door.call("GET", path, &known, "").await.expect(304);
+        let other = [("if-none-match", "\"999\"")];
+        door.call("GET", path, &other, "").await.expect(200);
+    }
+}
+
+#[tokio::test]
 async fn things_in_use_stay() {
     let door = Door::new().with_orders().await;
     assert_eq!(
