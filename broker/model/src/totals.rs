@@ -41,9 +41,10 @@ macro_rules! numbers {
 }
 pub(crate) use numbers;
 
-/// The numbers of two lists together, one by one.
+/// The numbers of two lists together, one by one. A sum stops at the largest number, since a panic
+/// would end the task that gathers all figures.
 pub(crate) fn sums<const COUNT: usize>(own: [u64; COUNT], other: [u64; COUNT]) -> [u64; COUNT] {
-    std::array::from_fn(|at| own[at] + other[at])
+    std::array::from_fn(|at| own[at].saturating_add(other[at]))
 }
 
 /// How an entry came into its queue.

@@ -16,7 +16,7 @@ use millrace_model::metric::{
     Figures, GroupFigures, NodeFigures, PluginFigures, SubscriptionFigures,
 };
 use millrace_model::report::Report;
-use millrace_model::{GroupId, Revision, SubscriptionId, Topology, Watch};
+use millrace_model::{GroupId, Revision, SubscriptionId, Topology, Watch, limit};
 
 use crate::Service;
 use crate::alarms::Shares;
@@ -333,7 +333,7 @@ fn with_shares(
     let ratio = |part, whole| share(part, whole).min(1_000_000);
     PluginFigures {
         failure_ratio: ratio(last.failures, last.events),
-        fuel_ratio: ratio(last.fuel, last.fuel_granted),
+        fuel_ratio: ratio(last.fuel / last.calls.max(1), limit::PLUGIN_CALL_FUEL_MAX),
         ..before.with(more)
     }
 }
@@ -431,6 +431,19 @@ mod tests {
         // It was away for a moment, and restarts then.
         assert_eq!(look([report(1, 10, 0), report(1, 130, 55)]).0, 40);
         assert_eq!(look([report(1, 10, 0), report(2, 5, 0)]).0, 45);
+    }
+
+    #[test]
+    fn the_figures_of_a_plugin_go_on_after_any_number_of_calls() {
+        let figures = |calls, fuel| PluginFigures {
+            calls,
+            fuel,
+            ..PluginFigures::default()
+        };
+        let before = figures(20_000_000_000, u64::MAX);
+        let more = figures(4, limit::PLUGIN_CALL_FUEL_MAX);
+        let now = with_shares(before, more, PluginFigures::default());
+        assert_eq!((now.calls, now.fuel_ratio), (20_000_000_004, 250_000));
     }
 
     #[test]

@@ -276,8 +276,7 @@ impl Binding {
         let result = instance.run(events, accepted_at, draws).await;
         let fuel = instance.fuel();
         let time = began.elapsed();
-        let granted = self.shared.sandbox.limits.fuel_max;
-        self.stats.ran(events.len(), time, (fuel, granted));
+        self.stats.ran(events.len(), time, fuel);
         self.account.charge(fuel);
         match result {
             Ok(said) => {

@@ -36,8 +36,6 @@ pub(crate) struct Stats {
     events: AtomicU64,
     run_ns: AtomicU64,
     fuel: AtomicU64,
-    /// The instructions that the calls were allowed.
-    fuel_granted: AtomicU64,
     /// What became of the events, by [`Verdict`].
     outcomes: [AtomicU64; OUTCOMES.len()],
     retries: AtomicU64,
@@ -56,10 +54,9 @@ const OUTCOMES: [Verdict; 4] = [
 ];
 
 impl Stats {
-    /// A call is over, however it ended. It took `fuel` of the instructions that it might take.
-    pub(crate) fn ran(&self, events: usize, time: Duration, (fuel, granted): (u64, u64)) {
+    /// A call is over, however it ended. The call took `fuel` instructions.
+    pub(crate) fn ran(&self, events: usize, time: Duration, fuel: u64) {
         self.fuel.fetch_add(fuel, Ordering::Relaxed);
-        self.fuel_granted.fetch_add(granted, Ordering::Relaxed);
         self.batches.fetch_add(1, Ordering::Relaxed);
         self.events.fetch_add(events as u64, Ordering::Relaxed);
         self.run_ns.fetch_add(
@@ -264,7 +261,7 @@ impl Stats {
             retries: read(&self.retries),
             run_micros: read(&self.run_ns) / 1_000,
             fuel: read(&self.fuel),
-            fuel_granted: read(&self.fuel_granted),
+            calls: read(&self.batches),
             log_lines: read(&self.lines),
             ..PluginFigures::default()
         }

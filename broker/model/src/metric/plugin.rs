@@ -19,8 +19,9 @@ numbers! {
         run_micros,
         /// Instructions that it took.
         fuel,
-        /// Instructions that its calls might have taken.
-        fuel_granted,
+        /// Its calls. Each may take [`crate::limit::PLUGIN_CALL_FUEL_MAX`] instructions: the sum of
+        /// these would overflow within weeks.
+        calls,
         /// Lines that it wrote to its log.
         log_lines,
         /// On what share of the last events it failed, in millionths.
