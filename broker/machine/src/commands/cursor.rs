@@ -8,6 +8,7 @@ use millrace_model::{Fault, Outcome, PayloadRef, Refusal, SubscriptionId, Tables
 
 use super::publish::take_payloads;
 use crate::machine::Machine;
+use crate::recall;
 
 impl Machine<dyn Tables> {
     /// Creates the cursor of a subscription. If it starts at the next event, no event is skipped or
@@ -86,6 +87,11 @@ impl Machine<dyn Tables> {
         self.topics.write_fresh(&mut self.tables);
         let mut now = cursor.clone();
         let (done, refusal) = self.run_events(advance, (&cursor, &mut now.state), places)?;
+        let is_stuck = refusal.is_none() && advance.obstacle.is_some();
+        let reached = done + u64::from(is_stuck);
+        if reached >= cursor.next {
+            self.expire_values(&mut now.state, cursor.topic, reached)?;
+        }
         now.go_to(cursor.next.max(done + 1));
         now.obstacle = match refusal {
             Some(refusal) => Some(Obstacle {
@@ -100,6 +106,25 @@ impl Machine<dyn Tables> {
         }
         let cursor = self.cursors.get(id).expect("it was just looked at");
         Ok(Outcome::Cursor(cursor.clone()))
+    }
+
+    /// Removes some of the values that have expired for this event. Writes remove such values too,
+    /// but a full state takes no writes, and would stay full.
+    fn expire_values(
+        &mut self,
+        state: &mut Size,
+        topic: TopicId,
+        sequence: u64,
+    ) -> Result<(), Fault> {
+        if state.keys == 0 {
+            return Ok(());
+        }
+        let wanted = EventsWanted::From(sequence);
+        let found = self.topics.page(&self.tables, topic, wanted, 1)?.events;
+        match found.first() {
+            Some(event) => recall::expire(&mut self.tables, state, (event.accepted_at, 0)),
+            None => Ok(()),
+        }
     }
 
     /// Delivers events in order. Returns the last finished sequence, and the refusal if the next

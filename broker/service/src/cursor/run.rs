@@ -69,6 +69,8 @@ struct Known {
     tried: Tried,
     /// Nothing when the copy begins anew.
     copied: Option<Copied>,
+    /// Whether the last step that was committed changed nothing.
+    was_in_vain: bool,
 }
 
 impl Service {
@@ -173,11 +175,15 @@ impl Service {
         let with = (&mut known.tried, known.copied.take());
         let (step, changed) = self.plan_step(here, &read.items, with).await?;
         let Advance { upto, obstacle, .. } = &step.command;
-        if *upto < cursor.next && *obstacle == cursor.obstacle {
+        // Each step removes some expired values, which may be what the plugin needs to go on.
+        let may_make_room = cursor.state.keys > 0 && !known.was_in_vain;
+        if *upto < cursor.next && *obstacle == cursor.obstacle && !may_make_room {
             return Ok(rest(obstacle.as_ref()));
         }
+        let step_before = cursor.step;
         match self.commit(group, step).await? {
             Ok(cursor) => {
+                known.was_in_vain = cursor.step == step_before;
                 known.copied = changed.map(|changed| (cursor.step, changed));
                 let rest = rest(cursor.obstacle.as_ref());
                 known.cursor = Some(cursor).filter(|_| rest.is_none());
