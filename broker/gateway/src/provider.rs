@@ -135,7 +135,9 @@ impl Providers {
             ends_at: Timestamp(claims.expires.saturating_mul(1_000)),
             certificate: None,
         };
-        Ok(used.logins.add(digest::of(token), service.log_in(login)))
+        let token = (digest::of(token), login.ends_at);
+        let now = service.clock().now();
+        Ok(used.logins.add(token, service.log_in(login), now))
     }
 
     /// When the keys of each provider were fetched last, in seconds since 1970.
