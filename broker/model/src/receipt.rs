@@ -12,7 +12,8 @@ use crate::id::QueueId;
 /// Names one lease of one entry. Valid until the lease ends or a newer one begins, on any node.
 ///
 /// As text it is base64url of 24 bytes: queue, sequence, receive count and nonce, big-endian. The
-/// nonce is random, so a receipt cannot be made up from the others' parts.
+/// nonce is random, so the receipt of a lease cannot be made up from the others' parts. But a
+/// receipt is not signed, and late acks and extends ignore the nonce: no field can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Receipt {
     /// The queue.

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use millrace_tests::Broker;
 use serde_json::{Value, json};
 
@@ -36,6 +38,26 @@ fn a_lease_that_ends_gives_the_message_back_and_its_receipt_is_worthless() {
         .with(200)
         .json();
     assert_eq!(answer["acked"], 1);
+}
+
+#[test]
+fn a_forged_receipt_acks_no_message_that_was_never_received() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "q");
+    send(&client, "q", &json!("received"));
+    send(&client, "q", &json!("waits"));
+    let leased = receive(&client, "q", 1);
+    let receipt = leased[0]["receipt"].as_str().expect("a receipt");
+    let mut bytes = URL_SAFE_NO_PAD.decode(receipt).expect("base64url");
+    // The last bytes of the sequence and of the receive count: the next message, never received.
+    bytes[11] += 1;
+    bytes[15] = 0;
+    let forged = [json!({"receipt": URL_SAFE_NO_PAD.encode(bytes)})];
+    let answer = settle(&client, "q", "ack", &forged, json!({"late": true}));
+    let answer = answer.with(200).json();
+    assert_eq!(answer["failed"][0]["code"], "receipt_invalid", "{answer}");
+    assert_eq!(counter(&client, "q", "ready"), 1);
 }
 
 #[test]

@@ -120,7 +120,9 @@ impl Queue {
 
     /// Whether a receipt names a lease that holds.
     pub(crate) fn holds(&self, at: Timestamp, receipt: &Receipt) -> Result<(), Refusal> {
-        if receipt.queue != self.id {
+        // Clients can make receipts by hand, and no receive gives a count of 0. With such a count a
+        // late ack would take an entry that was never received, even from behind the gap of a move.
+        if receipt.queue != self.id || receipt.receive_count == 0 {
             return Err(Refusal::ReceiptInvalid);
         }
         let entry = self.leases.get(receipt.sequence);

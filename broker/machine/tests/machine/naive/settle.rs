@@ -87,10 +87,11 @@ impl Naive {
                     && matches!(entry.state, State::Leased { nonce, until }
                         if nonce == receipt.nonce && self.at < until)
             });
-            let may_be_late = settle.is_late && !holds && receipt.queue == id;
-            if may_be_late && self.settles_late(id, receipt.sequence, *verb) {
+            let is_valid = receipt.queue == id && receipt.receive_count > 0;
+            let may_be_late = settle.is_late && !holds && is_valid;
+            if may_be_late && self.settles_late(id, receipt, *verb) {
                 settled.done += 1;
-            } else if receipt.queue != id {
+            } else if !is_valid {
                 let refusal = Refusal::ReceiptInvalid;
                 settled.failed.push((ordinal as u32, refusal));
             } else if !holds {
@@ -111,14 +112,15 @@ impl Naive {
     }
 
     /// By a receipt of an earlier lease: an ack, or the extension of a newer lease.
-    fn settles_late(&mut self, id: QueueId, sequence: u64, verb: Verb) -> bool {
-        let queue = self.queues.get_mut(&id).unwrap();
+    fn settles_late(&mut self, id: QueueId, receipt: &Receipt, verb: Verb) -> bool {
+        let (queue, sequence) = (self.queues.get_mut(&id).unwrap(), receipt.sequence);
         let mut entries = queue.entries.iter();
-        let state = entries.find(|entry| entry.sequence == sequence);
-        let state = state.map(|entry| entry.state.clone());
+        let entry = entries.find(|entry| entry.sequence == sequence);
+        let is_early = entry.is_some_and(|entry| entry.receive_count < receipt.receive_count);
+        let state = entry.map(|entry| entry.state.clone());
         match (verb, state) {
-            _ if queue.config.kind == QueueKind::Fifo => false,
-            (Verb::Ack, None) => true,
+            _ if is_early || queue.config.kind == QueueKind::Fifo => false,
+            (Verb::Ack, None) => sequence < queue.next,
             (Verb::Ack, Some(_)) => {
                 queue.ack(sequence);
                 true
