@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use millrace_model::tables::Row;
+use millrace_model::tables::{KEY_BYTES_MAX, Row};
 use millrace_model::{Fault, PayloadRef, Tables};
 
 /// Rows in a map, with the count of references of each log entry. Asserts what [`Tables`] promises
-/// and what it is promised: a row that is inserted is new, and no reference is dropped that was not
-/// taken.
+/// and what it is promised: no key is too long, a row that is inserted is new, and no reference is
+/// dropped that was not taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemoryTables {
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -29,13 +29,18 @@ impl MemoryTables {
     }
 }
 
+fn checked(key: &[u8]) -> &[u8] {
+    assert!(key.len() <= KEY_BYTES_MAX, "a key of {} bytes", key.len());
+    key
+}
+
 impl Tables for MemoryTables {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
-        Ok(self.rows.get(key).cloned())
+        Ok(self.rows.get(checked(key)).cloned())
     }
 
     fn scan(&self, from: &[u8], until: &[u8], limit: usize) -> Result<Vec<Row>, Fault> {
-        if from >= until {
+        if checked(from) >= checked(until) {
             return Ok(Vec::new());
         }
         let range = (Bound::Included(from), Bound::Excluded(until));
@@ -46,16 +51,16 @@ impl Tables for MemoryTables {
     }
 
     fn insert(&mut self, key: &[u8], value: Vec<u8>) {
-        let before = self.rows.insert(key.to_vec(), value);
+        let before = self.rows.insert(checked(key).to_vec(), value);
         assert!(before.is_none(), "the row {key:?} was inserted twice");
     }
 
     fn put(&mut self, key: &[u8], value: Vec<u8>) {
-        self.rows.insert(key.to_vec(), value);
+        self.rows.insert(checked(key).to_vec(), value);
     }
 
     fn remove(&mut self, key: &[u8]) {
-        self.rows.remove(key);
+        self.rows.remove(checked(key));
     }
 
     fn retain(&mut self, payload: PayloadRef, count: u32) {

@@ -79,23 +79,36 @@ pub(crate) fn expire(
     Ok(())
 }
 
+/// Whether a key or prefix is short enough to be in a state. Plugins may ask for a text of any
+/// length, and the tables take no long keys.
+fn fits(key: &str) -> bool {
+    key.len() <= limit::STATE_KEY_BYTES_MAX
+}
+
+/// The beginning of `after` that decides which keys follow: no key is longer.
+fn cut(after: &str) -> &str {
+    &after[..after.ceil_char_boundary(limit::STATE_KEY_BYTES_MAX)]
+}
+
 /// Keys of a space with their values.
 pub(crate) fn find(tables: &dyn Tables, space: u32, wanted: &Wanted) -> Result<Vec<Entry>, Fault> {
     match wanted {
         Wanted::Keys(names) => {
             let mut found = Vec::new();
-            for name in names.iter().take(limit::STATE_GET_KEYS_MAX) {
+            let names = names.iter().take(limit::STATE_GET_KEYS_MAX);
+            for name in names.filter(|name| fits(name)) {
                 if let Some(row) = tables.get(&keys::value(space, name))? {
                     found.push((name.clone(), decode(&row)?));
                 }
             }
             Ok(found)
         }
+        Wanted::Prefix { prefix, .. } if !fits(prefix) => Ok(Vec::new()),
         Wanted::Prefix {
             prefix,
             after,
             limit,
-        } => list(tables, space, (prefix, after.as_deref()), *limit),
+        } => list(tables, space, (prefix, after.as_deref().map(cut)), *limit),
     }
 }
 
@@ -161,4 +174,60 @@ pub(crate) fn sizes(tables: &dyn Tables) -> Result<BTreeMap<u32, (Size, u64)>, F
         Ok(())
     })?;
     Ok(sizes)
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_model::tables::KEY_BYTES_MAX;
+
+    use super::*;
+    use crate::MemoryTables;
+
+    /// The longest key that a state may have.
+    fn longest() -> String {
+        "b".repeat(limit::STATE_KEY_BYTES_MAX)
+    }
+
+    /// The keys that are found in a state with the keys `a`, the longest one, and `c`.
+    fn found(wanted: &Wanted) -> Vec<String> {
+        let writes = ["a".to_owned(), longest(), "c".to_owned()].map(|key| {
+            let value = Some(Value {
+                bytes: "1".into(),
+                expires_at: None,
+            });
+            Write { key, value }
+        });
+        let (mut tables, mut size) = (MemoryTables::default(), Size::default());
+        write(&mut tables, &mut size, &writes).expect("rows");
+        let entries = find(&tables, size.space, wanted).expect("rows");
+        entries.into_iter().map(|(key, _)| key).collect()
+    }
+
+    fn listed(prefix: &str, after: Option<String>) -> Vec<String> {
+        found(&Wanted::Prefix {
+            prefix: prefix.to_owned(),
+            after,
+            limit: 10,
+        })
+    }
+
+    #[test]
+    fn a_key_that_is_too_long_has_no_value() {
+        let keys = vec!["b".repeat(KEY_BYTES_MAX), longest()];
+        assert_eq!(found(&Wanted::Keys(keys)), [longest()]);
+    }
+
+    #[test]
+    fn no_key_begins_with_a_prefix_that_is_too_long() {
+        assert_eq!(listed(&"b".repeat(KEY_BYTES_MAX), None), [""; 0]);
+        assert_eq!(listed(&longest(), None), [longest()]);
+    }
+
+    #[test]
+    fn a_list_goes_on_behind_a_text_of_any_length() {
+        assert_eq!(listed("", Some("b".repeat(KEY_BYTES_MAX))), ["c"]);
+        // The limit of keys falls into the middle of a character.
+        let after = format!("a{}", "ä".repeat(KEY_BYTES_MAX));
+        assert_eq!(listed("", Some(after)), [longest(), "c".to_owned()]);
+    }
 }

@@ -13,6 +13,10 @@ pub const SEQUENCES: [u8; 7] = *b"ehnopsv";
 /// Bytes of each key of a sequence.
 pub const SEQUENCE_KEY_BYTES: usize = 13;
 
+/// Longest key, and longest bound of a scan, in bytes: a store may write lengths in 16 bits. A
+/// longer one is a bug, also in a read.
+pub const KEY_BYTES_MAX: usize = u16::MAX as usize;
+
 /// An ordered map of bytes, one for each group, with a count of live references to payloads of log
 /// entries beside it.
 ///

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::clock::Instant;
 #[cfg(test)]
 use crate::kv::Keyspace;
-use millrace_model::tables::Row;
+use millrace_model::tables::{KEY_BYTES_MAX, Row};
 use millrace_model::{Fault, GroupId, PayloadRef, Tables};
 
 use crate::log::SegmentId;
@@ -40,9 +40,6 @@ pub struct GroupTables {
     /// Bytes of log since a sync was asked for.
     log_bytes: u64,
 }
-
-/// fjall writes the length of a key in 16 bits.
-const KEY_BYTES_MAX: usize = u16::MAX as usize;
 
 impl GroupTables {
     pub(crate) fn open(store: Arc<StoreInner>, group: GroupId) -> Result<Self, Fault> {
