@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::Receive;
-use millrace_model::{Answer, Proposal, Query, QueueId, Revision, Timestamp};
+use millrace_model::{Answer, GroupId, Proposal, Query, QueueId, Revision, Timestamp};
 
 use crate::detach::{leading_only_to, sources};
 use crate::{Denied, Precondition, Principal, Service, Tag};
@@ -26,7 +26,7 @@ impl Service {
         let mut followed = None;
         let mut queues: Vec<Arc<Queue>> = Vec::new();
         // No queue is idle for long enough before its time here. Another configuration counts anew.
-        let mut until = BTreeMap::<(QueueId, Revision), Timestamp>::new();
+        let mut until = BTreeMap::<(QueueId, Revision, GroupId), Timestamp>::new();
         loop {
             let scope = self.push_scope();
             if followed.as_ref() != Some(&scope) {
@@ -108,8 +108,10 @@ impl Service {
     }
 }
 
-fn key(queue: &Queue) -> (QueueId, Revision) {
-    (queue.id, queue.settings.version)
+/// The time of a queue begins anew when its key changes. The group is part of the key, because a
+/// move does not hand over the time of the last receive.
+fn key(queue: &Queue) -> (QueueId, Revision, GroupId) {
+    (queue.id, queue.settings.version, queue.group)
 }
 
 fn idle_ms(queue: &Queue) -> u64 {

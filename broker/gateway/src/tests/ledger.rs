@@ -439,6 +439,7 @@ impl Ledger for MemoryLedger {
     }
 
     fn status(&self) -> Status {
+        let ids = std::iter::once(GroupId::CATALOG).chain(self.data_groups());
         let outage = self.outage.lock().unwrap();
         let member = MemberStatus {
             node: 1,
@@ -457,7 +458,7 @@ impl Ledger for MemoryLedger {
             node: 1,
             reasons: outage.iter().map(ToString::to_string).collect(),
             storage_full: false,
-            groups: [GroupId::CATALOG, GroupId::DATA].map(group).into(),
+            groups: ids.map(group).collect(),
             ..Status::default()
         }
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::moving::{move_to, with_groups};
 use super::rig::{Door, JSON};
 
 async fn sent(door: &Door, count: usize) {
@@ -194,6 +195,22 @@ async fn an_idle_queue_that_a_notifier_names_keeps_its_subscription() {
     door.get("/v1/queues/work").await.expect(200);
     let path = "/v1/topics/orders/subscriptions/all";
     door.get(path).await.expect(200);
+    following.abort();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_was_used_before_its_move_is_not_idle() {
+    let door = with_groups().await;
+    let queue = json!({"idle_seconds": 60});
+    door.put("/v1/queues/work", &queue).await.expect(200);
+    let following = tokio::spawn(door.gateway.service().clone().follow_idle_queues());
+    pass(&door, 50).await;
+    received(&door, json!({})).await;
+    move_to(&door, "work", 2).await.expect(200);
+    pass(&door, 50).await;
+    door.get("/v1/queues/work").await.expect(200);
+    pass(&door, 20).await;
+    door.get("/v1/queues/work").await.expect(404);
     following.abort();
 }
 
