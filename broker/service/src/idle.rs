@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::Receive;
-use millrace_model::{Answer, GroupId, Proposal, Query, QueueId, Revision, Timestamp};
+use millrace_model::{Answer, GroupId, Proposal, Query, QueueConfig, QueueId, Revision, Timestamp};
 
 use crate::detach::{leading_only_to, sources};
 use crate::{Denied, Precondition, Principal, Service, Tag};
@@ -30,7 +30,7 @@ impl Service {
         loop {
             let scope = self.push_scope();
             if followed.as_ref() != Some(&scope) {
-                queues = self.led(&scope, |config| config.idle_seconds.is_some());
+                queues = self.led(&scope, can_be_idle);
                 let keys: BTreeSet<_> = queues.iter().map(|queue| key(queue)).collect();
                 until.retain(|key, _| keys.contains(key));
                 followed = Some(scope);
@@ -106,6 +106,12 @@ impl Service {
             tracing::debug!(%queue, code, "the queue does not know that it is used");
         }
     }
+}
+
+/// A queue with an endpoint is never idle: nothing is received while the endpoint is busy, away or
+/// paused, but the messages are still wanted.
+fn can_be_idle(config: &QueueConfig) -> bool {
+    config.idle_seconds.is_some() && config.push.is_none()
 }
 
 /// The time of a queue begins anew when its key changes. The group is part of the key, because a

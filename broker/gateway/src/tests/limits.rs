@@ -214,6 +214,21 @@ async fn a_queue_that_was_used_before_its_move_is_not_idle() {
     following.abort();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_queue_with_an_endpoint_is_never_idle() {
+    for paused in [false, true] {
+        let door = Door::new().with_orders().await;
+        // No pusher runs here, so nothing is received, as with an endpoint that asks for a pause.
+        let push = json!({"url": "https://example.com/hook", "paused": paused});
+        let queue = json!({"idle_seconds": 60, "push": push});
+        door.put("/v1/queues/work", &queue).await.expect(200);
+        let following = tokio::spawn(door.gateway.service().clone().follow_idle_queues());
+        pass(&door, 70).await;
+        door.get("/v1/queues/work").await.expect(200);
+        following.abort();
+    }
+}
+
 /// Lets so many seconds pass, for the broker's clock and for its timers.
 async fn pass(door: &Door, seconds: u64) {
     for _ in 0..seconds {
