@@ -1,6 +1,5 @@
 //! Pushes the messages of one queue: leases them, posts them, settles them.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
@@ -293,13 +292,14 @@ impl Pushed {
         }
     }
 
-    /// The key whose messages are posted in order; none if the queue keeps no order.
+    /// The key whose messages are posted in order; none if the queue keeps no order. Events without
+    /// a key have that of their subscription, which a message does not name: they share one key.
     fn order_key(&self, message: &Message) -> Option<String> {
         if self.queue.settings.config.kind != QueueKind::Fifo {
             return None;
         }
         let event = Event::from_json(message.event.clone()).ok()?;
-        event.partition_key().map(Cow::into_owned)
+        Some(event.partition_key().unwrap_or_default().into_owned())
     }
 
     fn timeout(&self) -> Duration {

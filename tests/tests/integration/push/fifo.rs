@@ -1,10 +1,12 @@
 //! FIFO queues that post their messages in batches.
 
-use millrace_tests::Endpoint;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use millrace_tests::{Endpoint, Posted};
 use serde_json::json;
 
 use super::{SOON, broker, is_empty, pushed};
-use crate::scene::{eventually, queue_with, receive};
+use crate::scene::{eventually, publish, queue_with, receive, subscribe, topic};
 
 #[test]
 fn a_dead_letter_does_not_take_the_rest_of_its_batch_along() {
@@ -42,4 +44,32 @@ fn a_dead_letter_does_not_take_the_rest_of_its_batch_along() {
         assert!(taken.iter().any(|it| it.body.contains(&data)), "{taken:#?}");
     }
     assert_eq!(receive(&client, "dead", 10).len(), 1);
+}
+
+#[test]
+fn a_refused_batch_keeps_the_order_of_events_without_a_key() {
+    // The first event is refused in the batch, and once more alone.
+    let count = AtomicU32::new(0);
+    let endpoint = Endpoint::start(move |posted| {
+        let fails = posted.body.contains("first") && count.fetch_add(1, Ordering::SeqCst) < 2;
+        (if fails { 400 } else { 200 }, String::new())
+    });
+    let broker = broker();
+    let client = broker.client();
+    let config = json!({"kind": "fifo", "retry_seconds": [0]});
+    let push = json!({"format": "batch", "paused": true});
+    pushed(&client, "hook", &endpoint, push, config);
+    topic(&client, "orders");
+    subscribe(&client, "orders", "hook", &json!({"to": {"queue": "hook"}}));
+    for word in ["first", "later", "later"] {
+        publish(&client, "orders", &json!(word));
+    }
+    let mut shown = client.get("/v1/queues/hook").with(200).json();
+    shown["push"]["paused"] = json!(false);
+    client.put("/v1/queues/hook", &shown).expect(200);
+    eventually("all are settled", SOON, || is_empty(&client, "hook"));
+    let has_first = |posted: &Posted| posted.body.contains("first");
+    let posted = endpoint.posted();
+    let taken = posted.iter().rposition(has_first).expect("it was posted");
+    assert!(posted[..taken].iter().all(has_first), "{posted:#?}");
 }
