@@ -84,7 +84,7 @@ impl Pushed {
         })
     }
 
-    /// Pushes until `stop` is ready; then waits for what is under way.
+    /// Pushes until `stop` is ready or `push` has changed; then waits for what is under way.
     pub(crate) async fn run(self, stop: oneshot::Receiver<()>) {
         let most = self.push.max_in_flight;
         let pushed = Arc::new(self);
@@ -96,9 +96,12 @@ impl Pushed {
         let pushing = async {
             pushed.find_keys().await;
             let mut pace = pushed.agree().await;
-            loop {
-                let (received, places) = pushed.next(&places, &mut pace).await;
-                pushed.post_all(received, places, &done);
+            while let Some((received, places)) = pushed.next(&places, &mut pace).await {
+                if pushed.is_in_force() {
+                    pushed.post_all(received, places, &done);
+                } else {
+                    tokio::spawn(settler::give_back(received, places, done.clone()));
+                }
             }
         };
         tokio::select! {
@@ -150,16 +153,28 @@ impl Pushed {
         Pace::new(own)
     }
 
-    /// Receives the next messages. Returns them with one permit for each request.
+    /// Whether the queue still has this `push`. The task is stopped only some time after a change.
+    fn is_in_force(&self) -> bool {
+        let known = self.shared.service.known_queue(self.queue.name.as_str());
+        known.is_some_and(|it| {
+            it.id == self.queue.id && it.settings.config.push.as_deref() == Some(&self.push)
+        })
+    }
+
+    /// Receives the next messages. Returns them with one permit for each request; `None` when
+    /// `push` has changed.
     async fn next(
         &self,
         places: &Arc<Semaphore>,
         pace: &mut Pace,
-    ) -> (Received, OwnedSemaphorePermit) {
+    ) -> Option<(Received, OwnedSemaphorePermit)> {
         loop {
             self.health.rested().await;
             pace.ready().await;
             let (places, most) = self.room(places, pace.room()).await;
+            if !self.is_in_force() {
+                return None;
+            }
             let received = tokio::select! {
                 // First: nothing is leased during a pause.
                 biased;
@@ -172,7 +187,7 @@ impl Pushed {
                     let count = u32::try_from(received.messages.len()).unwrap_or(u32::MAX);
                     pace.spend(count);
                     if count > 0 {
-                        return (received, places);
+                        return Some((received, places));
                     }
                 }
                 Err(denied) => {

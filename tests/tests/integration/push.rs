@@ -1,5 +1,6 @@
 //! Queues that post their messages to an endpoint.
 
+mod changes;
 mod fifo;
 
 use std::collections::{BTreeMap, BTreeSet};
