@@ -20,8 +20,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::access::{Action, Resource};
+use crate::ask::Answered;
 use crate::event::{Recognition, Taken};
 use crate::kept::id_crc;
+use crate::located::moving;
 use crate::publish::{late, routed};
 use crate::{
     Denied, EventResult, Incoming, Options, PeekRequest, Principal, Service, across, catalog,
@@ -134,7 +136,8 @@ impl Service {
             async move {
                 let ready = self.all_ready(principal, (&topology, &queue), held).await?;
                 let proposal = proposal(&topology, &queue, sequence, ready);
-                self.commit(queue.group, proposal).await
+                let answer = self.commit(queue.group, proposal).await?;
+                Ok(answer.map_err(|refusal| unless_arriving(&queue, refusal)))
             }
         });
         let accepted = accepted.await?;
@@ -161,7 +164,8 @@ impl Service {
         }
         let ended = self.located(queue, |topology, queue| async move {
             let proposal = proposal(&topology, &queue, sequence, Vec::new());
-            self.commit(queue.group, proposal).await
+            let answer = self.commit(queue.group, proposal).await?;
+            Ok(answer.map_err(|refusal| unless_arriving(&queue, refusal)))
         });
         ended.await?;
         self.flow().ended(false);
@@ -169,7 +173,29 @@ impl Service {
     }
 
     /// The event that holds a transaction, if it still waits.
-    async fn held(&self, queue: &str, sequence: u64) -> Result<Option<Event>, Denied> {
+    async fn held(&self, name: &str, sequence: u64) -> Result<Option<Event>, Denied> {
+        let held = self.located(name, |_, before| async move {
+            match Box::pin(self.peeked(name, sequence)).await? {
+                Some(holder) => Ok(Ok(Some(holder))),
+                None => self.absent(name, &before).await,
+            }
+        });
+        held.await
+    }
+
+    /// What a peek that found nothing means. A peek misses the entries that are on their way to
+    /// another group, so the queue must have stayed where it was `before` the peek.
+    async fn absent(&self, name: &str, before: &Queue) -> Answered<Option<Event>> {
+        let topology = self.fresh().await?;
+        let after = catalog::queue(&topology, name)?;
+        if is_arriving(before) || is_arriving(after) || before.group != after.group {
+            return Ok(Err(moving(name)));
+        }
+        Ok(Ok(None))
+    }
+
+    /// The event of an entry, if the group of the queue has the entry.
+    async fn peeked(&self, queue: &str, sequence: u64) -> Result<Option<Event>, Denied> {
         let request = PeekRequest {
             states: States {
                 ready: true,
@@ -188,9 +214,13 @@ impl Service {
 
     /// The result of a transaction that has ended.
     async fn ended(&self, queue: &str, sequence: u64) -> Result<Vec<Accepted>, Denied> {
-        let results = self.located(queue, |_, queue| {
+        let results = self.located(queue, |_, queue| async move {
             let scope = KeyScope::Queue(queue.id);
-            self.remembered(queue.group, scope, key(sequence, true), false)
+            let results = self.remembered(queue.group, scope, key(sequence, true), false);
+            match results.await? {
+                Ok(None) if is_arriving(&queue) => Ok(Err(moving(queue.name.as_str()))),
+                answer => Ok(answer),
+            }
         });
         let results = results.await.map_err(|denied| match denied.code() {
             "idempotency_key_reused" => Refusal::TransactionClosed(sequence).into(),
@@ -290,6 +320,19 @@ impl Service {
         let event = routed(plan, (options, id_crc), &mut payloads);
         let topic = Some(topic.id);
         Ok((Concluded { topic, event }, payloads, since))
+    }
+}
+
+/// Whether the group of a queue may still lack entries and keys, which come from another group.
+fn is_arriving(queue: &Queue) -> bool {
+    queue.moving.is_some_and(|it| it.leaves)
+}
+
+/// `transaction_not_found` is final, so only a group that has all keys of the queue may say so.
+fn unless_arriving(queue: &Queue, refusal: Refusal) -> Refusal {
+    match refusal {
+        Refusal::TransactionNotFound(_) if is_arriving(queue) => moving(queue.name.as_str()),
+        refusal => refusal,
     }
 }
 

@@ -247,6 +247,40 @@ fn a_commit_refuses_an_event_that_its_queue_would_drop_before_it_is_due() {
 }
 
 #[test]
+fn a_transaction_is_found_while_its_queue_moves() {
+    let free = "127.0.0.1:0";
+    let mut broker = Broker::idle(&["--listen", free, "--peer-listen", free, "--groups", "2"]);
+    broker.restart();
+    let client = broker.client();
+    furnish(&client, &json!({"transactions": {}}));
+    let body = json!({"messages": [{"to": {"queue": "credits"}, "event": event(&json!(1))}]});
+    let open = || {
+        let prepared = client.post("/v1/queues/tx/transactions", &body);
+        prepared.with(201).json()["id"].as_u64().expect("a number")
+    };
+    let found = |id: u64, way: &str| {
+        let text = end(&client, id, way).text();
+        assert!(!text.contains("transaction_not_found"), "{way}: {text}");
+    };
+    let (committed, dropped) = (open(), open());
+    end(&client, committed, "commit").expect(200);
+    end(&client, dropped, "rollback").expect(204);
+    for group in [1, 2, 1, 2] {
+        let mut waiting: Vec<_> = (0..10).map(|_| open()).collect();
+        let asked = json!({"queue": "tx", "group": group});
+        // No pause between the requests: the handover takes only milliseconds.
+        let has_moved = (0..10_000).any(|_| {
+            let placed = client.post("/v1/cluster/move", &asked).json();
+            found(waiting.pop().unwrap_or(committed), "commit");
+            found(committed, "commit");
+            found(dropped, "rollback");
+            placed["is_moving"] == false
+        });
+        assert!(has_moved, "the move to group {group} ends");
+    }
+}
+
+#[test]
 fn the_command_prepares_data_as_it_was_typed() {
     let broker = Broker::start();
     let client = broker.client();
