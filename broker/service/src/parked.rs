@@ -390,8 +390,8 @@ impl Service {
                 next = Some(sequence - 1);
                 break;
             }
+            delay_until((&**topology, subscription.id), &mut plan, due, now);
             is_last = memory.is_some() && failed(&plan);
-            delay_until(&mut plan, due, now);
             let Some((event, bodies)) = replanned(sequence, plan, subscription.id) else {
                 full_at = Some(sequence);
                 break;

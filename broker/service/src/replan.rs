@@ -9,6 +9,7 @@ use millrace_model::memory::Memory;
 use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
 use millrace_model::{Event, SubscriptionId, Timestamp};
 
+use crate::publish::late;
 use crate::{Denied, Service};
 
 impl Service {
@@ -69,11 +70,27 @@ pub(crate) fn readable(
     (sequences, events, unreadable)
 }
 
-/// Delays the deliveries of an event that has a time of its own, if that is still to come.
-pub(crate) fn delay_until(plan: &mut Plan, due: Option<Timestamp>, now: Timestamp) {
+/// Delays the deliveries of an event that has a time of its own, if that is still to come. If a
+/// queue would drop the event before its time, the plan fails and the subscription parks the event:
+/// there is no publisher to tell.
+pub(crate) fn delay_until(
+    (topology, subscription): (&Topology, SubscriptionId),
+    plan: &mut Plan,
+    due: Option<Timestamp>,
+    now: Timestamp,
+) {
     let delay_ms = due.map(|due| due.since(now)).filter(|delay| *delay > 0);
     for delivery in &mut plan.deliveries {
         delivery.delay_ms = delivery.delay_ms.or(delay_ms);
+    }
+    if let Some(denied) = late(topology, plan, None).filter(|_| plan.rejection.is_none()) {
+        let (code, detail) = (denied.code().to_owned(), denied.to_string());
+        *plan = Plan {
+            parked: vec![Park::new(subscription, 0, code, detail, None)],
+            since: plan.since,
+            has_failed: true,
+            ..Plan::default()
+        };
     }
 }
 

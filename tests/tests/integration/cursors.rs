@@ -165,6 +165,27 @@ fn a_subscription_stops_before_an_event_that_its_plugin_fails_on() {
     assert_eq!(parked.json()["items"], json!([]));
 }
 
+#[test]
+fn an_event_that_its_queue_would_drop_before_its_time_is_parked() {
+    let broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "t");
+    queue_with(&client, "q", &json!({"retention_seconds": 600}));
+    subscribe(&client, "t", "s", &from_events(&json!({})));
+    let late = json!({
+        "specversion": "1.0", "id": "1", "source": "/s", "type": "t",
+        "deliverat": "2099-01-01T00:00:00Z",
+    });
+    let headers = [("content-type", "application/cloudevents+json")];
+    let text = late.to_string();
+    let answer = client.send("POST", "/v1/topics/t/messages", &headers, text.as_bytes());
+    answer.expect(200);
+    publish(&client, "t", &json!(2));
+    assert_eq!(data(&take(&client, 1)), [2]);
+    let parked = client.get(&format!("{SUBSCRIPTION}/parked")).with(200);
+    assert!(parked.text().contains("out_of_range"), "{}", parked.text());
+}
+
 /// What the broker has used of its processors, in seconds.
 fn processor_seconds(client: &Client) -> f64 {
     let metrics = client.get("/metrics").with(200).text();

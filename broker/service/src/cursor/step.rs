@@ -149,7 +149,8 @@ impl Service {
         let now = self.clock().now();
         for ((sequence, mut plan), event) in sequences.into_iter().zip(plans).zip(&*events) {
             *since = plan.since.max(*since);
-            delay_until(&mut plan, event.deliver_at(), now);
+            let own = (&**here.topology, subscription.id);
+            delay_until(own, &mut plan, event.deliver_at(), now);
             let is_last = memory.is_some() && failed(&plan);
             let mut plan = replanned(sequence, plan, subscription.id);
             if let Some((replanned, bodies)) = plan.as_mut().filter(|_| renames.is_some()) {

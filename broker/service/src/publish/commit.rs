@@ -215,12 +215,13 @@ impl Publishing<'_> {
 /// What an event brings into the command beside its plan: its options, and the checksum of its id.
 type Asked = (EventOptions, [u8; 4]);
 
-/// Why an event with this delay cannot go to all queues of its plan.
+/// Why an event with this delay cannot go to all queues of its plan. The delay of a delivery wins
+/// over the delay of the event.
 pub(crate) fn late(topology: &Topology, plan: &Plan, delay_ms: Option<u64>) -> Option<Denied> {
-    delay_ms?;
-    let queues = plan.deliveries.iter();
-    let mut queues = queues.filter_map(|delivery| topology.queue(delivery.queue));
-    queues.find_map(|queue| outlives(queue, delay_ms))
+    plan.deliveries.iter().find_map(|delivery| {
+        let delay_ms = delivery.delay_ms.or(delay_ms)?;
+        outlives(topology.queue(delivery.queue)?, Some(delay_ms))
+    })
 }
 
 /// Takes the rejection and the explanation out of a plan. `refused` wins over the rejection.

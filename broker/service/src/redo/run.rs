@@ -294,7 +294,7 @@ impl Service {
         let planned = sequences.into_iter().zip(plans).zip(&*events);
         for (at, ((sequence, mut plan), event)) in planned.enumerate() {
             step.since = step.since.max(plan.since);
-            delay_until(&mut plan, event.deliver_at(), now);
+            delay_until((&**here.topology, id), &mut plan, event.deliver_at(), now);
             let (event, bodies) = match replanned(sequence, plan, id) {
                 Some(planned) => planned,
                 None if at > 0 => return Ok(Some(sequence)),
