@@ -194,6 +194,17 @@ impl Kind for SubscriptionConfig {
     fn counters() -> Option<Shape> {
         Some(Shape::of::<SubscriptionCounters>())
     }
+
+    fn shown(&self) -> Cow<'_, Self> {
+        let mut shown = Cow::Borrowed(self);
+        let notification = self.notification.as_ref();
+        if let Some(link) = notification.and_then(|it| it.link_without_token())
+            && let Some(notification) = &mut shown.to_mut().notification
+        {
+            notification.unsubscribe_url = Some(link.to_owned());
+        }
+        shown
+    }
 }
 
 impl Kind for UserConfig {

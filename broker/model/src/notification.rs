@@ -113,6 +113,23 @@ impl Notification {
         })
     }
 
+    /// The link that ends the subscription, without its token; `None` if the link has no token.
+    /// The token is a secret of the consumers: whoever has the token needs no other right.
+    #[must_use]
+    pub fn link_without_token(&self) -> Option<&str> {
+        let (link, _) = self.unsubscribe_url.as_ref()?.split_once("&Token=")?;
+        Some(link)
+    }
+
+    /// Takes the link of `before` if this link is the same one without its token, as answers have
+    /// the link.
+    pub fn keep_token_of(&mut self, before: &Self) {
+        let shown = before.link_without_token();
+        if shown.is_some() && shown == self.unsubscribe_url.as_deref() {
+            self.unsubscribe_url.clone_from(&before.unsubscribe_url);
+        }
+    }
+
     /// Whether the consumer gets the event in another form.
     #[must_use]
     pub fn changes(&self, event: &Event) -> bool {

@@ -8,18 +8,18 @@ use serde_json::{Value, json};
 
 use crate::scene::eventually;
 
-const SHOP: &str = "123456789012";
-const BANK: &str = "222222222222";
+pub(crate) const SHOP: &str = "123456789012";
+pub(crate) const BANK: &str = "222222222222";
 
 /// Whoever has a token, or does without.
-struct Person<'a> {
-    broker: &'a Broker,
-    token: Option<String>,
+pub(crate) struct Person<'a> {
+    pub(crate) broker: &'a Broker,
+    pub(crate) token: Option<String>,
 }
 
 impl Person<'_> {
     /// Runs a command, which must succeed.
-    fn run(&self, line: &str) -> String {
+    pub(crate) fn run(&self, line: &str) -> String {
         let mut command = Command::new(millrace());
         let server = ["--server", self.broker.url()];
         command.args(line.split(' ')).args(server);
@@ -32,7 +32,7 @@ impl Person<'_> {
         String::from_utf8(output.stdout).expect("text")
     }
 
-    fn shown(&self, line: &str) -> Value {
+    pub(crate) fn shown(&self, line: &str) -> Value {
         let text = self.run(&format!("{line} --output json"));
         serde_json::from_str(&text).expect("JSON")
     }
@@ -51,7 +51,7 @@ impl Person<'_> {
 }
 
 /// Makes an account with a root, and gives the root.
-fn root<'a>(broker: &'a Broker, account: &str) -> Person<'a> {
+pub(crate) fn root<'a>(broker: &'a Broker, account: &str) -> Person<'a> {
     let operator = Person {
         broker,
         token: None,

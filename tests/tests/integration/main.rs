@@ -55,6 +55,7 @@ mod queues;
 mod readme;
 mod redos;
 mod redrives;
+mod rights;
 mod scene;
 mod schedules;
 mod secrets;

@@ -21,11 +21,16 @@ impl Changing<'_> {
         &mut self,
         topic: &Name,
         name: Name,
-        (config, cause): (SubscriptionConfig, Cause),
+        (mut config, cause): (SubscriptionConfig, Cause),
         expect: Expect,
     ) -> Changed {
         let route = self.route(topic)?;
         let before = route.subscriptions.get(&name).cloned();
+        if let (Some(notification), Some(before)) = (&mut config.notification, &before)
+            && let Some(before) = &before.settings.config.notification
+        {
+            notification.keep_token_of(before);
+        }
         check(
             expect,
             before.as_ref().map(|before| before.settings.version),

@@ -1,0 +1,90 @@
+//! No detour lets a user read or change more than the policies allow.
+
+use std::time::Duration;
+
+use millrace_tests::{Answer, Broker};
+use serde_json::{Value, json};
+
+use crate::accounts::{BANK, Person, SHOP, root};
+use crate::backtests::{orders, rules};
+use crate::hostile::moody;
+use crate::scene::{
+    counter, eventually, queue, queue_with, send, shipped, subscribe, topic, upload,
+};
+
+const ROUTE: &str = "/v1/topics/orders/subscriptions/route";
+
+fn operator(broker: &Broker) -> Person<'_> {
+    let token = None;
+    Person { broker, token }
+}
+
+/// Makes a user of the account of `maker` who may do everything but what `deny` says.
+fn user<'a>(maker: &Person<'a>, mut deny: Value) -> Person<'a> {
+    deny["effect"] = json!("deny");
+    let all = json!({"effect": "allow", "actions": ["*"], "resources": ["*"]});
+    maker.run(&format!(
+        "policy create most --statements {}",
+        json!([all, deny])
+    ));
+    maker.run("user create ann --policy most");
+    with_key(maker)
+}
+
+/// The user `ann`, with a new key.
+fn with_key<'a>(maker: &Person<'a>) -> Person<'a> {
+    let key = maker.shown("key create ann");
+    Person {
+        broker: maker.broker,
+        token: key["token"].as_str().map(str::to_owned),
+    }
+}
+
+fn ask(person: &Person<'_>, method: &str, path: &str, body: &Value) -> Answer {
+    let bearer = format!("Bearer {}", person.token.as_deref().expect("a token"));
+    let headers = [
+        ("authorization", &*bearer),
+        ("content-type", "application/json"),
+    ];
+    let body = (!body.is_null()).then(|| body.to_string());
+    let client = person.broker.client();
+    let answer = client.call(method, path, &headers, body.as_deref().map(str::as_bytes));
+    answer.expect("an answer")
+}
+
+/// The root of the shop, whose topic `orders` may send to the queue `pay` of the bank.
+fn shop_with_bank(broker: &Broker) -> Person<'_> {
+    let (shop, bank) = (root(broker, SHOP), root(broker, BANK));
+    bank.run("queue create pay");
+    shop.run("topic create orders");
+    bank.run("queue policy set pay --allow queue:send --to topic/123456789012:orders");
+    shop
+}
+
+#[test]
+fn only_consumers_get_the_token_that_ends_a_subscription() {
+    let broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "orders");
+    queue(&client, "work");
+    let link = "http://a.example/?Action=Unsubscribe";
+    let config = |link: &str| {
+        let notification = json!({"topic_arn": "arn", "unsubscribe_url": link});
+        json!({"to": {"queue": "work"}, "notification": notification})
+    };
+    subscribe(
+        &client,
+        "orders",
+        "route",
+        &config(&format!("{link}&Token=hush")),
+    );
+    for path in [ROUTE, "/v1/topics/orders/subscriptions"] {
+        let shown = client.get(path).with(200).text();
+        assert!(shown.contains(link) && !shown.contains("hush"), "{shown}");
+    }
+    client.put(ROUTE, &config(link)).expect(200);
+    let operator = operator(&broker);
+    operator.run("publish orders one");
+    let received = operator.shown("receive work").to_string();
+    assert!(received.contains("Token=hush"), "{received}");
+}
