@@ -88,3 +88,20 @@ fn only_consumers_get_the_token_that_ends_a_subscription() {
     let received = operator.shown("receive work").to_string();
     assert!(received.contains("Token=hush"), "{received}");
 }
+
+#[test]
+fn an_alarm_on_subscriptions_of_another_account_needs_its_consent() {
+    let broker = Broker::start();
+    root(&broker, SHOP);
+    let operator = operator(&broker);
+    operator.run("user create ann --policy developer");
+    let ann = with_key(&operator);
+    let put = |names: &str| {
+        let rule = json!({"metric": "subscription.parked", "match": names, "threshold": 0});
+        ask(&ann, "PUT", "/v1/alarms/spy", &rule)
+    };
+    for names in ["123456789012:*", "123456789012:a*b", "123456789012:*/*"] {
+        put(names).refused(403, "forbidden");
+    }
+    put("*").expect(201);
+}

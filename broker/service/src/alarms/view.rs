@@ -4,7 +4,7 @@ use millrace_model::alarm::{AlarmConfig, Missing, SAMPLE_SECONDS, Statistic};
 use millrace_model::board::Thing;
 use millrace_model::metric::{Figures, Metric, Object as Kind};
 use millrace_model::watch::{Past, Range};
-use millrace_model::with_figures;
+use millrace_model::{Account, with_figures};
 
 use super::rule::{self, Line, Verdict};
 use super::things::Things;
@@ -28,13 +28,21 @@ pub(super) fn called<'n>(config: &AlarmConfig, names: &'n str) -> Resource<'n> {
     match config.object() {
         Some(Kind::Topic) => Resource::Topic(names),
         Some(Kind::Subscription) => {
-            // Names without a slash may be those of any topic.
-            let (topic, name) = names.split_once('/').unwrap_or(("*", ""));
+            let (topic, name) = names.split_once('/').unwrap_or((topics_of(names), "*"));
             Resource::Subscription(topic, name)
         }
         Some(Kind::Plugin) => Resource::Plugin(names.split('@').next().unwrap_or("*")),
         Some(Kind::Group | Kind::Node) => Resource::Cluster,
         Some(Kind::Queue) | None => Resource::Queue(names),
+    }
+}
+
+/// The topics whose subscriptions a pattern without a slash may mean: an asterisk may stand for the
+/// slash, too. The number of an account stays, since that account has to agree.
+fn topics_of(names: &str) -> &str {
+    match Account::split(names) {
+        (Some(_), _) => names.split_inclusive('*').next().unwrap_or(names),
+        (None, _) => "*",
     }
 }
 
