@@ -105,3 +105,42 @@ fn an_alarm_on_subscriptions_of_another_account_needs_its_consent() {
     }
     put("*").expect(201);
 }
+
+#[test]
+fn a_redo_takes_nothing_out_of_a_queue_of_another_account() {
+    let broker = Broker::start();
+    let shop = shop_with_bank(&broker);
+    shop.run("subscription create orders route --to 222222222222:pay");
+    shop.run("publish orders one");
+    shop.run("queue create rest");
+    let bearer = format!("Bearer {}", shop.token.as_deref().expect("a token"));
+    let headers = [
+        ("authorization", &*bearer),
+        ("content-type", "application/wasm"),
+    ];
+    let (client, router) = (broker.client(), shipped("content-router"));
+    client
+        .send(
+            "PUT",
+            "/v1/plugins/router/versions/1.0.0",
+            &headers,
+            &router,
+        )
+        .expect(201);
+    let plugin = json!({"name": "router", "version": "1.0.0", "config": rules(&[])});
+    let to = json!({"destinations": {"rest": {"queue": "rest"}}});
+    ask(&shop, "PUT", ROUTE, &json!({"plugin": plugin, "to": to})).expect(200);
+    let path = format!("{ROUTE}/redo");
+    for dry_run in [true, false] {
+        let asked = json!({"from": {"sequence": 1}, "dry_run": dry_run});
+        ask(&shop, "POST", &path, &asked).expect(202);
+        let mut task = Value::Null;
+        eventually("the end of the redo", Duration::from_secs(30), || {
+            task = ask(&shop, "GET", &path, &Value::Null).with(200).json();
+            task["state"] != "running"
+        });
+        assert_eq!(task["obstacle"]["code"], "other_account", "{task}");
+    }
+    let pay = operator(&broker).shown("queue show 222222222222:pay");
+    assert_eq!(pay["counters"]["ready"], 1);
+}

@@ -125,7 +125,7 @@ impl Service {
     }
 
     /// Advances a redo by one step. A redo that hits a bug is ended: it would hit the bug each
-    /// time, and hold up all others.
+    /// time, and hold up all others. So is a redo that would reach into another account.
     async fn step_or_fail(
         &self,
         group: GroupId,
@@ -133,8 +133,8 @@ impl Service {
         recalled: &mut Recalled,
     ) -> Result<bool, Denied> {
         match Denied::caught(self.step_redo(group, redo, recalled)).await {
-            Err(bug @ Denied::Bug) => {
-                self.fail_redo(group, redo, obstacle(&bug)).await?;
+            Err(end @ (Denied::Bug | Denied::Refused(Refusal::OtherAccount(_)))) => {
+                self.fail_redo(group, redo, obstacle(&end)).await?;
                 Ok(false)
             }
             stepped => stepped,
@@ -307,6 +307,7 @@ impl Service {
             let mut taken = taken.iter();
             let taken = taken.find(|((event, _), _)| event.sequence == sequence);
             if let Some(taken) = taken.filter(|((_, made), _)| !is_right(made, &event)) {
+                check_account(here, taken, &event)?;
                 step.look_away(here, taken, &event);
                 step.add(event, bodies, here.task.is_dry);
             }
@@ -408,6 +409,24 @@ fn is_right(made: &Made, now: &Replanned) -> bool {
     made.parked.is_none()
         && now.parked.is_empty()
         && difference.is_some_and(|difference| difference.is_none())
+}
+
+/// Refuses an event with a wrong message in a queue of another account. That account has let the
+/// topic send, and no more: nobody here may delete the message, or learn what became of it.
+fn check_account(here: Here<'_>, taken: &Taken, now: &Replanned) -> Result<(), Denied> {
+    let ((event, made), _) = taken;
+    let wanted = now.decisions.first().map(|it| (it, &now.deliveries[..]));
+    let difference = wanted.and_then(|wanted| Difference::of(made, wanted));
+    let wrong = difference.unwrap_or_default().wrong.into_iter();
+    let mut queues = wrong.filter_map(|at| here.topology.queue(made.entries[at].0));
+    if queues.all(|queue| queue.name.account() == here.route.topic.name.account()) {
+        return Ok(());
+    }
+    let detail = format!(
+        "event {} went to a queue of another account, where a redo takes nothing back",
+        event.sequence
+    );
+    Err(Refusal::OtherAccount(detail).into())
 }
 
 /// Whether a message is in another group than its topic, or was when it came: then nobody here
