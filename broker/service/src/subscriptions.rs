@@ -128,14 +128,8 @@ impl Service {
     ) -> Result<(Option<Arc<Subscription>>, Expect), Denied> {
         let resource = Resource::Subscription(topic.as_str(), name.as_str());
         self.authorize(principal, Action::Put, resource).await?;
-        // The subscription sends events there.
-        let destinations = config.to.iter().map(|(_, to)| to);
-        let dead_letter = config.dead_letter().map(DestinationRef::Queue);
-        let destinations: Vec<_> = destinations.chain(dead_letter).collect();
-        for destination in destinations {
-            self.authorize_delivery(principal, topic.as_str(), destination)
-                .await?;
-        }
+        self.authorize_destinations(principal, topic.as_str(), config)
+            .await?;
         for (_, binding) in config.plugins() {
             let plugin = Resource::Plugin(binding.name.as_str());
             self.authorize(principal, Action::Use, plugin).await?;
@@ -150,6 +144,23 @@ impl Service {
         }
         check_memory(&topology, config)?;
         Ok((route.subscriptions.get(name).cloned(), expect))
+    }
+
+    /// Authorizes sending to each place that a subscription of `topic` leads to.
+    pub(crate) async fn authorize_destinations(
+        &self,
+        principal: Principal,
+        topic: &str,
+        config: &SubscriptionConfig,
+    ) -> Result<(), Denied> {
+        let destinations = config.to.iter().map(|(_, to)| to);
+        let dead_letter = config.dead_letter().map(DestinationRef::Queue);
+        let destinations: Vec<_> = destinations.chain(dead_letter).collect();
+        for destination in destinations {
+            self.authorize_delivery(principal, topic, destination)
+                .await?;
+        }
+        Ok(())
     }
 
     async fn write_subscription(

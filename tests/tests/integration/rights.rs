@@ -144,3 +144,16 @@ fn a_redo_takes_nothing_out_of_a_queue_of_another_account() {
     let pay = operator(&broker).shown("queue show 222222222222:pay");
     assert_eq!(pay["counters"]["ready"], 1);
 }
+
+#[test]
+fn a_redo_with_a_plugin_needs_the_right_to_send_to_the_destinations() {
+    let broker = Broker::start();
+    let client = broker.client();
+    orders(&client);
+    let deny = json!({"actions": ["queue:send"], "resources": ["queue/eu"]});
+    let ann = user(&operator(&broker), deny);
+    let with = json!({"name": "router", "version": "1.1.0", "config": rules(&["us"])});
+    let asked = json!({"from": {"sequence": 1}, "with": with});
+    ask(&ann, "POST", &format!("{ROUTE}/redo"), &asked).refused(403, "forbidden");
+    assert_eq!(counter(&client, "eu", "ready"), 3);
+}

@@ -63,6 +63,10 @@ impl Service {
         let topology = self.fresh().await?;
         let route = catalog::topic(&topology, topic)?;
         let found = catalog::subscription(route, name)?;
+        if order.with.is_some() {
+            self.authorize_destinations(principal, topic, &found.settings.config)
+                .await?;
+        }
         let plugin = self.redo_plugin(&topology, (route, found), order.with);
         let plugin = plugin.await.map_err(in_with)?;
         let (from, to) = self.redo_range(route, order.from, order.to).await?;
