@@ -251,6 +251,7 @@ impl Service {
         let (action, resource) = sending(to);
         let deed = Deed::new(action, resource).within(self.account());
         if deed.owner != self.account() {
+            let deed = deed.from(principal.from);
             return self.authorize_abroad(principal, topic, deed).await;
         }
         let denied = match self.authorize_for(principal, to).await {

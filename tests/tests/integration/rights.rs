@@ -157,3 +157,16 @@ fn a_redo_with_a_plugin_needs_the_right_to_send_to_the_destinations() {
     ask(&ann, "POST", &format!("{ROUTE}/redo"), &asked).refused(403, "forbidden");
     assert_eq!(counter(&client, "eu", "ready"), 3);
 }
+
+#[test]
+fn the_address_counts_for_a_subscription_to_a_queue_of_another_account() {
+    let broker = Broker::start();
+    let shop = shop_with_bank(&broker);
+    let deny = json!({
+        "actions": ["queue:send"], "resources": ["queue/222222222222:*"], "from": ["127.0.0.0/8"],
+    });
+    let ann = user(&shop, deny);
+    let config = json!({"to": {"queue": "222222222222:pay"}});
+    ask(&ann, "PUT", ROUTE, &config).refused(403, "forbidden");
+    ask(&shop, "PUT", ROUTE, &config).expect(201);
+}
