@@ -151,6 +151,7 @@ impl Service {
     /// Checks the purity of the plugins that a subscription is to have and has not.
     pub(crate) async fn check_new_plugins(
         &self,
+        principal: Principal,
         topic: &str,
         present: Option<&Subscription>,
         config: &SubscriptionConfig,
@@ -160,7 +161,8 @@ impl Service {
         let wanted = config.plugins().map(|(_, binding)| binding);
         let new: Vec<_> = wanted.filter(|binding| !own.contains(binding)).collect();
         for binding in new {
-            self.check_purity(topic, Some(&config.to), binding).await?;
+            self.check_purity(principal, topic, Some(&config.to), binding)
+                .await?;
         }
         Ok(())
     }
@@ -170,11 +172,13 @@ impl Service {
     /// it has neither a configuration nor events. Without destinations the plugin admits events.
     pub(crate) async fn check_purity(
         &self,
+        principal: Principal,
         topic: &str,
         to: Option<&Destinations>,
         plugin: &PluginBinding,
     ) -> Result<(), Denied> {
         let topology = self.fresh().await?;
+        let kept = Resource::Topic(topic);
         let topic = &catalog::topic(&topology, topic)?.topic;
         let found = self.newest_events(topic, PROBE_EVENTS).await?;
         let Some((first, _)) = found.items.first() else {
@@ -210,9 +214,14 @@ impl Service {
                 && !fails(&tried.answer)
             {
                 let (answer, alone) = (text(&tried.answer), text(alone));
+                // The answers can hold the data of the event.
+                let first = match self.authorize(principal, Action::Peek, kept).await {
+                    Ok(()) => format!("{answer} for event {id} among others, and {alone}"),
+                    Err(_) => "one thing for an event among others, and another".to_owned(),
+                };
                 let detail = format!(
-                    "{name}@{version} answers {answer} for event {id} among others, and {alone} \
-                     when the event is alone: a plugin must not remember anything between events"
+                    "{name}@{version} answers {first} when the event is alone: a plugin must not \
+                     remember anything between events"
                 );
                 return Err(Denied::problem("/plugin", "impure_plugin", detail));
             }

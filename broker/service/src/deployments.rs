@@ -62,7 +62,8 @@ impl Service {
         check_no_other_canary(config, &plugin)?;
         let permissions = self.check_consent(config, &plugin, &wanted.accept).await?;
         check_state(&wanted, (config.plugin.as_ref(), &plugin), &permissions)?;
-        self.check_purity(topic, Some(&config.to), &plugin).await?;
+        self.check_purity(principal, topic, Some(&config.to), &plugin)
+            .await?;
         let before = config.plugin.clone();
         // Who repeats the request when it has worked already gets the same answer.
         let migrates = wanted.state == OldState::Migrate && before.as_ref() != Some(&plugin);

@@ -96,7 +96,7 @@ impl Service {
         let names = (topic, name);
         let found = self.check_subscription(principal, &names, &config, precondition);
         let found = found.await?;
-        self.check_new_plugins(names.0.as_str(), found.0.as_deref(), &config)
+        self.check_new_plugins(principal, names.0.as_str(), found.0.as_deref(), &config)
             .await?;
         self.write_subscription(principal, names, (config, Cause::default()), found)
             .await

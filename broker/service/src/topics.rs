@@ -69,8 +69,8 @@ impl Service {
         check_schema(&config).await?;
         let topology = self.fresh().await?;
         if let Some(plugin) = admission {
-            let checked = self.check_admission(&topology, &name, plugin).await;
-            checked.map_err(|denied| denied.below("/admission"))?;
+            let checked = self.check_admission(principal, &topology, &name, plugin);
+            checked.await.map_err(|denied| denied.below("/admission"))?;
         }
         let expect = precondition.expect(version(&topology, &name))?;
         let command = CatalogCommand::PutTopic {
@@ -86,6 +86,7 @@ impl Service {
     /// than the present one.
     async fn check_admission(
         &self,
+        principal: Principal,
         topology: &Topology,
         topic: &Name,
         plugin: &PluginBinding,
@@ -98,7 +99,8 @@ impl Service {
         if present.is_some_and(|present| present.plugin == *plugin) {
             return Ok(());
         }
-        self.check_purity(topic.as_str(), None, plugin).await
+        self.check_purity(principal, topic.as_str(), None, plugin)
+            .await
     }
 
     /// Deletes a topic, with `cascade` its subscriptions too.

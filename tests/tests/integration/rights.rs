@@ -170,3 +170,30 @@ fn the_address_counts_for_a_subscription_to_a_queue_of_another_account() {
     ask(&ann, "PUT", ROUTE, &config).refused(403, "forbidden");
     ask(&shop, "PUT", ROUTE, &config).expect(201);
 }
+
+#[test]
+fn the_refusal_of_an_impure_plugin_tells_of_events_only_who_may_peek() {
+    let broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "orders");
+    queue(&client, "good");
+    let mut config = json!({"to": {"destinations": {"good": {"queue": "good"}}}});
+    subscribe(&client, "orders", "route", &config);
+    upload(&client, "moody", &moody()).expect(201);
+    for id in ["hush-1", "hush-2"] {
+        let headers = [
+            ("ce-specversion", "1.0"),
+            ("ce-id", id),
+            ("ce-source", "/t"),
+            ("ce-type", "memory"),
+        ];
+        client
+            .send("POST", "/v1/topics/orders/messages", &headers, b"")
+            .expect(200);
+    }
+    let deny = json!({"actions": ["topic:peek"], "resources": ["*"]});
+    let ann = user(&operator(&broker), deny);
+    config["plugin"] = json!({"name": "moody", "version": "1.0.0"});
+    let refused = ask(&ann, "PUT", ROUTE, &config).refused(422, "impure_plugin");
+    assert!(!refused.to_string().contains("hush"), "{refused}");
+}

@@ -67,7 +67,7 @@ impl Service {
             self.authorize_destinations(principal, topic, &found.settings.config)
                 .await?;
         }
-        let plugin = self.redo_plugin(&topology, (route, found), order.with);
+        let plugin = self.redo_plugin(principal, &topology, (route, found), order.with);
         let plugin = plugin.await.map_err(in_with)?;
         let (from, to) = self.redo_range(route, order.from, order.to).await?;
         self.note(principal, Action::Redrive, resource).await?;
@@ -136,6 +136,7 @@ impl Service {
     /// The plugin that decides in a redo. One that was not asked for is that of the subscription.
     async fn redo_plugin(
         &self,
+        principal: Principal,
         topology: &Topology,
         (route, found): (&TopicRoute, &Subscription),
         with: Option<Candidate>,
@@ -160,7 +161,8 @@ impl Service {
         // An impure plugin would send new messages in every redo. The subscription's own plugin is
         // checked too: it may have been deployed before there were events to test it on.
         let topic = route.topic.name.as_str();
-        self.check_purity(topic, Some(&config.to), &plugin).await?;
+        self.check_purity(principal, topic, Some(&config.to), &plugin)
+            .await?;
         Ok(plugin)
     }
 
