@@ -29,6 +29,18 @@ impl Service {
     /// without a leader is a finding.
     pub async fn diagnose(&self, principal: Principal, name: &str) -> Result<Vec<Finding>, Denied> {
         let queue = self.queue(principal, name).await?;
+        Ok(self.findings_for(Some(principal), &queue).await)
+    }
+
+    /// The same for readers who are not known yet, as those of an alarm: without the names of the
+    /// queues, topics and subscriptions that lead to the queue.
+    pub(crate) async fn diagnose_alone(&self, name: &str) -> Result<Vec<Finding>, Denied> {
+        let queue = self.queue(Principal::BROKER, name).await?;
+        Ok(self.findings_for(None, &queue).await)
+    }
+
+    /// The findings of a queue, with the names that `reader` may see.
+    async fn findings_for(&self, reader: Option<Principal>, queue: &Queue) -> Vec<Finding> {
         let topology = self.ledger().topology();
         let now = self.clock().now().0 / 1_000;
         let flow = Flow::read(self.watch(), Thing::Queue(queue.id), now);
@@ -36,26 +48,33 @@ impl Service {
             .ask(queue.group, Query::Counters(queue.id), counters)
             .await
         else {
-            return Ok(vec![findings::no_leader(&queue)]);
+            return vec![findings::no_leader(queue)];
         };
-        let sources = letters_of(&topology, &queue);
-        let feeds = self.feeds(principal, &topology, &queue).await;
+        let sources = letters_of(&topology, queue);
+        let has_letters = !sources.is_empty();
+        let (feeds, letters_of) = match reader {
+            Some(reader) => (
+                self.feeds(reader, &topology, queue).await,
+                self.seen(reader, sources).await,
+            ),
+            None => (Vec::new(), Vec::new()),
+        };
         let refusing = feeds.iter().filter(|feed| feed.waits_for_queue);
         let jumped = feeds.iter().filter(|feed| {
             let flow = Flow::read(self.watch(), Thing::Topic(feed.topic), now);
             flow.has_jumped()
         });
         let facts = Facts {
-            queue: &queue,
+            queue,
             counters,
-            receives: self.receives_of_first(&queue).await,
-            has_letters: !sources.is_empty(),
-            letters_of: self.seen(principal, sources).await,
+            receives: self.receives_of_first(queue).await,
+            has_letters,
+            letters_of,
             jumped: jumped.flat_map(|feed| feed.subscriptions.clone()).collect(),
             refusing: refusing.map(|feed| feed.name.clone()).collect(),
             flow,
         };
-        Ok(facts.findings())
+        facts.findings()
     }
 
     /// The receive count of the first message that is not acked.

@@ -197,3 +197,22 @@ fn the_refusal_of_an_impure_plugin_tells_of_events_only_who_may_peek() {
     let refused = ask(&ann, "PUT", ROUTE, &config).refused(422, "impure_plugin");
     assert!(!refused.to_string().contains("hush"), "{refused}");
 }
+
+#[test]
+fn the_diagnosis_of_an_alarm_does_not_name_the_sources_of_dead_letters() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "dead");
+    let letters = json!({"dead_letter": {"queue": "dead", "max_receives": 1}});
+    queue_with(&client, "hush", &letters);
+    send(&client, "dead", &json!(1));
+    let rule =
+        json!({"metric": "queue.ready", "match": "dead", "threshold": 0, "period_seconds": 10});
+    client.put("/v1/alarms/letters", &rule).expect(201);
+    let mut log = String::new();
+    eventually("the alarm", Duration::from_secs(60), || {
+        log = client.get("/v1/alarm-log?alarm=letters").with(200).text();
+        log.contains("firing")
+    });
+    assert!(!log.contains("hush"), "{log}");
+}

@@ -127,7 +127,7 @@ impl Service {
         let told = told.filter(|news| news.kind == NewsKind::Firing && !news.silenced);
         let queues = told.flat_map(|news| &mut news.objects);
         let asked = queues.take(limit::ALARM_DIAGNOSES_MAX).map(|seen| async {
-            let diagnosis = service.diagnose(Principal::BROKER, &seen.name);
+            let diagnosis = service.diagnose_alone(&seen.name);
             let findings = tokio::time::timeout(DIAGNOSIS_MAX, diagnosis).await;
             // A queue that is gone, or says nothing in time, fires all the same.
             let first = findings
