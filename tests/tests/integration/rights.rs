@@ -97,7 +97,7 @@ fn an_alarm_on_subscriptions_of_another_account_needs_its_consent() {
     operator.run("user create ann --policy developer");
     let ann = with_key(&operator);
     let put = |names: &str| {
-        let rule = json!({"metric": "subscription.parked", "match": names, "threshold": 0});
+        let rule = json!({"metric": "subscription.parked_events", "match": names, "threshold": 0});
         ask(&ann, "PUT", "/v1/alarms/spy", &rule)
     };
     for names in ["123456789012:*", "123456789012:a*b", "123456789012:*/*"] {
