@@ -38,13 +38,8 @@ impl Service {
         proposal: Proposal,
         read: fn(Outcome) -> Option<T>,
     ) -> Answered<T> {
-        if let Command::Catalog(command) = &proposal.command {
-            command.check_readable().map_err(|error| {
-                let detail = format!("the configuration cannot be stored: {error}");
-                Denied::problem("", "invalid_value", detail)
-            })?;
-        }
-        match self.ledger().commit(group, proposal).await? {
+        let committing = self.ledger().commit(group, readable(proposal)?);
+        match committing.await? {
             Outcome::Refused(refusal) => Ok(Err(refusal)),
             outcome => match read(outcome) {
                 Some(told) => Ok(Ok(told)),
@@ -103,6 +98,18 @@ impl Service {
         let read = |outcome| matches!(outcome, Outcome::Deleted).then_some(());
         Ok(self.commit_any(GroupId::CATALOG, proposal, read).await??)
     }
+}
+
+/// Refuses a change of the catalog that replicas could not read from the log. Takes the proposal by
+/// value: a future that borrows it keeps room for a copy, and so does every long poll.
+fn readable(proposal: Proposal) -> Result<Proposal, Denied> {
+    if let Command::Catalog(command) = &proposal.command {
+        command.check_readable().map_err(|error| {
+            let detail = format!("the configuration cannot be stored: {error}");
+            Denied::problem("", "invalid_value", detail)
+        })?;
+    }
+    Ok(proposal)
 }
 
 /// Something that the catalog keeps.
