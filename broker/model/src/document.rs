@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
-use crate::event::depth;
+use crate::depth;
 use crate::limit;
 use crate::problem::Problem;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use crate::event::depth;
+use crate::depth;
 use crate::problem::{self, Problem};
 
 /// Digits that tell each double from all others: past them a number is meant to be more exact than

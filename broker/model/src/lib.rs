@@ -16,6 +16,7 @@ pub mod cursor;
 pub mod decimal;
 pub mod decision;
 pub mod deployment;
+pub mod depth;
 pub mod digest;
 pub mod document;
 mod encoding;

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use millrace_model::Name;
-use millrace_model::event::{Attribute, Data, Event, depth, media_type};
+use millrace_model::depth;
+use millrace_model::event::{Attribute, Data, Event, media_type};
 use millrace_model::limit::{
     DATA_LEVELS_MAX, EVENT_BYTES_MAX, EVENT_FORMS_BYTES_MAX, EXTENSIONS_MAX, STORED_EVENT_BYTES_MAX,
 };

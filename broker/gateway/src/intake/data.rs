@@ -1,7 +1,8 @@
 //! The data of a body.
 
 use bytes::Bytes;
-use millrace_model::event::{depth, media_type};
+use millrace_model::depth;
+use millrace_model::event::media_type;
 use millrace_model::{Data, limit};
 use millrace_service::Denied;
 use serde_json::value::RawValue;

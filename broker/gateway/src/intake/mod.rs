@@ -12,7 +12,7 @@ mod trace;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use millrace_model::event::depth;
+use millrace_model::depth;
 use millrace_model::{Data, Event, limit};
 use millrace_service::{Denied, Incoming, Options, Refused};
 

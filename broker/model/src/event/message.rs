@@ -9,7 +9,8 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::{Attribute, Data, Event, depth};
+use super::{Attribute, Data, Event};
+use crate::depth;
 use crate::limit;
 
 /// The `type` of an event that came as a message and tells nothing else of itself.

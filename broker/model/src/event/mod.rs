@@ -1,7 +1,6 @@
 //! A CloudEvent 1.0: the message as published, and its stored form.
 
 mod check;
-pub mod depth;
 pub mod media_type;
 pub mod message;
 mod parse;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use millrace_model::backtest::{
     BacktestReport, Costs, Edit, FailureReason, Failures, Reroute, Reroutes,
 };
-use millrace_model::event::depth;
+use millrace_model::depth;
 use millrace_model::router::{Compared, Plan};
 use millrace_model::score::{Both, Spread};
 use millrace_model::{document, limit};

@@ -1,7 +1,7 @@
 //! The event that a schedule publishes at one time.
 
+use millrace_model::depth;
 use millrace_model::document::JsonDocument;
-use millrace_model::event::depth;
 use millrace_model::{Event, Name, Timestamp, limit};
 use serde_json::Value;
 
