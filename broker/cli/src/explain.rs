@@ -104,6 +104,8 @@ fn place(place: &Value) -> String {
 
 const NOBODY: &str = "the topic has no subscription, so nobody receives the event";
 
+const WHY_FILTERED: &str = "`millrace explain TOPIC EVENT` tells why a filter left an event out";
+
 /// Prints one row for each event and subscription; JSON output is the answer as it came.
 pub(crate) fn print(out: Output, answer: &Value) -> Result<()> {
     if out.is_json() {
@@ -118,12 +120,14 @@ pub(crate) fn print(out: Output, answer: &Value) -> Result<()> {
             items.push(row);
         }
     }
-    out.rows(
-        &json!({ "items": items }),
-        "items",
-        &["event", "name", "outcome", "to", "plugin", "reason"],
-        NOBODY,
-    )
+    let is_filtered = |row: &Value| row["outcome"] == "filtered" && row["reason"].is_null();
+    let lacks_reasons = items.iter().any(is_filtered);
+    let columns = ["event", "name", "outcome", "to", "plugin", "reason"];
+    out.rows(&json!({ "items": items }), "items", &columns, NOBODY)?;
+    if lacks_reasons {
+        out.done(WHY_FILTERED, answer)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -83,7 +83,7 @@ pub(super) struct Candidate {
     #[arg(long, value_name = "TOPIC/SUBSCRIPTION")]
     pub(super) on: Subscription,
     /// Configuration of the version, JSON or a file with JSON [default: that of the subscription]
-    #[arg(long, value_name = "JSON")]
+    #[arg(long, alias = "plugin-config", value_name = "JSON")]
     config: Option<JsonArg>,
 }
 

@@ -33,7 +33,12 @@ pub(super) struct RedoArgs {
     #[arg(long, value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
     /// Configuration of the version, JSON or a file with JSON [default: that of the subscription]
-    #[arg(long, value_name = "JSON", requires = "plugin")]
+    #[arg(
+        long,
+        alias = "plugin-config",
+        value_name = "JSON",
+        requires = "plugin"
+    )]
     config: Option<JsonArg>,
     /// First event, by its sequence or time; needed unless you cancel a redo
     #[arg(long, value_name = "SEQUENCE|TIME", required_unless_present = "cancel")]

@@ -40,7 +40,7 @@ pub(super) struct TryArgs {
     #[arg(long, value_name = "N", requires = "topic", default_value_t = 100)]
     limit: u32,
     /// Configuration of the plugin, JSON or a file with JSON
-    #[arg(long, value_name = "JSON")]
+    #[arg(long, alias = "plugin-config", value_name = "JSON")]
     config: Option<JsonArg>,
     /// A destination that the plugin may name [default: all]
     #[arg(long, value_name = "NAME")]

@@ -153,7 +153,7 @@ pub const CODES: &[Code] = &[
     code(404, "policy_not_found", "The policy does not exist.")
         .fix("`millrace policy list` shows the policies; `millrace policy create NAME` makes one. A queue or topic gets its own by `millrace queue policy set NAME` or `millrace topic policy set NAME`."),
     code(404, "queue_not_found", "The queue does not exist.")
-        .fix("`millrace queue list` shows the queues; `millrace queue create NAME` makes one."),
+        .fix("`millrace queue list` shows the queues; `millrace queue create NAME` makes one. Events of a topic are received from the queues in `millrace subscription list TOPIC`."),
     code(404, "redo_not_found", "The subscription had no redo.")
         .fix("`millrace plugin redo NAME@VERSION --on TOPIC/SUBSCRIPTION --from N` begins one."),
     code(404, "redrive_not_found", "The queue had no such redrive, or it is not remembered any more.")
@@ -349,7 +349,7 @@ pub const REASONS: &[Code] = &[
     code(0, "migration_timeout", "The new version has not migrated the state of the subscription within an hour.")
         .fix("The version before goes on. `millrace plugin logs NAME@VERSION` has what the new one wrote: make it faster, and deploy it again."),
     code(0, "plugin_contract", "The answer of the plugin does not fit its contract.")
-        .fix("`detail` says what the plugin answered. Mend the plugin, and redrive the event."),
+        .fix("`detail` says what the plugin answered. Mend the plugin, and redrive the event. For example, the data must be JSON in UTF-8 if `datacontenttype` says so."),
     code(0, "plugin_denied", "The plugin tried to reach the network or a file.")
         .fix("Plugins compute, and nothing else: give the plugin what it needs in the event or in its configuration."),
     code(0, "plugin_exit", "The plugin ended itself.")
