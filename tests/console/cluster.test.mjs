@@ -150,6 +150,8 @@ test('a version is deployed safely', async () => {
 })
 
 test('a node is sick', async () => {
+  // If the sick node led, a transfer would be refused until the others have elected a leader.
+  await ask('POST', '/v1/cluster/transfer', { node: 2 })
   await page.goto(`${server}/console/#/`)
   nodes[2].kill('SIGKILL')
   await task('a node is sick', async () => {
