@@ -347,6 +347,11 @@ async fn founders_with_different_numbers_of_groups_form_no_cluster_and_say_why()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshots_of_two_groups_reach_a_node_at_once() {
     let rig = Rig::with_groups(3, 2).await;
+    // Node 2 must not lead: no leader ever gets a snapshot with its own vote.
+    let (node, group) = (1, None);
+    let transfer = millrace_model::ledger::MemberChange::Transfer { node, group };
+    rig.running[&1].change_members(transfer).await.unwrap();
+    rig.settle().await;
     let from = &rig.running[&1].node;
     // A snapshot comes from who leads, and so with a vote that is agreed on. On a slow machine
     // nodes vote anew meanwhile.
