@@ -19,10 +19,10 @@ use millrace_trust::{PluginKeys, Tokens};
 use millrace_watch::{SpanCounts, Watcher};
 use prometheus_client::registry::Registry;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::task::JoinHandle;
 
 use crate::config::Config;
 use crate::files;
+use crate::serve::background::Background;
 use crate::serve::certificates::Certificates;
 use crate::serve::components::Catalog;
 use crate::serve::listeners::{Listeners, resolve};
@@ -72,33 +72,26 @@ pub(super) async fn run(config: Config, spans: Arc<SpanCounts>) -> anyhow::Resul
         registry(spans),
     );
     call_default_account(&config, &service)?;
-    let shared = shared::file(&config)?;
-    if let Some(file) = &shared {
-        shared::share(file, &service)?;
+    let mut background = follow(&service, nodes);
+    if let Some(file) = shared::file(&config)? {
+        shared::share(&file, &service)?;
+        let follow = |(file, service)| shared::follow(file, service);
+        background.keep("shared secrets", (file, service.clone()), follow);
     }
-    let sharing = shared.map(|file| tokio::spawn(shared::follow(file, service.clone())));
-    let preparing = tokio::spawn(plugins::prepare(ledger, host));
-    let following = follow(&service, teller, nodes);
-    let certifying = tokio::spawn(certificates.clone().follow(service.clone()));
-    let authorizing = tokens.map(|tokens| tokio::spawn(tokens.follow(tokens::tell)));
-    let identifying = providers.map(|it| tokio::spawn(it.follow(tokens::tell_providers)));
-    let telling = supervisor::is_there().then(|| tokio::spawn(supervisor::follow(service.clone())));
-    let pushing = tokio::spawn(pusher.run());
-    let remembering = tokio::spawn(Arc::clone(&watcher).run());
+    follow_proofs(
+        &mut background,
+        &service,
+        (&certificates, tokens, providers),
+    );
+    let prepare = |(ledger, host)| plugins::prepare(ledger, host);
+    background.keep("plugins", (ledger, host), prepare);
+    background.keep("history", Arc::clone(&watcher), Watcher::run);
+    // These two restart their own tasks.
+    let (pushing, telling) = (tokio::spawn(pusher.run()), tokio::spawn(teller.run()));
     greeting::announce(address, certificates.clients.is_some())?;
     let end = serve(&cluster, listeners, (&service, &gateway), signals).await;
-    preparing.abort();
-    remembering.abort();
-    for following in authorizing
-        .into_iter()
-        .chain(identifying)
-        .chain(sharing)
-        .chain(telling)
-        .chain([certifying])
-        .chain(following)
-    {
-        following.abort();
-    }
+    drop(background);
+    telling.abort();
     if let Err(panic) = pushing.await {
         tracing::error!(%panic, "the pushes have failed");
     }
@@ -110,20 +103,45 @@ pub(super) async fn run(config: Config, spans: Arc<SpanCounts>) -> anyhow::Resul
     Ok(())
 }
 
-/// What the broker does by itself, without a request. Each of these finds out whether it is this
-/// node that has to do it.
-fn follow(service: &Service, teller: Teller, nodes: Arc<Board>) -> [JoinHandle<()>; 9] {
-    [
-        tokio::spawn(service.clone().follow_nodes(nodes)),
-        tokio::spawn(service.clone().follow_deployments()),
-        tokio::spawn(service.clone().follow_schedules()),
-        tokio::spawn(service.clone().follow_events()),
-        tokio::spawn(service.clone().follow_redos()),
-        tokio::spawn(service.clone().follow_alarms()),
-        tokio::spawn(service.clone().follow_rights()),
-        tokio::spawn(service.clone().follow_idle_queues()),
-        tokio::spawn(teller.run()),
-    ]
+/// Starts the work that the broker does without a request. Each task finds out whether this node
+/// has to do the work.
+fn follow(service: &Service, nodes: Arc<Board>) -> Background {
+    let mut tasks = Background::default();
+    let follow_nodes = |(service, nodes)| Service::follow_nodes(service, nodes);
+    tasks.keep("nodes", (service.clone(), nodes), follow_nodes);
+    tasks.keep("deployments", service.clone(), Service::follow_deployments);
+    tasks.keep("schedules", service.clone(), Service::follow_schedules);
+    tasks.keep("events", service.clone(), Service::follow_events);
+    tasks.keep("redos", service.clone(), Service::follow_redos);
+    tasks.keep("alarms", service.clone(), Service::follow_alarms);
+    tasks.keep("rights", service.clone(), Service::follow_rights);
+    tasks.keep("idle queues", service.clone(), Service::follow_idle_queues);
+    if supervisor::is_there() {
+        tasks.keep("supervisor", service.clone(), supervisor::follow);
+    }
+    tasks
+}
+
+/// Reads certificates, tokens and identity providers again whenever their files change.
+fn follow_proofs(
+    tasks: &mut Background,
+    service: &Service,
+    (certificates, tokens, providers): (&Certificates, Option<Arc<Tokens>>, Option<Arc<Providers>>),
+) {
+    let follow = |(certificates, service)| Certificates::follow(certificates, service);
+    tasks.keep(
+        "certificates",
+        (certificates.clone(), service.clone()),
+        follow,
+    );
+    if let Some(tokens) = tokens {
+        tasks.keep("tokens", tokens, |it| it.follow(tokens::tell));
+    }
+    if let Some(providers) = providers {
+        tasks.keep("providers", providers, |it| {
+            it.follow(tokens::tell_providers)
+        });
+    }
 }
 
 fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<ClusterOptions> {
