@@ -313,6 +313,9 @@ fn a_program_that_starts_a_broker_gets_one_line() {
         .lines()
         .partition(|line| line.starts_with("listening on http://"));
     assert_eq!(lines.len(), 1, "{log}");
+    let data = broker.data().to_str().expect("text");
+    let first = other.first().expect("a log");
+    assert!(first.contains(data), "the log names the data first: {log}");
     for line in other {
         let object: Result<serde_json::Value, _> = serde_json::from_str(line);
         assert!(object.is_ok(), "{line}");

@@ -11,16 +11,21 @@ use crate::serve::tls::own_certificate;
 const DEFAULT_SERVER: &str = "http://127.0.0.1:7440";
 
 /// Greets a person at a terminal before the log begins: what listens where, and what to try first.
-/// Not if the start fails in a moment, since another broker has the data.
+/// Without a terminal, the log names the data directory. Nothing is said if the start fails in a
+/// moment, since another broker has the data.
 ///
 /// # Errors
 /// When standard output cannot be written to.
 pub(super) fn greet(config: &Config, listens: SocketAddr) -> io::Result<()> {
     let is_person = io::stdout().is_terminal() && config.log_format == LogFormat::Text;
-    if !is_person || millrace_cluster::is_in_use(&config.data) {
+    if millrace_cluster::is_in_use(&config.data) {
         return Ok(());
     }
     let data = std::path::absolute(&config.data)?;
+    if !is_person {
+        tracing::info!(data = %data.display(), version = env!("CARGO_PKG_VERSION"), "starting");
+        return Ok(());
+    }
     let program = std::env::args().next().unwrap_or_default();
     print(&first_steps(config, listens, &data, &program))
 }
