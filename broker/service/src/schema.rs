@@ -203,6 +203,9 @@ fn may_take_long(keywords: &Map<String, Value>) -> bool {
     has_pattern || slow.any(|it| keywords.contains_key(*it))
 }
 
+/// The longest `description` of a schema that an error repeats: a line or two.
+const DESCRIPTION_BYTES_MAX: usize = 200;
+
 /// Keywords whose values are data, in which `$schema` means nothing.
 const DATA_KEYWORDS: [&str; 4] = ["const", "default", "enum", "examples"];
 
@@ -301,7 +304,7 @@ impl Schema {
         };
         let problem = |error: &jsonschema::ValidationError<'_>| {
             let pointer = error.instance_path().as_str();
-            Problem::new(pointer, VIOLATION, error.masked().to_string())
+            Problem::new(pointer, VIOLATION, self.detail(error))
         };
         if !all {
             return vec![problem(&first)];
@@ -309,12 +312,26 @@ impl Schema {
         let errors = self.validator.iter_errors(value).take(limit::PROBLEMS_MAX);
         errors.map(|error| problem(&error)).collect()
     }
+
+    /// The text of an error. Few people can read a pattern, so the `description` that stands beside
+    /// a pattern in the schema follows.
+    fn detail(&self, error: &jsonschema::ValidationError<'_>) -> String {
+        let detail = error.masked().to_string();
+        let place = error.schema_path().as_str().strip_suffix("/pattern");
+        let keywords = place.and_then(|place| self.text.pointer(place));
+        let description = keywords.and_then(|it| it.get("description")?.as_str());
+        match description.filter(|it| it.len() <= DESCRIPTION_BYTES_MAX) {
+            Some(description) => format!("{detail}: {description}"),
+            None => detail,
+        }
+    }
 }
 
 /// What is wrong with the data of an event; pointers are from `/data` on.
 pub(crate) fn data_problems(schema: &Schema, event: &Event) -> Vec<Problem> {
     let Some(data) = event.json_data() else {
-        let detail = "the topic has a schema, and the data is not JSON";
+        let detail = "the topic has a schema, and the data is not JSON: publish JSON with the \
+                      content type application/json";
         return vec![Problem::new("/data", VIOLATION, detail)];
     };
     let bytes = event.data.bytes().len();

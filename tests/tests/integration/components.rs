@@ -170,6 +170,10 @@ fn a_wrong_configuration_is_refused_with_pointers_into_it() {
         "{}",
         answer.text()
     );
+    // A pattern is explained by its description.
+    let answer = bind(json!({"rules": [{"data": {"country": "fr"}, "to": ["q"]}]}));
+    let problems = answer.with(422).text();
+    assert!(problems.contains("begins with a slash"), "{problems}");
     client
         .get("/v1/topics/t/subscriptions/s")
         .refused(404, "subscription_not_found");

@@ -152,7 +152,9 @@ fn json_of(event: &Event) -> Result<&[u8], &'static str> {
             is_json.then_some(json).ok_or(wrong)
         }
         Data::None => Err("the event has no data"),
-        Data::Text(_) | Data::Binary(_) => Err("the data is not JSON"),
+        Data::Text(_) | Data::Binary(_) => {
+            Err("the data is not JSON by its content type: publish it as application/json")
+        }
     }
 }
 
