@@ -1,7 +1,8 @@
 //! Many at once.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use millrace_model::GroupId;
 use millrace_store::log::{Log, LogOptions};
@@ -11,11 +12,11 @@ use crate::support::*;
 #[test]
 fn many_appends_share_a_sync() {
     let dir = tempfile::tempdir().unwrap();
-    let seen = Arc::new(AtomicU64::new(0));
+    // The time of each sync. The writer waits while the test holds the lock, as for a slow disk.
+    let seen = Arc::new(Mutex::new(Vec::new()));
     let observed = Arc::clone(&seen);
-    let on_sync: millrace_store::log::SyncObserver = Arc::new(move |_| {
-        observed.fetch_add(1, Relaxed);
-    });
+    let on_sync: millrace_store::log::SyncObserver =
+        Arc::new(move |took| observed.lock().unwrap().push(took));
     let options = LogOptions {
         segment_bytes: 8 << 20,
         on_sync: Some(on_sync),
@@ -24,6 +25,7 @@ fn many_appends_share_a_sync() {
     let log = Log::open(dir.path(), options).unwrap();
     let (before, synced) = (log.metrics().read(), log.metrics().syncs().spent());
     let mut told = Vec::new();
+    let slow_disk = seen.lock().unwrap();
     for index in 1..=500 {
         for group in 1..=4 {
             let (done, outcome) = waiter();
@@ -33,15 +35,18 @@ fn many_appends_share_a_sync() {
             told.push(outcome);
         }
     }
+    drop(slow_disk);
     for outcome in told {
         outcome.recv().unwrap().unwrap();
     }
     let (after, syncs) = (log.metrics().read(), log.metrics().syncs().spent());
     assert_eq!(after.batches - before.batches, 2000);
     let more = syncs.count - synced.count;
-    assert!(more < 1000, "{more} syncs for 2000 appends");
-    assert_eq!(seen.load(Relaxed), syncs.count);
-    assert!(syncs.micros > synced.micros);
+    assert!(more < 20, "{more} syncs for 2000 appends");
+    let seen = seen.lock().unwrap();
+    assert_eq!(seen.len() as u64, syncs.count);
+    let micros = seen.iter().sum::<Duration>().as_micros();
+    assert!(micros.abs_diff(syncs.micros.into()) <= syncs.count.into());
 }
 
 #[test]
