@@ -35,10 +35,12 @@ fn pushed(client: &Client, name: &str, endpoint: &Endpoint, mut push: Value, mut
     queue_with(client, name, &config);
 }
 
+/// Asks once: between two answers, a message that is given back could be counted in neither.
 fn is_empty(client: &Client, name: &str) -> bool {
+    let queue = client.get(&format!("/v1/queues/{name}")).with(200).json();
     ["ready", "leased", "delayed"]
         .iter()
-        .all(|state| counter(client, name, state) == 0)
+        .all(|state| millrace_tests::counter(&queue, state) == Some(0))
 }
 
 #[test]
