@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Client};
-use tempfile::TempDir;
+use millrace_tests::{Broker, Client, TmpDisk};
 
 use crate::table::percentiles;
 use crate::{alone, long};
@@ -24,6 +23,13 @@ const WAVE: Duration = Duration::from_millis(500);
 const WAVES: u32 = 8;
 /// Fewer say nothing about one answer in a hundred.
 const WAVES_MIN: u32 = 3;
+/// A flood that seems to hold others up goes on for at most so many more waves. One hiccup of the
+/// machine is then too rare for the 99th percentile, but a broker that is held up stays so.
+const MORE_WAVES_MAX: u32 = 16;
+
+/// The data is in memory: strangers never reach the disk, whose slow syncs would hide their effect
+/// or be taken for it.
+const DISK_MEBIBYTES: u32 = 1024;
 
 /// Threads of a flood.
 const THREADS: usize = 32;
@@ -123,9 +129,14 @@ fn send(client: &Client, bearer: &str, times: &mut Vec<Duration>) {
 }
 
 /// The 99th percentile.
-fn slowest(mut times: Vec<Duration>) -> Duration {
+fn slowest(times: &mut [Duration]) -> Duration {
     times.sort_unstable();
     times[times.len() * 99 / 100]
+}
+
+/// Whether the answers during a flood were about as fast as those without it.
+fn is_unharmed(calm: &mut [Duration], wet: &mut [Duration]) -> bool {
+    slowest(wet) <= SLOWER_MAX * slowest(calm).max(NOTICED_FROM)
 }
 
 /// A broker that wants tokens, with a queue.
@@ -135,6 +146,7 @@ fn closed(folder: &Path, bearer: &str) -> Broker {
     let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
     let tokens = ["--operator-tokens", file.to_str().expect("text")];
     let mut broker = Broker::idle(&[&local[..], &tokens].concat());
+    broker.keep_data_in(folder.join("data"));
     broker.restart();
     let headers = [("authorization", bearer)];
     let put = broker.client().send("PUT", "/v1/queues/q", &headers, b"");
@@ -145,13 +157,17 @@ fn closed(folder: &Path, bearer: &str) -> Broker {
 #[test]
 fn floods_of_strangers_hold_up_nobody() {
     let _alone = alone();
-    let folder = TempDir::new().expect("a temporary folder");
+    let disk = TmpDisk::mount(DISK_MEBIBYTES);
     let bearer = format!("Bearer {TOKEN}");
-    let broker = closed(folder.path(), &bearer);
+    let broker = closed(disk.path(), &bearer);
     for (name, flood) in FLOODS {
         let (client, strangers) = (broker.client(), Strangers::start(&broker, flood));
         let (mut calm, mut wet) = (Vec::new(), Vec::new());
-        for _ in 0..long(WAVES).max(WAVES_MIN) {
+        let waves = long(WAVES).max(WAVES_MIN);
+        for wave in 0..waves + MORE_WAVES_MAX {
+            if wave >= waves && is_unharmed(&mut calm, &mut wet) {
+                break;
+            }
             send(&client, &bearer, &mut calm);
             strangers.is_wave.store(true, Ordering::Relaxed);
             send(&client, &bearer, &mut wet);
@@ -160,8 +176,8 @@ fn floods_of_strangers_hold_up_nobody() {
         let count = strangers.stop();
         let (before, during) = (percentiles(&calm), percentiles(&wet));
         println!("{name}, {count} requests: {during}; without: {before}");
-        let (before, during) = (slowest(calm), slowest(wet));
-        let most = SLOWER_MAX * before.max(NOTICED_FROM);
-        assert!(during <= most, "waited {during:?} for an answer, {name}");
+        let waited = slowest(&mut wet);
+        let is_unharmed = is_unharmed(&mut calm, &mut wet);
+        assert!(is_unharmed, "waited {waited:?} for an answer, {name}");
     }
 }
