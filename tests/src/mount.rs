@@ -104,7 +104,12 @@ impl LoopDisk {
 
     /// Fills it to its last page.
     pub fn fill(&self) {
-        let mut ballast = File::create(self.ballast()).expect("a new file");
+        // Writing it all takes many seconds on a slow disk. `fallocate` takes nearly all room at
+        // once, and then fails.
+        let mut fallocate = Command::new("fallocate");
+        let _ = fallocate.args(["-l", "1T"]).arg(self.ballast()).output();
+        let ballast = File::options().append(true).open(self.ballast());
+        let mut ballast = ballast.expect("fallocate has made the file");
         for bytes in [1024 * 1024, 4096] {
             while ballast.write_all(&vec![0; bytes]).is_ok() {}
         }
