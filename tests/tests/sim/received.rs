@@ -58,7 +58,8 @@ impl Scene {
 
     /// Checks the order of the FIFO queue. An entry is received only when each earlier one with its
     /// key is acked, is still delayed, or comes with the same receive. Answers overtake each other
-    /// on their way, so the times of the leases count.
+    /// on their way, so the times of the leases count. Equal times tell no order: a tick between
+    /// two receives of one batch can end a delay.
     fn check_lane(&self, id: &str, message: &Message) {
         let (receipt, first) = (message.lease.receipt, message.lease.first_received_at);
         let published = self.published.borrow();
@@ -69,7 +70,7 @@ impl Scene {
         let lane = held.entry(key_of(id)).or_default();
         let mut before = lane.range(..receipt.sequence);
         let other = |(_, held): &(&u64, &Held)| {
-            held.nonce != receipt.nonce && held.came_at.is_none_or(|came_at| came_at <= first)
+            held.nonce != receipt.nonce && held.came_at.is_none_or(|came_at| came_at < first)
         };
         let mut overtaken = before.find(other).map(|(sequence, _)| *sequence);
         let own = Held {
