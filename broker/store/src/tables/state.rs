@@ -194,6 +194,8 @@ impl State {
             // If the rows are not held, the owner has just frozen them and woken the flusher.
             return self.held.then(|| now + HOLD_PAUSE);
         }
+        // After a fault nothing is frozen, so a freeze that is due would stay due for ever.
+        self.check().ok()?;
         let freeze = self.freeze_at(now, options)?;
         // In the middle of a batch nothing can be frozen. The owner freezes at its commit, but only
         // if the freeze is due by then, so the flusher has to look again.

@@ -101,6 +101,22 @@ fn a_disk_that_refuses_writes_is_a_fault_for_the_owner() {
     tables.commit(1_000_001);
 }
 
+/// Found by seed 2537 of the simulation: the flusher took a whole core, and never rested.
+#[test]
+fn the_flusher_rests_when_rows_of_a_failed_group_are_due() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, mut tables) = open(dir.path(), lazy());
+    fill(&mut tables, 1, 0);
+    let cell = Arc::clone(&store.inner.desk.lock().cells[0]);
+    let options = lazy();
+    let due = std::time::Instant::now() + options.flush_age;
+    assert_eq!(cell.lock().look_again_at(due, &options), Some(due));
+
+    cell.fail(millrace_model::Fault::new("read a row", "the disk is gone"));
+    assert!(!cell.lock().freeze_if_due(due, &options));
+    assert_eq!(cell.lock().look_again_at(due, &options), None);
+}
+
 /// Copies all but journals.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
