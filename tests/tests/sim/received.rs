@@ -77,7 +77,11 @@ impl Scene {
             nonce: receipt.nonce,
             came_at: is_delayed.then_some(first),
         };
-        lane.insert(receipt.sequence, own);
+        // A slow answer can bring a lease of an entry that was received again and acked meanwhile.
+        let asked = self.acks_asked.borrow().get(&receipt.sequence).copied();
+        if asked < Some(receipt.receive_count) || lane.contains_key(&receipt.sequence) {
+            lane.insert(receipt.sequence, own);
+        }
         drop(held);
         if receipt.receive_count == 1 && self.is_planted(Plant::Lane) {
             overtaken = Some(0);
@@ -92,6 +96,11 @@ impl Scene {
 
     /// Somebody asks to ack these: whatever is answered, the next ones may come.
     pub(crate) fn acking(&self, receipts: &[Receipt]) {
+        for receipt in receipts {
+            let mut asked = self.acks_asked.borrow_mut();
+            let count = asked.entry(receipt.sequence).or_default();
+            *count = receipt.receive_count.max(*count);
+        }
         for lane in self.held.borrow_mut().values_mut() {
             let acked = |sequence: &u64| receipts.iter().any(|it| it.sequence == *sequence);
             lane.retain(|sequence, _| !acked(sequence));

@@ -126,6 +126,8 @@ pub(crate) struct Scene {
     /// By key: the entries of the FIFO queue that were received last by which receive, and are not
     /// acked as far as anybody knows.
     pub(crate) held: RefCell<BTreeMap<u64, BTreeMap<u64, Held>>>,
+    /// By entry of the FIFO queue, the highest receive count whose ack was asked for.
+    pub(crate) acks_asked: RefCell<BTreeMap<u64, u32>>,
     /// What the endpoint got, in order.
     pub(crate) posts: RefCell<Vec<Post>>,
     /// The events of schedules that came, with their digests.
@@ -189,6 +191,7 @@ impl Scene {
             entries: RefCell::default(),
             fronts: RefCell::default(),
             held: RefCell::default(),
+            acks_asked: RefCell::default(),
             posts: RefCell::default(),
             times: RefCell::default(),
             past_bytes: Cell::default(),
