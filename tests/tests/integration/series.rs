@@ -238,31 +238,35 @@ fn a_node_that_is_gone_is_told_and_so_is_a_lost_majority() {
     eventually("all nodes", SAMPLES_MAX, || {
         (1..=3).all(|node| look(&client, &format!("node:{node}"))["up"] == 1)
     });
-    let heard = |kind: &str, alarm: &str| {
+    let heard = |kind: &str, alarm: &str| -> Vec<Value> {
         let events = endpoint.posted().into_iter();
         let events = events.filter_map(|it| serde_json::from_str::<Value>(&it.body).ok());
-        let mut events = events.filter(|it| it["data"]["alarm"] == alarm);
-        events.find(|it| it["type"] == format!("millrace.alarm.{kind}"))
+        let events = events.filter(|it| it["type"] == format!("millrace.alarm.{kind}"));
+        events.filter(|it| it["data"]["alarm"] == alarm).collect()
+    };
+    // On a busy machine a node that runs may miss one answer, and is then told as well.
+    let heard_of_first = |kind: &str| {
+        let events = heard(kind, "node-down");
+        let objects = events
+            .iter()
+            .filter_map(|it| it["data"]["objects"].as_array());
+        objects.flatten().any(|it| it["name"] == first.to_string())
     };
     cluster.node(first).kill();
     eventually("the alarm", SAMPLES_MAX * 2, || {
-        heard("firing", "node-down").is_some()
+        heard_of_first("firing") && firing(&client, "node-down") == [first.to_string()]
     });
-    let event = heard("firing", "node-down").expect("an event");
-    assert_eq!(event["data"]["objects"][0]["name"], first.to_string());
     // Without a majority no alarm can be noted, and the last node tells by itself.
     cluster.node(second).kill();
     eventually("the emergency", SAMPLES_MAX * 2, || {
-        heard("firing", "no-majority").is_some()
+        !heard("firing", "no-majority").is_empty()
     });
     for node in [first, second] {
         cluster.node(node).spawn();
         cluster.node(node).get_ready();
     }
     eventually("its end", SAMPLES_MAX, || {
-        heard("cleared", "no-majority").is_some()
+        !heard("cleared", "no-majority").is_empty()
     });
-    eventually("the node", SAMPLES_MAX * 2, || {
-        heard("cleared", "node-down").is_some()
-    });
+    eventually("the node", SAMPLES_MAX * 2, || heard_of_first("cleared"));
 }
