@@ -244,17 +244,18 @@ fn a_node_that_is_gone_is_told_and_so_is_a_lost_majority() {
         let events = events.filter(|it| it["type"] == format!("millrace.alarm.{kind}"));
         events.filter(|it| it["data"]["alarm"] == alarm).collect()
     };
+    let name = first.to_string();
     // On a busy machine a node that runs may miss one answer, and is then told as well.
     let heard_of_first = |kind: &str| {
         let events = heard(kind, "node-down");
         let objects = events
             .iter()
             .filter_map(|it| it["data"]["objects"].as_array());
-        objects.flatten().any(|it| it["name"] == first.to_string())
+        objects.flatten().any(|it| it["name"] == name)
     };
     cluster.node(first).kill();
     eventually("the alarm", SAMPLES_MAX * 2, || {
-        heard_of_first("firing") && firing(&client, "node-down") == [first.to_string()]
+        heard_of_first("firing") && firing(&client, "node-down") == [name.as_str()]
     });
     // Without a majority no alarm can be noted, and the last node tells by itself.
     cluster.node(second).kill();
