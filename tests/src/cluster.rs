@@ -22,6 +22,11 @@ const STATUS_MAX: Duration = Duration::from_secs(3);
 /// Between two looks at something that is waited for.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
+/// A node listens on these ports plus its number. The two lie far apart, since each node that
+/// replaces another has a new number.
+const CLIENT_PORTS: u64 = 7440;
+const PEER_PORTS: u64 = 7540;
+
 /// Nodes of one cluster. Dropping it kills them.
 ///
 /// A cluster has a loopback address of its own (Linux has 16 million of them) and the same ports at
@@ -105,8 +110,8 @@ impl Cluster {
     pub fn spawn_new(&mut self, node: u64, list: &[u64]) {
         let list: Vec<String> = list.iter().map(|node| self.member(*node)).collect();
         let (host, list) = (self.host(node), list.join(","));
-        let listen = format!("{host}:{}", 7440 + node);
-        let peer_listen = format!("{host}:{}", 7450 + node);
+        let listen = format!("{host}:{}", CLIENT_PORTS + node);
+        let peer_listen = format!("{host}:{}", PEER_PORTS + node);
         let flags = [
             "--node",
             &node.to_string(),
@@ -165,7 +170,7 @@ impl Cluster {
     /// `N=HOST:PORT`, as lists of members and `millrace cluster add` have it.
     #[must_use]
     pub fn member(&self, node: u64) -> String {
-        format!("{node}={}:{}", self.host(node), 7450 + node)
+        format!("{node}={}:{}", self.host(node), PEER_PORTS + node)
     }
 
     /// The process of a node.
@@ -188,7 +193,7 @@ impl Cluster {
     /// The URL of a node: the same at every start.
     #[must_use]
     pub fn url(&self, node: u64) -> String {
-        format!("http://{}:{}", self.host(node), 7440 + node)
+        format!("http://{}:{}", self.host(node), CLIENT_PORTS + node)
     }
 
     /// The URLs of all nodes, whether they run or not.
