@@ -6,19 +6,36 @@ use millrace_model::Fault;
 use crate::config::Config;
 
 /// Why the broker cannot start on its data; with the commands that mend it, if something is lost.
-pub(super) fn told(config: &Config, fault: &Fault) -> anyhow::Error {
+pub(super) fn at_start(config: &Config, fault: &Fault) -> anyhow::Error {
     let data = config.data.display();
     let reason = format!("cannot start on the data directory {data}: {fault}");
     if !fault.is_damage() {
         return anyhow!(reason);
     }
-    let node = config.node;
+    let remedies = remedies(config);
+    anyhow!("{reason}\n  `millrace check {data}` tells all that is damaged.\n{remedies}")
+}
+
+/// Why a running broker had to stop. openraft hands on only the text of a fault, so damage cannot
+/// be told from a failed write here: `millrace check` tells.
+pub(super) fn while_running(config: &Config, fault: &Fault) -> anyhow::Error {
+    let data = config.data.display();
+    let remedies = remedies(config);
+    anyhow!(
+        "{fault}
+  Run `millrace check {data}`. If the data passes, look at the disk, and start the broker again.
+  If the data is damaged, it must be replaced.
+{remedies}"
+    )
+}
+
+/// The two ways to get whole data again.
+fn remedies(config: &Config) -> String {
+    let (data, node) = (config.data.display(), config.node);
     let address = config.cluster.addresses().get(&node);
     let address = address.map_or("HOST:PORT", String::as_str);
-    anyhow!(
-        "{reason}
-  `millrace check {data}` tells all that is damaged.
-  If other nodes of the cluster run, this one gets everything from them again:
+    format!(
+        "  If other nodes of the cluster run, this one gets everything from them again:
     millrace cluster replace {node}={address} --data {data} --server http://OTHER-NODE:7440
   Else make a new cluster from a backup:
     millrace restore BACKUP --data NEW-DIRECTORY"

@@ -59,7 +59,7 @@ pub(super) async fn run(config: Config, spans: Arc<SpanCounts>) -> anyhow::Resul
         cluster = Cluster::start(options) => cluster,
         () = signals.next() => return Ok(()),
     };
-    let cluster = Arc::new(cluster.map_err(|fault| damage::told(&config, &fault))?);
+    let cluster = Arc::new(cluster.map_err(|fault| damage::at_start(&config, &fault))?);
     let ledger = Arc::clone(&cluster) as Arc<dyn Ledger>;
     let host = Arc::new(sandbox(Arc::clone(&ledger), &config.data, (log, scores))?);
     let nodes = Arc::new(Board::default());
@@ -97,8 +97,10 @@ pub(super) async fn run(config: Config, spans: Arc<SpanCounts>) -> anyhow::Resul
     }
     watcher.save();
     let stopped = tokio::time::timeout(STOP_MAX, cluster.stop()).await;
-    end?;
-    stopped.context("log and tables did not become durable in time")??;
+    let told = |fault| damage::while_running(&config, &fault);
+    end.map_err(told)?;
+    let stopped = stopped.context("log and tables did not become durable in time")?;
+    stopped.map_err(told)?;
     tracing::info!("stopped");
     Ok(())
 }
