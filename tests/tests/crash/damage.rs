@@ -3,10 +3,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use millrace_tests::{Client, Cluster, millrace};
+use millrace_tests::{Broker, Client, Cluster, millrace};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -34,7 +34,7 @@ enum Fate {
     /// It started, found out, ended, and said why.
     Ended(String),
     /// It serves only right bytes, and will find the damage when it comes to it; `millrace check`
-    /// finds it now.
+    /// finds it now. The node stays stopped: a start could come to the damage.
     Unnoticed,
     /// It serves, as it should.
     Whole,
@@ -107,7 +107,12 @@ fn fate(trial: &mut Trial, patient: u64) -> Fate {
     let broker = trial.cluster.node(patient);
     if let Err(end) = broker.try_restart() {
         assert_eq!(end.code(), Some(1), "{}", broker.log());
-        return Fate::Refused(reason(&broker.log()));
+        // A node that has run may have voted: the bytes from before would take the vote back.
+        return if broker.log().contains("cannot start on the data") {
+            Fate::Refused(reason(&broker.log()))
+        } else {
+            ended(broker, end)
+        };
     }
     let url = trial.cluster.url(patient);
     lead(trial, patient);
@@ -118,19 +123,36 @@ fn fate(trial: &mut Trial, patient: u64) -> Fate {
         (trial.load.deliveries() >= before + DELIVERED).then_some(())
     });
     let broker = trial.cluster.node(patient);
-    if is_read && !broker.has_ended() {
-        assert!(broker.stop().success(), "{}", broker.log());
-        let (is_whole, _) = checked(broker.data());
-        broker.restart();
-        return if is_whole {
-            Fate::Whole
-        } else {
-            Fate::Unnoticed
-        };
+    if !is_read || broker.has_ended() {
+        let end = broker.wait_for_end(KNOWN_WITHIN);
+        return ended(broker, end);
     }
-    let end = broker.wait_for_end(KNOWN_WITHIN);
-    assert!(!end.success(), "{}", broker.log());
-    Fate::Ended(reason(&broker.log()))
+    fate_at_stop(broker)
+}
+
+/// Stops a node that has served so far. The load goes on, so the node may come to the damage at the
+/// last moment.
+fn fate_at_stop(broker: &mut Broker) -> Fate {
+    let end = broker.stop();
+    if !end.success() {
+        return ended(broker, end);
+    }
+    let (is_whole, _) = checked(broker.data());
+    if !is_whole {
+        return Fate::Unnoticed;
+    }
+    broker.restart();
+    Fate::Whole
+}
+
+/// The last words of a node that failed while it ran name the damage, and the command that helps.
+fn ended(broker: &Broker, end: ExitStatus) -> Fate {
+    let log = broker.log();
+    assert_eq!(end.code(), Some(1), "{log}");
+    assert!(!log.contains("panicked at"), "{log}");
+    assert!(log.contains("millrace cluster replace"), "{log}");
+    let error = log.lines().rfind(|line| line.starts_with("millrace: "));
+    Fate::Ended(reason(error.unwrap_or(&log)))
 }
 
 /// Makes the node lead, if it can.
