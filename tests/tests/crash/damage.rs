@@ -151,8 +151,10 @@ fn ended(broker: &Broker, end: ExitStatus) -> Fate {
     assert_eq!(end.code(), Some(1), "{log}");
     assert!(!log.contains("panicked at"), "{log}");
     assert!(log.contains("millrace cluster replace"), "{log}");
+    // The error alone must name the damage: the advice below it always speaks of damage.
     let error = log.lines().rfind(|line| line.starts_with("millrace: "));
-    Fate::Ended(reason(error.unwrap_or(&log)))
+    let error = error.unwrap_or_else(|| panic!("the node ended without an error: {log}"));
+    Fate::Ended(reason(error))
 }
 
 /// Makes the node lead, if it can.
