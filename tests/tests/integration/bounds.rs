@@ -1,0 +1,1 @@
+//! Work is bounded before it begins.

@@ -1,0 +1,1 @@
+//! Only the state machine decides what is deleted.

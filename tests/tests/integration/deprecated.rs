@@ -1,0 +1,1 @@
+//! Deprecated fields, flags and commands keep working.

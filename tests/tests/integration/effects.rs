@@ -1,0 +1,1 @@
+//! Rights follow effects: no sequence of allowed calls achieves a denied action.

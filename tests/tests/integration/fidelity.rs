@@ -1,0 +1,1 @@
+//! Data passes through the broker and its commands unchanged.

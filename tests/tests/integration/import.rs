@@ -1,0 +1,1 @@
+//! `millrace import` copies a running broker.

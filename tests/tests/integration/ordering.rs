@@ -1,0 +1,1 @@
+//! FIFO order holds across groups and moves.

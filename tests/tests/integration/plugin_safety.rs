@@ -1,0 +1,1 @@
+//! Plugins lose no events to full queues, large batches or late failures.

@@ -1,0 +1,1 @@
+//! Webhooks lose nothing, and an id names one message.
