@@ -22,6 +22,7 @@ const LISTENING: &str = "listening on ";
 #[derive(Debug)]
 pub struct Broker {
     process: Option<Child>,
+    binary: PathBuf,
     data: PathBuf,
     /// Flags beside `--data`.
     flags: Vec<String>,
@@ -73,6 +74,7 @@ impl Broker {
     fn on(folder: TempDir, data: PathBuf, flags: &[&str]) -> Self {
         Self {
             process: None,
+            binary: millrace(),
             data,
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             before: Vec::new(),
@@ -87,6 +89,11 @@ impl Broker {
     /// From the next start on, these words stand before the command.
     pub fn run_in(&mut self, before: Vec<String>) {
         self.before = before;
+    }
+
+    /// From the next start on, this program runs, such as the binary of a release.
+    pub fn use_binary(&mut self, binary: PathBuf) {
+        self.binary = binary;
     }
 
     /// From the next start on, the data is there.
@@ -143,7 +150,7 @@ impl Broker {
 
     fn command(&self) -> Command {
         let mut words = self.before.iter().map(OsString::from).collect::<Vec<_>>();
-        words.extend([millrace().into(), "serve".into(), "--data".into()]);
+        words.extend([self.binary.clone().into(), "serve".into(), "--data".into()]);
         words.push(self.data.clone().into());
         words.extend(self.flags.iter().map(OsString::from));
         let mut command = Command::new(&words[0]);

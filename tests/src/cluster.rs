@@ -1,6 +1,7 @@
 //! [`Cluster`]: the nodes of a cluster, each a process of its own on this machine.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
@@ -49,6 +50,8 @@ pub struct Setting {
     pub certificates: Option<Certificates>,
     /// File systems for the data of some nodes.
     pub disks: BTreeMap<u64, LoopDisk>,
+    /// The program that new nodes run, if not the one under test.
+    pub binary: Option<PathBuf>,
     /// Variables for the first start of some nodes; [`Broker::set`] changes them.
     pub environment: BTreeMap<u64, Vec<(String, String)>>,
 }
@@ -124,6 +127,9 @@ impl Cluster {
             "--allow-no-auth",
         ];
         let mut broker = Broker::idle(&flags);
+        if let Some(binary) = &self.setting.binary {
+            broker.use_binary(binary.clone());
+        }
         if let Some(hosts) = &self.setting.hosts {
             broker.run_in(hosts.enter(node));
         }
