@@ -61,6 +61,11 @@ impl Who {
     pub(crate) fn is_user(self) -> bool {
         matches!(self, Self::Key(_) | Self::Login(_))
     }
+
+    /// Whether the credentials can be revoked while a request waits.
+    pub(crate) fn is_revocable(self) -> bool {
+        self.is_user()
+    }
 }
 
 impl Principal {

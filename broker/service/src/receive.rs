@@ -107,8 +107,8 @@ impl Service {
             .await
     }
 
-    /// Ends a user's receive as soon as the user loses the right to receive. Other principals
-    /// cannot lose it, so their future is not boxed.
+    /// Ends a receive as soon as its caller loses the right to receive. The future of a principal
+    /// that cannot lose it is not boxed.
     fn receive_with<L: Future<Output = ()>>(
         &self,
         nonce: u64,
@@ -118,7 +118,7 @@ impl Service {
         left: impl Fn() -> L,
     ) -> impl Future<Output = Result<Received, Denied>> {
         let received = self.receive_freely(nonce, principal, queue, request, left);
-        match principal.who.is_user() {
+        match principal.who.is_revocable() {
             true => Either::Right(Box::pin(async {
                 tokio::select! {
                     // First: what comes at the same time is not for this user any more.

@@ -136,6 +136,11 @@ impl MessageStream {
         let until = Instant::now() + Duration::from_secs(SILENT_SECONDS_MAX.into());
         let mut pause = PAUSE.0;
         while self.room() == 0 {
+            // A full stream does not receive, so nothing else would notice a revoked right.
+            let queue = Resource::Queue(&self.queue);
+            self.service
+                .authorize(self.principal, Action::Receive, queue)
+                .await?;
             self.forget_settled().await?;
             if self.room() > 0 || Instant::now() >= until {
                 break;
