@@ -21,6 +21,17 @@ const FILE: &str = "identity";
 /// Largest file that is read, in bytes: a few hundred for each first member.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
+/// The refusal of a directory of the first release.
+const FIRST_RELEASE: &str = "\
+a Millrace older than 0.1.0 wrote this directory, and this broker cannot read it. Nothing in it was \
+changed. Copy its content into a new directory:
+  1. Start the old broker on it, on other ports, without publishers and consumers:
+       OLD-MILLRACE serve --data OLD-DIRECTORY --listen 127.0.0.1:7450 --peer-listen 127.0.0.1:7451
+  2. Start this broker on an empty directory:
+       millrace serve --data NEW-DIRECTORY
+  3. Copy configuration, plugins, messages and parked events:
+       millrace import --from http://127.0.0.1:7450";
+
 /// Who a node is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
@@ -37,6 +48,10 @@ pub(crate) struct Identity {
     pub(crate) founders: BTreeMap<u64, Member>,
     /// How many data groups the cluster was created with.
     pub(crate) data_groups: u32,
+    /// Written with every format after the first: the first release gave these numbers to other
+    /// formats.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    renumbered: bool,
 }
 
 /// The identity with the place where it is kept.
@@ -81,6 +96,7 @@ impl IdentityFile {
             cluster: None,
             founders: BTreeMap::new(),
             data_groups: groups.unwrap_or(1),
+            renumbered: false,
         };
         let mut file = Self { path, identity };
         file.write(file.identity.clone())?;
@@ -108,6 +124,7 @@ impl IdentityFile {
             cluster: Some(ClusterId::of(&founders)),
             founders,
             data_groups,
+            renumbered: false,
         };
         let path = dir.join(FILE);
         let mut file = Self {
@@ -212,7 +229,8 @@ impl IdentityFile {
 
     /// Writes a temporary file, syncs it, renames it, and syncs the directory: a crash leaves the
     /// old or the new file.
-    fn write(&mut self, identity: Identity) -> Result<(), Fault> {
+    fn write(&mut self, mut identity: Identity) -> Result<(), Fault> {
+        identity.renumbered = identity.format > FormatVersion::MIN;
         let json = serde_json::to_string(&identity).map_err(|error| fault(&self.path, error))?;
         let text = format!("{json}\n{:08x}\n", crc32c::crc32c(json.as_bytes()));
         replace(&self.path, text.as_bytes()).map_err(|error| fault(&self.path, error))?;
@@ -221,7 +239,8 @@ impl IdentityFile {
     }
 }
 
-/// Refuses a directory that may hold something newer than `max`.
+/// Refuses a directory that may hold something newer than `max`, or that the first release wrote.
+/// Writes nothing.
 ///
 /// # Errors
 /// A [`Fault`] that says so, or that the identity cannot be read.
@@ -255,6 +274,9 @@ fn read(path: &Path, max: FormatVersion) -> Result<Option<Identity>, Fault> {
         return Err(damage(path, "it is damaged"));
     }
     let format = serde_json::from_str::<Format>(json).map_err(|error| fault(path, error))?;
+    if format.is_of_first_release() {
+        return Err(fault(path, FIRST_RELEASE));
+    }
     if format.format > u32::from(max.0) {
         let reason = version::newer("the data", format.format, max);
         return Err(fault(path, reason));
@@ -263,10 +285,25 @@ fn read(path: &Path, max: FormatVersion) -> Result<Option<Identity>, Fault> {
     Ok(Some(identity))
 }
 
-/// The field that every version of the file has.
+/// The fields that tell which release wrote the file.
 #[derive(Deserialize)]
 struct Format {
     format: u32,
+    data_groups: Option<u32>,
+    #[serde(default)]
+    renumbered: bool,
+}
+
+impl Format {
+    /// The first release wrote formats 1 to 4, and `data_groups` only with several groups, which
+    /// needed its format 2.
+    fn is_of_first_release(&self) -> bool {
+        match self.format {
+            1 => self.data_groups.is_none(),
+            2..=4 => !self.renumbered,
+            _ => false,
+        }
+    }
 }
 
 fn check(path: &Path, identity: &Identity, node: u64) -> Result<(), Fault> {
