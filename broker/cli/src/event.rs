@@ -24,6 +24,9 @@ pub(crate) struct EventArgs {
     /// File with the data of the event; `-` is standard input
     #[arg(long, value_name = "FILE", conflicts_with = "data")]
     file: Option<PathBuf>,
+    /// Deprecated: give DATA. The text is the data, even `-` or one that begins with `@`
+    #[arg(long = "data", value_name = "TEXT", hide = true, conflicts_with_all = ["data", "file"])]
+    text: Option<String>,
     /// Media type of the data [default: JSON, text or bytes, by the look of the data]
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
@@ -94,6 +97,9 @@ impl EventArgs {
     }
 
     fn read(&self) -> Result<Vec<u8>> {
+        if let Some(text) = &self.text {
+            return Ok(text.clone().into_bytes());
+        }
         match (&self.data, self.file()) {
             (None, Some(file)) if file.as_os_str() != "-" => read(file),
             (Some(data), Some(file)) if file.as_os_str() != "-" => read(file).with_context(|| {

@@ -55,7 +55,7 @@ struct What {
     #[command(flatten)]
     event: EventArgs,
     /// File of CloudEvents in JSON, one a line or in one array; `-` is standard input
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "data", "kind", "source", "subject", "id", "deliver_at", "deduplication_id", "attribute", "header", "content_type"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "data", "text", "kind", "source", "subject", "id", "deliver_at", "deduplication_id", "attribute", "header", "content_type"])]
     batch_file: Option<PathBuf>,
     /// Key that makes a repeated request harmless: the second one is not published again
     #[arg(long, value_name = "KEY")]

@@ -1,6 +1,8 @@
 //! `millrace subscription …`
 
 mod cursor;
+#[cfg(test)]
+mod tests;
 
 use std::str::FromStr;
 
@@ -119,6 +121,12 @@ struct SubscriptionConfig {
     /// Deliver to this queue, or publish to a topic: topic:TOPIC
     #[arg(long, value_name = "QUEUE", group = "target")]
     to: Option<Destination>,
+    /// Deprecated: use --to QUEUE
+    #[arg(long, value_name = "QUEUE", group = "target", hide = true)]
+    queue: Option<String>,
+    /// Deprecated: use --to topic:TOPIC
+    #[arg(long, value_name = "TOPIC", group = "target", hide = true)]
+    to_topic: Option<String>,
     /// Destination that a router plugin may choose, as eu=orders-eu or log=topic:audit; repeat it
     #[arg(long, value_name = "NAME=QUEUE", group = "target", value_parser = destination)]
     destination: Vec<(String, Destination)>,
@@ -288,7 +296,9 @@ impl SubscriptionConfig {
     }
 
     fn to(&self) -> Result<Option<Value>, Usage> {
-        if let Some(to) = &self.to {
+        let queue = self.queue.clone().map(Destination::Queue);
+        let topic = self.to_topic.clone().map(Destination::Topic);
+        if let Some(to) = self.to.clone().or(queue).or(topic) {
             return Ok(Some(json!(to)));
         }
         if self.destination.is_empty() {
@@ -357,137 +367,3 @@ const NO_SUBSCRIPTIONS: &str =
     "there are no subscriptions; `millrace subscription create TOPIC NAME --to QUEUE` makes one";
 
 const LIST_COLUMNS: [&str; 6] = ["name", "to", "filter", "plugin", "on_failure", "paused"];
-
-#[cfg(test)]
-mod tests {
-    use clap::Parser;
-
-    use super::*;
-
-    #[test]
-    fn a_topic_and_a_subscription_stand_apart() {
-        assert_eq!(topic("orders"), Ok("orders".to_owned()));
-        let told = topic("orders/all").expect_err("two names");
-        assert!(told.ends_with("orders all"), "{told}");
-    }
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        config: SubscriptionConfig,
-    }
-
-    fn fields(line: &[&str], present: &Value) -> Result<Value, Usage> {
-        let line = Line::try_parse_from([&["x"], line].concat()).expect("a right command line");
-        line.config
-            .fields(present)
-            .map(|fields| Value::Object(fields.0))
-    }
-
-    fn body(line: &[&str]) -> Value {
-        fields(line, &Value::Null).expect("right values")
-    }
-
-    #[test]
-    fn options_become_the_contracts_fields() {
-        let arn = "arn:aws:sns:us-east-1:000000000000:orders";
-        assert_eq!(
-            body(&["--notification", arn]),
-            json!({"notification": {"topic_arn": arn}})
-        );
-        assert_eq!(
-            body(&["--to", "q", "--tags", "a,b"]),
-            json!({"to": {"queue": "q"}, "filter": {"tags": ["a", "b"]}})
-        );
-        let line = [
-            "--destination",
-            "eu=q1",
-            "--destination",
-            "us=topic:t",
-            "--plugin",
-            "r@1.0.0",
-            "--plugin-config",
-            "{\"a\":1}",
-        ];
-        let expected = json!({"to": {"destinations": {"eu": {"queue": "q1"}, "us": {"topic": "t"}}},
-            "plugin": {"name": "r", "version": "1.0.0", "config": {"a": 1}}});
-        assert_eq!(body(&line), expected);
-        let line = [
-            "--to",
-            "topic:t",
-            "--match",
-            "{\"type\":[\"a\"]}",
-            "--scope",
-            "data",
-            "--on-failure",
-            "skip",
-            "--paused",
-        ];
-        let expected = json!({"to": {"topic": "t"}, "filter": {"match": {"type": ["a"]}, "scope": "data"},
-            "on_failure": "skip", "paused": true});
-        assert_eq!(body(&line), expected);
-    }
-
-    #[test]
-    fn two_targets_or_two_filters_are_refused() {
-        assert!(Line::try_parse_from(["x", "--to", "q", "--destination", "a=t"]).is_err());
-        assert!(Line::try_parse_from(["x", "--to", "q", "--to", "r"]).is_err());
-        assert!(Line::try_parse_from(["x", "--tags", "a", "--keys", "b"]).is_err());
-    }
-
-    #[test]
-    fn a_target_is_a_queue_unless_it_says_otherwise() {
-        let queue = || Ok(Destination::Queue("q".to_owned()));
-        assert_eq!("q".parse(), queue());
-        assert_eq!("queue:q".parse(), queue());
-        assert_eq!("topic:t".parse(), Ok(Destination::Topic("t".to_owned())));
-        for wrong in ["", "topic:", "push:x", "https://a", "eu=q"] {
-            assert!(wrong.parse::<Destination>().is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn a_destination_given_twice_is_refused() {
-        let line = ["--destination", "a=q", "--destination", "a=r"];
-        assert!(fields(&line, &Value::Null).is_err());
-    }
-
-    #[test]
-    fn an_update_keeps_the_part_that_is_not_given() {
-        let present = json!({"filter": {"match": {"type": ["a"]}, "scope": "data"},
-            "plugin": {"name": "r", "version": "1.0.0", "config": {"a": 1}}});
-        for (line, field, changed) in [
-            (
-                ["--match", "{\"type\":[\"b\"]}"],
-                "filter",
-                json!({"match": {"type": ["b"]}, "scope": "data"}),
-            ),
-            (
-                ["--scope", "attributes"],
-                "filter",
-                json!({"match": {"type": ["a"]}, "scope": "attributes"}),
-            ),
-            (
-                ["--plugin", "r@2.0.0"],
-                "plugin",
-                json!({"name": "r", "version": "2.0.0", "config": {"a": 1}}),
-            ),
-            (
-                ["--plugin", "other@1.0.0"],
-                "plugin",
-                json!({"name": "other", "version": "1.0.0"}),
-            ),
-            (
-                ["--plugin-config", "{}"],
-                "plugin",
-                json!({"name": "r", "version": "1.0.0", "config": {}}),
-            ),
-        ] {
-            let changes = fields(&line, &present);
-            assert_eq!(changes, Ok(json!({ field: changed })), "{line:?}");
-        }
-        for line in [["--scope", "data"], ["--plugin-config", "{}"]] {
-            assert!(fields(&line, &Value::Null).is_err(), "{line:?}");
-        }
-    }
-}

@@ -46,7 +46,10 @@ fn log(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     }
     page.one(gauge("millrace_log_free_bytes", "Bytes that the log can take without a new segment."), space.free_bytes)?;
     page.one(gauge("millrace_log_full", "1 while the disk has no room for another segment of the log and publishes are refused, else 0."), u64::from(space.full))?;
-    page.time(time("millrace_log_sync_duration_seconds", "Time of a call of fdatasync on the log."), &node.log().metrics().syncs().read())?;
+    let syncs = node.log().metrics().syncs().read();
+    page.time(time("millrace_log_sync_duration_seconds", "Time of a call of fdatasync on the log."), &syncs)?;
+    page.one(counter("millrace_log_syncs", "Deprecated: the count of millrace_log_sync_duration_seconds."), syncs.count)?;
+    page.one(counter("millrace_log_sync_seconds", "Deprecated: the sum of millrace_log_sync_duration_seconds."), syncs.sum)?;
     page.one(counter("millrace_log_records", "Records written to the log."), log.records)?;
     page.one(counter("millrace_log_written_bytes", "Bytes written to the log."), log.bytes_written)?;
     page.one(gauge("millrace_log_segments_live", "Segments of the log in use."), log.segments_live)?;
@@ -87,7 +90,7 @@ fn payloads(page: &mut Page<'_>, node: &Node) -> fmt::Result {
 type GroupFamily<N> = (Family, fn(&Group) -> N);
 
 #[rustfmt::skip]
-const COUNTS: [GroupFamily<u64>; 13] = [
+const COUNTS: [GroupFamily<u64>; 15] = [
     (counter("millrace_group_carried_deliveries", "Deliveries that this node carried to other groups."),
      |group| group.view().carried.load(Ordering::Relaxed)),
     (gauge("millrace_group_leaving_queues", "Queues of the group that are moving to another group."),
@@ -114,6 +117,10 @@ const COUNTS: [GroupFamily<u64>; 13] = [
      |group| group.view().built.count.load(Ordering::Relaxed)),
     (counter("millrace_group_snapshots_installed", "Snapshots received from another node and installed on this one."),
      |group| group.view().installed.count.load(Ordering::Relaxed)),
+    (counter("millrace_group_snapshot_build_nanoseconds", "Deprecated: use millrace_group_snapshot_build_seconds_total."),
+     |group| group.view().built.nanos.load(Ordering::Relaxed)),
+    (counter("millrace_group_snapshot_install_nanoseconds", "Deprecated: use millrace_group_snapshot_install_seconds_total."),
+     |group| group.view().installed.nanos.load(Ordering::Relaxed)),
 ];
 
 #[rustfmt::skip]

@@ -1,5 +1,6 @@
 //! JSON request bodies, and JSON answers.
 
+pub(crate) mod deprecated;
 mod read_only;
 mod words;
 
@@ -78,9 +79,20 @@ pub(crate) async fn config<T: DeserializeOwned>(
     name: &Name,
     read_only: &[&str],
 ) -> Result<T, Failure> {
-    let body = read(call).await?;
-    let rest = read_only::without(&body, name, read_only)?;
-    let text = rest.as_deref().unwrap_or(&body[..]);
+    parse_config(&read(call).await?, name, read_only)
+}
+
+/// As [`config`], for a body that was read already.
+///
+/// # Errors
+/// Those of [`config`].
+pub(crate) fn parse_config<T: DeserializeOwned>(
+    body: &[u8],
+    name: &Name,
+    read_only: &[&str],
+) -> Result<T, Failure> {
+    let rest = read_only::without(body, name, read_only)?;
+    let text = rest.as_deref().unwrap_or(body);
     if_exact(parse(text)?, text)
 }
 

@@ -74,6 +74,7 @@ fn schemas() -> BTreeMap<String, RefOr<Schema>> {
         .iter()
         .flat_map(shapes)
         .for_each(|shape| shape.collect(&mut schemas));
+    crate::json::deprecated::describe(&mut schemas);
     schemas
 }
 

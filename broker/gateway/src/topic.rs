@@ -73,7 +73,9 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let name = call.name("topic")?;
-    let config: TopicConfig = json::config(&mut call, &name, view::ADDED_TO_TOPICS).await?;
+    let body = json::read(&mut call).await?;
+    let mut config: TopicConfig = json::parse_config(&body, &name, view::ADDED_TO_TOPICS)?;
+    json::deprecated::translate_retention(&mut config, &body)?;
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()

@@ -8,7 +8,9 @@ use millrace_model::catalog::{Queue, Topic};
 use millrace_model::queue::QueueCounters;
 use millrace_model::schedule::ScheduleConfig;
 use millrace_model::user::{AccountConfig, CollaboratorConfig, TeamConfig, UserConfig};
-use millrace_model::{Name, QueueConfig, SubscriptionConfig, Timestamp, TopicConfig, Versioned};
+use millrace_model::{
+    Name, QueueConfig, QueueKind, SubscriptionConfig, Timestamp, TopicConfig, Versioned,
+};
 use serde::Serialize;
 use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::{Ref, RefOr, Schema};
@@ -51,6 +53,7 @@ pub(crate) const ADDED_TO_QUEUES: &[&str] = &[
     "counters",
     "group",
     "moving",
+    "fifo",
     "has_policy",
 ];
 
@@ -79,6 +82,9 @@ pub(crate) struct View<'a, T: Clone> {
     /// Of queues: the data group.
     #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<u32>,
+    /// Of queues, deprecated: whether `kind` is `fifo`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fifo: Option<bool>,
     /// Of queues that move.
     #[serde(skip_serializing_if = "Option::is_none")]
     moving: Option<MoveView>,
@@ -103,6 +109,7 @@ impl<'a, T: Kind> View<'a, T> {
             counters: None,
             topic: None,
             group: None,
+            fifo: None,
             moving: None,
             next_at: None,
             has_policy: false,
@@ -146,6 +153,7 @@ impl<'a> View<'a, QueueConfig> {
     pub(crate) fn of_queue(queue: &'a Queue, moving: Option<MoveView>) -> Self {
         let mut view = Self::new(&queue.name, &queue.settings);
         view.group = Some(queue.group.0);
+        view.fifo = Some(queue.settings.config.kind == QueueKind::Fifo);
         view.moving = moving;
         view.has_policy = queue.policy.is_some();
         view

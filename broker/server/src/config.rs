@@ -162,6 +162,12 @@ pub(crate) enum LogFormat {
     Json,
 }
 
+/// The first release numbered its formats differently, and its example file names this one. It
+/// meant "the newest", as no value does.
+const FIRST_RELEASE_FORMAT_MAX: u16 = 4;
+
+const _: () = assert!(FormatVersion::REHEARSAL.0 < FIRST_RELEASE_FORMAT_MAX);
+
 impl Default for Config {
     fn default() -> Self {
         Self {
@@ -217,10 +223,13 @@ impl Config {
         if let Some(file) = &args.config {
             layers = layers.merge(Toml::file_exact(file));
         }
-        let config: Self = layers
+        let mut config: Self = layers
             .merge(Serialized::defaults(args))
             .extract()
             .map_err(describe)?;
+        config
+            .format_version_max
+            .take_if(|max| *max == FIRST_RELEASE_FORMAT_MAX);
         config.validate()?;
         Ok(config)
     }

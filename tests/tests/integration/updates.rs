@@ -100,7 +100,9 @@ fn an_update_knows_every_setting_of_the_contract() {
         let (_, known) = refusal.split_once("choose from").expect("a list");
         let known: Vec<_> = known.split([',', ' ', '\n']).collect();
         let settings = &contract["components"]["schemas"][schema]["properties"];
-        for setting in settings.as_object().expect("settings").keys() {
+        // Deprecated settings are not stored, so an update has nothing to keep.
+        let settings = settings.as_object().expect("settings").iter();
+        for (setting, _) in settings.filter(|(_, schema)| schema["deprecated"] != true) {
             assert!(known.contains(&setting.as_str()), "{command}: {setting}");
         }
     }

@@ -61,7 +61,9 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let name = call.name("queue")?;
-    let config: QueueConfig = json::config(&mut call, &name, view::ADDED_TO_QUEUES).await?;
+    let body = json::read(&mut call).await?;
+    let config: QueueConfig = json::parse_config(&body, &name, view::ADDED_TO_QUEUES)?;
+    json::deprecated::check_fifo(&body)?;
     let config = sealed(call.service(), config)?;
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call

@@ -49,6 +49,10 @@ pub(crate) struct PeekedMessage<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     dead_letter: Option<LetterView<'a>>,
+    /// The `queue` of `dead_letter`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, deprecated)]
+    dead_letter_source: Option<&'a str>,
     /// The event.
     #[schema(value_type = crate::shape::CloudEvent)]
     event: &'a RawValue,
@@ -94,6 +98,7 @@ fn show<'a>(entry: &'a Peeked, event: &'a [u8]) -> Result<PeekedMessage<'a>, Fai
         first_received_at: entry.first_received_at.map(rfc3339::text),
         visible_at: entry.visible_at.map(rfc3339::text),
         dead_letter: entry.dead_letter.as_deref().map(LetterView::from),
+        dead_letter_source: entry.dead_letter.as_ref().map(|it| it.name.as_str()),
         event: page::stored(event)?,
     })
 }

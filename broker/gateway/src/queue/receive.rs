@@ -81,6 +81,9 @@ pub(crate) struct ReceivedMessage {
     /// Where it comes from, if it is a dead letter.
     #[schema(required = false, nullable = false)]
     dead_letter: Option<LetterView<'static>>,
+    /// The `queue` of `dead_letter`.
+    #[schema(required = false, nullable = false, deprecated)]
+    dead_letter_source: Option<String>,
     /// The event.
     event: crate::shape::CloudEvent,
 }
@@ -167,6 +170,8 @@ pub(super) fn write_message(text: &mut Vec<u8>, message: &Message) {
     rfc3339::write(text, lease.visible_at);
     text.push(b'"');
     if let Some(letter) = &lease.dead_letter {
+        text.extend_from_slice(b",\"dead_letter_source\":");
+        serde_json::to_writer(&mut *text, &letter.name).expect("memory takes every write");
         text.extend_from_slice(b",\"dead_letter\":");
         let letter = LetterView::from(&**letter);
         serde_json::to_writer(&mut *text, &letter).expect("memory takes every write");

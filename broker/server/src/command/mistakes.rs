@@ -45,7 +45,7 @@ const FLAGS: &[(&[&str], &str)] = &[
     (&["--threads"], "--workers --cores"),
     (
         &["--to"],
-        "--queue --to-queue --to-topic --target --target-queue --notification-endpoint --sink \
+        "--to-queue --target --target-queue --notification-endpoint --sink \
              --endpoint --destination-queue",
     ),
     (
@@ -61,7 +61,7 @@ const FLAGS: &[(&[&str], &str)] = &[
     (&["name"], "--subscription --subscription-name"),
     (
         &["data"],
-        "--data --data-raw --body --message --message-body --msg --msg-body --payload --value \
+        "--data-raw --body --message --message-body --msg --msg-body --payload --value \
              --text -d -m",
     ),
     (
@@ -360,6 +360,7 @@ fn flag(command: &Command, word: &str) -> Option<String> {
         let mut arguments = command.get_arguments();
         match meant.strip_prefix("--") {
             Some(option) => arguments
+                .filter(|one| !one.is_hide_set())
                 .any(|one| one.get_long() == option.split(' ').next())
                 .then(|| format!("this is '{meant}' here")),
             None => arguments

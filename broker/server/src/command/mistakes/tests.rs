@@ -45,7 +45,7 @@ fn words_of_other_brokers_lead_to_ours() {
         ("millrace receive q -n 5", "'--max'"),
         ("millrace queue create -n q", "<NAME> without a flag"),
         ("millrace queue create q --fifo", "'--kind fifo'"),
-        ("millrace subscription create t s --queue q", "'--to'"),
+        ("millrace subscription create t s --to-queue q", "'--to'"),
         (
             "millrace subscription create t s --filter-policy {}",
             "'--match'",

@@ -1,0 +1,79 @@
+//! Settings that only the first release had. They are translated here, and never stored.
+
+use std::collections::BTreeMap;
+
+use millrace_model::{Problem, TopicConfig};
+use millrace_service::Denied;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use utoipa::openapi::schema::{ObjectBuilder, Type};
+use utoipa::openapi::{Deprecated, RefOr, Schema};
+
+use crate::problem::Failure;
+
+#[derive(Deserialize)]
+struct QueueFields {
+    fifo: Option<bool>,
+    kind: Option<IgnoredAny>,
+}
+
+#[derive(Deserialize)]
+struct TopicFields {
+    retention_bytes: Option<IgnoredAny>,
+}
+
+/// Checks `fifo` in the body of a queue. Responses show it beside `kind`, so `kind` decides, and
+/// true without `kind` is refused rather than ignored.
+///
+/// # Errors
+/// 400 `invalid_value` or `unsupported_value`.
+pub(crate) fn check_fifo(body: &[u8]) -> Result<(), Failure> {
+    let fields: QueueFields = super::parse(body)?;
+    if fields.fifo == Some(true) && fields.kind.is_none() {
+        let detail = "`fifo` is deprecated: a FIFO queue has \"kind\": \"fifo\"";
+        let problem = Problem::new("/fifo", "unsupported_value", detail);
+        return Err(Denied::Problems(vec![problem]).into());
+    }
+    Ok(())
+}
+
+/// Reads `retention_seconds: 0` as a topic that keeps no events. Beside `retention_bytes` it stays
+/// out of range.
+///
+/// # Errors
+/// Those of [`super::parse`].
+pub(crate) fn translate_retention(config: &mut TopicConfig, body: &[u8]) -> Result<(), Failure> {
+    if config.retention_seconds == Some(0)
+        && super::parse::<TopicFields>(body)?.retention_bytes.is_none()
+    {
+        config.retention_seconds = TopicConfig::default().retention_seconds;
+        config.retention_bytes = 0;
+    }
+    Ok(())
+}
+
+/// Adds these settings to the schemas of the OpenAPI document.
+pub(crate) fn describe(schemas: &mut BTreeMap<String, RefOr<Schema>>) {
+    let fifo = ObjectBuilder::new()
+        .schema_type(Type::Boolean)
+        .deprecated(Some(Deprecated::True))
+        .description(Some(
+            "Whether `kind` is `fifo`. A request may have false, or any value beside `kind`.",
+        ))
+        .build();
+    for (name, schema) in schemas {
+        let RefOr::T(Schema::Object(object)) = schema else {
+            continue;
+        };
+        if matches!(name.as_str(), "Queue" | "QueueConfig") {
+            let fifo = Schema::Object(fifo.clone());
+            object.properties.insert("fifo".to_owned(), fifo.into());
+        }
+        let retention = object.properties.get_mut("retention_seconds");
+        if let ("TopicConfig", Some(RefOr::T(Schema::Object(field)))) = (name.as_str(), retention) {
+            field.minimum = Some(0.into());
+            (field.description.get_or_insert_default())
+                .push_str(" At least 60; 0 is a deprecated form of `retention_bytes: 0`.");
+        }
+    }
+}
