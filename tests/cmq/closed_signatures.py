@@ -101,6 +101,6 @@ class Signatures(Case):
             **ask,
             "subscriptionName": "hook",
             "protocol": "http",
-            "endpoint": "http://example.com",
+            "endpoint": SERVER,
         }
         self.assertRefused(4000, 10461, client.create_subscription, hook)

@@ -411,12 +411,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_broker_that_is_not_there_is_named() {
-        let mut client = Client::new("http://127.0.0.1:9").expect("a URL");
+        // Bound and not listening, so the port is ours and refuses connections.
+        let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
+        closed.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        let url = format!("http://{}", closed.local_addr().expect("its address"));
+        let mut client = Client::new(&url).expect("a URL");
         let error = client
             .get(Endpoint::of(["livez"]))
             .await
             .expect_err("nobody listens");
-        for part in ["http://127.0.0.1:9", "millrace serve", "MILLRACE_SERVER"] {
+        for part in [&url, "millrace serve", "MILLRACE_SERVER"] {
             assert!(format!("{error:#}").contains(part), "{part}: {error:#}");
         }
     }

@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster};
+use millrace_tests::{Broker, Client, Cluster, closed_address};
 
 use crate::trial::Trial;
 use crate::{alone, seed};
@@ -116,7 +116,7 @@ fn number_that_is_taken(trial: &Trial) {
     let list = [
         trial.cluster.member(1),
         trial.cluster.member(2),
-        "3=127.0.0.1:7999".to_owned(),
+        format!("3={}", closed_address()),
     ];
     let mut double = Broker::idle(&[
         "--node",

@@ -16,10 +16,10 @@ const PERIODS_MAX: Duration = Duration::from_secs(60);
 
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
-/// A broker that may push to this machine.
+/// A broker that may push to 127.0.0.1, and to no other address of this machine.
 fn broker() -> Broker {
     let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
-    broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.0/8");
+    broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
     broker.restart();
     broker
 }
@@ -322,10 +322,10 @@ fn a_trial_says_what_is_wrong_with_a_notifier() {
         thread::sleep(Duration::from_secs(60));
         (204, String::new())
     });
-    let leads = Endpoint::start(|_| {
-        let inside = "location: http://169.254.169.254/latest/meta-data\r\n";
-        (302, inside.to_owned())
-    });
+    let forbidden = TcpListener::bind("127.0.0.2:0").expect("a free port");
+    let forbidden_url = format!("http://{}/", forbidden.local_addr().expect("its address"));
+    let redirect = format!("location: {forbidden_url}\r\n");
+    let leads = Endpoint::start(move |_| (302, redirect.clone()));
     let (well, away) = (Endpoint::answering(204), Endpoint::answering(503));
     for (url, reason) in [
         (well.url(), None),
@@ -333,8 +333,8 @@ fn a_trial_says_what_is_wrong_with_a_notifier() {
         (away.url(), Some("answered 503")),
         (&*talkative(), Some("answered 500")),
         (hangs.url(), Some("no answer within 15 s")),
-        ("http://169.254.169.254/latest", Some("--push-allow")),
-        ("http://10.0.0.1/", Some("not a public address")),
+        (&forbidden_url, Some("--push-allow")),
+        (&forbidden_url, Some("not a public address")),
     ] {
         let hook = json!({"webhook": {"url": url}});
         client
@@ -348,6 +348,13 @@ fn a_trial_says_what_is_wrong_with_a_notifier() {
         let said = tried["reason"].as_str().unwrap_or("");
         assert!(said.contains(reason.unwrap_or("")), "{url}: {tried}");
     }
+    forbidden.set_nonblocking(true).expect("a socket");
+    let arrived = forbidden.accept().map(drop).map_err(|error| error.kind());
+    assert_eq!(
+        arrived,
+        Err(std::io::ErrorKind::WouldBlock),
+        "nothing connects"
+    );
     let event: Value = serde_json::from_str(&well.posted()[0].body).expect("JSON");
     assert_eq!(event["type"], "millrace.alarm.test");
     // The URL of Slack is a secret.

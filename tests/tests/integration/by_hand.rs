@@ -1,12 +1,14 @@
 //! The APIs of AWS and CMQ as people ask them without an SDK.
 
-use millrace_tests::{Answer, Broker, Client};
+use std::sync::LazyLock;
+
+use millrace_tests::{Answer, Broker, Client, closed_address};
 use serde_json::{Value, json};
 
 use crate::scene::{queue, topic};
 
 /// An endpoint to which the broker posts nothing, because the address is not public.
-const URL: &str = "http://127.0.0.1:9/hook";
+static URL: LazyLock<String> = LazyLock::new(|| format!("http://{}/hook", closed_address()));
 
 const FORM: [(&str, &str); 1] = [("content-type", "application/x-www-form-urlencoded")];
 
@@ -104,7 +106,8 @@ fn a_subscription_of_cmq_leaves_the_endpoint_of_another_one_alone() {
     let first = "topicName=a&subscriptionName=s";
     let second = "topicName=b&subscriptionName=x";
     ask(format!(
-        "Action=Subscribe&{first}&protocol=http&endpoint={URL}"
+        "Action=Subscribe&{first}&protocol=http&endpoint={}",
+        *URL
     ));
     ask(format!(
         "Action=Subscribe&{second}&protocol=queue&endpoint=a.s"
@@ -124,7 +127,7 @@ fn a_subscription_of_cmq_leaves_the_endpoint_of_another_one_alone() {
 #[track_caller]
 fn tuned_and_changed(client: &Client, name: &str, format: &str, change: impl FnOnce()) -> Value {
     let path = format!("/v1/queues/{name}");
-    let push = json!({"url": URL, "format": format, "max_in_flight": 1, "paused": true});
+    let push = json!({"url": *URL, "format": format, "max_in_flight": 1, "paused": true});
     let config = json!({"retention_seconds": 600, "retry_seconds": [7], "push": push});
     client.put(&path, &config).expect(200);
     change();
@@ -145,12 +148,12 @@ fn a_changed_subscription_of_cmq_keeps_the_other_settings_of_its_queue() {
         cmq(&client, &format!("Action={action}&{names}&{more}"));
     };
     let change = |more: &str| ask("SetSubscriptionAttributes", more);
-    ask("Subscribe", &format!("protocol=http&endpoint={URL}"));
+    ask("Subscribe", &format!("protocol=http&endpoint={}", *URL));
     let simplify = || change("notifyContentFormat=SIMPLIFIED");
     let shown = tuned_and_changed(&client, "a.s", "cmq", simplify);
     assert_eq!(shown["push"]["format"], "cmq-simplified");
     assert_eq!(shown["retry_seconds"], json!([7]));
-    change(&format!("endpoint={URL}2"));
+    change(&format!("endpoint={}2", *URL));
     let shown = client.get("/v1/queues/a.s").with(200).json();
     assert_eq!(shown["push"]["paused"], false);
 }
@@ -167,7 +170,8 @@ fn a_changed_subscription_of_sns_keeps_the_other_settings_of_its_queue() {
     };
     let arn = "arn:aws:sns:us-east-1:000000000000:a";
     let told = sns(format!(
-        "Action=Subscribe&TopicArn={arn}&Protocol=http&Endpoint={URL}&ReturnSubscriptionArn=true"
+        "Action=Subscribe&TopicArn={arn}&Protocol=http&Endpoint={}&ReturnSubscriptionArn=true",
+        *URL
     ));
     let (before, _) = told.split_once("</SubscriptionArn>").expect("an ARN");
     let (_, id) = before.rsplit_once(':').expect("an id");

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, millrace};
+use millrace_tests::{Broker, closed_address, millrace};
 
 /// Longest wait for what a program prints.
 const PRINT_MAX: Duration = Duration::from_secs(60);
@@ -183,6 +183,7 @@ fn a_complaint_that_nobody_reads_changes_no_exit_code() {
 fn mistakes_are_answered_with_what_to_do() {
     let broker = Broker::start();
     said(&broker, &["queue", "create", "q"]);
+    let secure = format!("https://{}", closed_address());
     let cases: [(&[&str], &str); 12] = [
         (&["publish", "q", "x"], "millrace send"),
         (&["send", "q", "{\"a\":", "1}"], "single quotes"),
@@ -191,9 +192,9 @@ fn mistakes_are_answered_with_what_to_do() {
         (&["alarm", "delete", "queue-waits"], "--enabled false"),
         (&["receive", "q", "--max-messages", "3"], "'--max'"),
         (&["subscription", "create", "t", "s"], "--to QUEUE"),
-        (&["queue", "list", "--server", "https://x"], "http"),
+        (&["queue", "list", "--server", &secure], "http"),
         (
-            &["queue", "list", "--server", "127.0.0.1:1"],
+            &["queue", "list", "--server", closed_address()],
             "millrace serve",
         ),
         (&["serve", "--listen", "7440"], ":7440"),

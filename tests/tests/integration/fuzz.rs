@@ -9,7 +9,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::Duration;
 
-use millrace_tests::{Broker, Cluster, raw};
+use millrace_tests::{Broker, Cluster, closed_address, raw};
 use serde_json::json;
 
 use inputs::fuzz;
@@ -206,7 +206,7 @@ fn no_document_of_aws_makes_a_bug() {
 /// The hello of a node that was told of another one at this listener.
 fn hello(listener: &TcpListener) -> Vec<u8> {
     let address = listener.local_addr().expect("an address");
-    let members = format!("1={address},2=127.0.0.1:1");
+    let members = format!("1={address},2={}", closed_address());
     let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
     let member = ["--node", "2", "--cluster", &members];
     let mut node = Broker::idle(&[&local[..], &member].concat());

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, millrace};
+use millrace_tests::{Broker, Client, Cluster, closed_address, millrace};
 use serde_json::{Value, json};
 
 use crate::scene::{queue, queue_with, send};
@@ -40,7 +40,8 @@ fn the_doctor_finds_what_is_wrong_and_nothing_else() {
     }
     let full = (vec!["full".to_owned()], true);
     assert_eq!(findings(&[], broker.url()), full);
-    let away = ["--node", "http://127.0.0.1:1"];
+    let away = format!("http://{}", closed_address());
+    let away = ["--node", &away];
     let (codes, _) = findings(&away, broker.url());
     assert_eq!(codes, ["node_silent", "full"]);
 }
@@ -72,7 +73,8 @@ fn the_doctor_helps_when_most_nodes_are_gone() {
 fn a_bundle_has_no_events_and_no_secrets() {
     let broker = Broker::start();
     let client = broker.client();
-    let push = json!({"url": "http://127.0.0.1:1/swordfish?key=swordfish", "paused": true});
+    let url = format!("http://{}/swordfish?key=swordfish", closed_address());
+    let push = json!({"url": url, "paused": true});
     queue_with(&client, "q", &json!({ "push": push }));
     send(&client, "q", &json!("swordfish"));
     let folder = tempfile::tempdir().expect("a folder");

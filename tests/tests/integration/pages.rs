@@ -66,7 +66,9 @@ fn try_page(page: &Path) {
 
 /// Types the commands of a page, or of a part of it, in this folder, and compares what they print.
 pub(crate) fn check(page: &Path, text: &str, folder: &Path) {
-    let broker = Broker::start();
+    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
+    broker.restart();
     let blocks = blocks(text);
     let name = page.display();
     assert!(!blocks.is_empty(), "{name} has commands");

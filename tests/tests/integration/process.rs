@@ -3,7 +3,7 @@
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Client, millrace, raw};
+use millrace_tests::{Broker, Client, closed_address, millrace, raw};
 use serde_json::json;
 
 use crate::scene::{counter, queue, receive, receive_with};
@@ -112,7 +112,7 @@ fn wrong_usage_exits_with_2_and_failure_with_1() {
     assert_eq!(usage.status.code(), Some(2), "{usage:?}");
     let usage = run(&["frobnicate"]);
     assert_eq!(usage.status.code(), Some(2), "{usage:?}");
-    let failed = run(&["queue", "list", "--server", "http://127.0.0.1:1"]);
+    let failed = run(&["queue", "list", "--server", closed_address()]);
     assert_eq!(failed.status.code(), Some(1), "{failed:?}");
     let broker = Broker::start();
     let taken = run(&[

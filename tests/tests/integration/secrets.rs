@@ -7,7 +7,7 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use millrace_tests::{Answer, Broker, millrace};
+use millrace_tests::{Answer, Broker, closed_address, millrace};
 use serde_json::{Value, json};
 
 use crate::tokens::{TOKEN, file_of_tokens, guarded};
@@ -77,8 +77,9 @@ impl Watched {
 
     /// Gives the secrets of web hooks, rightly and wrongly.
     fn configure_hooks(&mut self) {
-        let (url, secret) = ("http://127.0.0.1:1/hook", format!("whsec_{HOOK}"));
-        let slack = format!("https://127.0.0.1:1/services/{SLACK}");
+        let closed = closed_address();
+        let (url, secret) = (format!("http://{closed}/hook"), format!("whsec_{HOOK}"));
+        let slack = format!("https://{closed}/services/{SLACK}");
         let wrong = [json!(secret), json!([HOOK]), json!([format!("{secret}!")])];
         for secrets in wrong.into_iter().chain([json!([secret])]) {
             let hook = json!({"url": url, "secrets": secrets});

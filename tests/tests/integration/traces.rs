@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Endpoint};
+use millrace_tests::{Broker, Client, Endpoint, closed_address};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
@@ -124,7 +124,8 @@ fn counted(client: &Client, outcome: &str) -> u64 {
 fn a_collector_that_is_away_holds_up_nobody_and_is_told_of_once() {
     let listen = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
     let mut broker = Broker::idle(&listen);
-    broker.set("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1");
+    let collector = format!("http://{}", closed_address());
+    broker.set("OTEL_EXPORTER_OTLP_ENDPOINT", &collector);
     broker.set("OTEL_TRACES_SAMPLER", "always_on");
     broker.set("OTEL_BSP_SCHEDULE_DELAY", "50");
     broker.restart();
@@ -143,7 +144,8 @@ fn a_collector_that_is_away_holds_up_nobody_and_is_told_of_once() {
 #[test]
 fn a_protocol_that_is_not_spoken_is_refused_at_the_start() {
     let mut broker = Broker::idle(&["--listen", "127.0.0.1:0"]);
-    broker.set("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:4317");
+    let collector = format!("http://{}", closed_address());
+    broker.set("OTEL_EXPORTER_OTLP_ENDPOINT", &collector);
     broker.set("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc");
     assert!(broker.try_restart().is_err());
     let log = broker.log();

@@ -24,9 +24,10 @@ async fn reasons(node: &Cluster, part: &str) {
 async fn lists_that_differ_form_nothing_and_say_where_they_differ() {
     let mut rig = Rig::new(2);
     let one = rig.start(1).await;
-    rig.members.insert(3, "127.0.0.1:1".to_owned());
+    let third = super::rig::free_address();
+    rig.members.insert(3, third.clone());
     let two = rig.start(2).await;
-    reasons(&one, "node 2 was told 127.0.0.1:1").await;
+    reasons(&one, &format!("node 2 was told {third}")).await;
     reasons(&two, "for node 3").await;
     one.stop().await.unwrap();
     two.stop().await.unwrap();
