@@ -17,9 +17,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use millrace_model::command::CatalogCommand;
 use millrace_model::ledger::ChangeError;
-use millrace_model::{Command, FormatVersion, GroupId, Proposal, Unavailable};
+use millrace_model::{Command, FormatVersion, GroupId, Proposal, Revision, Unavailable};
 use tokio::time::Instant;
 
+use crate::catalog;
 use crate::forward::{self, Reply, Request};
 use crate::group::Group;
 use crate::members::{self, GroupChange, GroupChangeError};
@@ -30,39 +31,70 @@ use crate::types::Member;
 /// The time between two checks whether the version can be raised.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
+/// The same while a cluster forms, so that it is raised before its first clients write.
+const FORMING_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// How long a member may take to write a version down.
 const PREPARE_MAX: Duration = Duration::from_secs(2);
 
+/// How long a start waits for the raise of a single node.
+const ADOPT_MAX: Duration = Duration::from_secs(5);
+
 /// Writes down each version that is applied here, and raises it while this node leads group 0; for
-/// as long as the node lives.
-pub(crate) async fn run(node: Arc<Node>) {
+/// as long as the node lives. A node that `is_new` to any cluster raises without a wait: nobody can
+/// be about to go back to an older broker.
+pub(crate) async fn run(node: Arc<Node>, is_new: bool) {
     let mut catalog = node.meta().view().revision.subscribe();
     let mut supported = None;
     loop {
         if let Err(fault) = node.note_version() {
             tracing::error!(%fault, "the format version of the cluster is not written down");
         }
-        supported = consider(&node, supported).await;
+        let is_forming = is_new && node.topology().revision == Revision(0);
+        let can_raise = node.topology().version < node.options().format_version_max;
+        let (steady, pause) = if is_forming && can_raise {
+            (Duration::ZERO, FORMING_POLL_INTERVAL)
+        } else {
+            (node.options().version_steady, LOOK_EVERY)
+        };
+        supported = consider(&node, supported, steady).await;
         tokio::select! {
             _ = catalog.changed() => {}
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(pause) => {}
         }
+    }
+}
+
+/// Raises the version of a cluster whose only member is this node, before the node serves. A failure,
+/// such as a full disk, is left to [`run`].
+pub(crate) async fn raise_alone(node: &Node) {
+    if !others(node).await.is_ok_and(|others| others.is_empty()) {
+        return;
+    }
+    let raised = async {
+        consider(node, None, Duration::ZERO).await;
+        catalog::adopted(node.data(), node.topology().revision, ADOPT_MAX).await
+    };
+    if node.topology().version < node.options().format_version_max {
+        let _ = tokio::time::timeout(ADOPT_MAX, raised).await;
     }
 }
 
 /// A version that all members support, and since when.
 type Supported = Option<(FormatVersion, Instant)>;
 
-async fn consider(node: &Node, before: Supported) -> Supported {
+async fn consider(node: &Node, before: Supported, steady: Duration) -> Supported {
     let common = common(node).await?;
     let since = match before {
         Some((version, since)) if version == common => since,
         _ => Instant::now(),
     };
-    if since.elapsed() < node.options().version_steady {
+    if since.elapsed() < steady {
         return Some((common, since));
     }
     match raise(node, common).await {
+        // A new cluster had no other version that an operator could have seen.
+        Ok(()) if node.topology().revision == Revision(0) => {}
         Ok(()) => tracing::info!(version = %common, "the format version of the cluster is raised"),
         Err(error) => {
             tracing::warn!(version = %common, %error, "the format version is not raised yet");
@@ -107,7 +139,7 @@ async fn raise(node: &Node, to: FormatVersion) -> Result<(), Unavailable> {
     for prepared in join_all(prepared).await {
         prepared?;
     }
-    let raise = Command::Catalog(CatalogCommand::RaiseVersion { to });
+    let raise = Command::Catalog(CatalogCommand::StartAtVersion { to });
     node.commit_here(GroupId::CATALOG, Proposal::bare(raise))
         .await?;
     Ok(())

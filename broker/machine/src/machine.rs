@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use millrace_model::metric::{QueueFigures, TopicFigures};
 use millrace_model::{
-    Batch, Fault, GroupId, Item, Outcome, QueueId, Revision, SubscriptionId, Tables, TopicId,
-    Topology,
+    Batch, Fault, FormatVersion, GroupId, Item, Outcome, QueueId, Revision, SubscriptionId, Tables,
+    TopicId, Topology,
 };
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, version};
 use crate::cursors::Cursors;
 use crate::deduplication::Deduplications;
 use crate::inbox::Inboxes;
@@ -39,6 +39,8 @@ use crate::topics::Topics;
 #[derive(Debug)]
 pub struct Machine<T: Tables + ?Sized> {
     pub(crate) group: GroupId,
+    /// The format whose rules apply: the cluster's in group 0, the adopted one in a data group.
+    pub(crate) format: FormatVersion,
     pub(crate) state: State,
     pub(crate) catalog: Catalog,
     pub(crate) queues: Queues,
@@ -78,12 +80,14 @@ impl<T: Tables + 'static> Machine<T> {
     /// A [`Fault`] when a row cannot be read or is damaged.
     pub fn open(group: GroupId, tables: T) -> Result<Self, Fault> {
         let state = State::open(&tables)?;
+        let format = version::open(&tables)?;
         let moves = Moves::open(&tables)?;
         let cursors = Cursors::open(&tables)?;
         Ok(Self {
             group,
+            format,
             catalog: Catalog::open(&tables, state.revision)?,
-            queues: Queues::open(&tables, |id| moves.is_elsewhere(id))?,
+            queues: Queues::open(&tables, format, |id| moves.is_elsewhere(id))?,
             topics: Topics::open(&tables, &cursors)?,
             parked: ParkedLists::open(&tables)?,
             deduplications: Deduplications::open(&tables, &state)?,
@@ -135,7 +139,7 @@ impl Machine<dyn Tables> {
     /// A [`Fault`] when the body or a row is damaged. The tables must not be kept then.
     pub fn apply(&mut self, index: u64, body: &[u8]) -> Result<Applied, Fault> {
         let (batch, start) = Batch::decode(body)?;
-        let before = self.state.clone();
+        let (before, format) = (self.state.clone(), self.format);
         self.state.at = self.state.at.max(batch.at);
         let places: Vec<_> = batch.payloads(index, start).collect();
         let mut places = &places[..];
@@ -155,7 +159,8 @@ impl Machine<dyn Tables> {
             receivable,
             topics,
             topology_changed: self.group == GroupId::CATALOG
-                && (self.state.revision, self.state.alarms) != (before.revision, before.alarms),
+                && (self.state.revision, self.state.alarms, self.format)
+                    != (before.revision, before.alarms, format),
         })
     }
 
@@ -186,9 +191,10 @@ impl Machine<dyn Tables> {
     /// As [`Machine::open`]; the machine must not be used then.
     pub fn reload(&mut self) -> Result<(), Fault> {
         self.state = State::open(&self.tables)?;
+        self.format = version::open(&self.tables)?;
         self.catalog = Catalog::open(&self.tables, self.state.revision)?;
         self.moves = Moves::open(&self.tables)?;
-        self.queues = Queues::open(&self.tables, |id| self.moves.is_elsewhere(id))?;
+        self.queues = Queues::open(&self.tables, self.format, |id| self.moves.is_elsewhere(id))?;
         self.cursors = Cursors::open(&self.tables)?;
         self.topics = Topics::open(&self.tables, &self.cursors)?;
         self.parked = ParkedLists::open(&self.tables)?;

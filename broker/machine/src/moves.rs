@@ -20,8 +20,9 @@ use std::collections::BTreeMap;
 use millrace_model::{Fault, GroupId, QueueId, Revision, Tables, row};
 use serde::{Deserialize, Serialize};
 
+use crate::catalog::version;
 use crate::keys;
-use crate::queue::{Queue, Settings};
+use crate::queue::{Queue, Rules, Settings};
 use crate::scan::{damaged, each_row};
 
 /// The row of a queue that was here.
@@ -140,7 +141,8 @@ impl Moves {
 
 fn open_frozen(tables: &dyn Tables, id: QueueId) -> Result<Queue, Fault> {
     let settings = read_settings(tables, id)?;
-    Queue::open(tables, id, (&settings).into())
+    let rules = Rules::new(&settings, version::open(tables)?);
+    Queue::open(tables, id, rules)
 }
 
 /// The configuration of a queue.

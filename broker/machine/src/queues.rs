@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
 use millrace_model::totals::Entrance;
-use millrace_model::{Fault, QueueId, Tables, Timestamp};
+use millrace_model::{Fault, FormatVersion, QueueId, Tables, Timestamp};
 
 use crate::keys;
 use crate::queue::{Arrival, Dead, Queue, Receivable, Rules, Settings};
@@ -52,6 +52,7 @@ impl Queues {
     /// Opens all queues but those that have a configuration here and live elsewhere.
     pub(crate) fn open(
         tables: &dyn Tables,
+        format: FormatVersion,
         is_elsewhere: impl Fn(QueueId) -> bool,
     ) -> Result<Self, Fault> {
         let mut queues = Self::default();
@@ -61,7 +62,7 @@ impl Queues {
             if is_elsewhere(id) {
                 return Ok(());
             }
-            let rules = (&Settings::decode(value)?).into();
+            let rules = Rules::new(&Settings::decode(value)?, format);
             let queue = Queue::open(tables, id, rules)?;
             queues.queues.insert(id, Box::new(queue));
             queues.list(id);
@@ -69,6 +70,17 @@ impl Queues {
             Ok(())
         })?;
         Ok(queues)
+    }
+
+    /// Switches every queue to the rules of a format. This changes memory only, once per upgrade.
+    pub(crate) fn set_format(&mut self, format: FormatVersion) {
+        for queue in self.queues.values_mut() {
+            let rules = queue.rules().clone();
+            queue.configure(Rules { format, ..rules });
+        }
+        for rules in self.unused.values_mut() {
+            rules.format = format;
+        }
     }
 
     pub(crate) fn get(&self, id: QueueId) -> Option<Look<'_>> {

@@ -448,6 +448,12 @@ pub enum CatalogCommand {
         /// Bytes of the component before this part.
         offset: u64,
     },
+    /// Like [`CatalogCommand::RaiseVersion`], but takes no revision if the catalog has none yet, so
+    /// a new cluster numbers its revisions from 1 at every format.
+    StartAtVersion {
+        /// The version of the cluster.
+        to: FormatVersion,
+    },
 }
 
 /// What a change expects of the thing it changes (`If-Match`, `If-None-Match: *`).

@@ -385,6 +385,9 @@ pub const PROPOSALS_WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Most entries that one tick moves, so that due work never holds up the log.
 pub const TICK_WORK_MAX: usize = 1_024;
 
+/// Most entries that one arrival drops from a `drop_oldest` queue. Ticks drop the rest.
+pub const OVERFLOW_DROPS_MAX: usize = 64;
+
 /// Most items of one page of a list.
 pub const PAGE_ITEMS_MAX: u32 = 1_000;
 

@@ -16,7 +16,7 @@ impl FormatVersion {
     /// The oldest that this broker reads and writes.
     pub const MIN: Self = Self(1);
     /// The newest that this broker reads and writes.
-    pub const MAX: Self = Self(1);
+    pub const MAX: Self = Self(2);
     /// One more than the newest. It changes no format and brings [`Feature::Rehearsal`] alone.
     /// Nodes that are told to support it go through a whole upgrade, so that tests can watch the
     /// gate.
@@ -42,12 +42,30 @@ impl fmt::Display for FormatVersion {
 }
 
 /// What is off until every member of the cluster understands it. Ask
-/// [`Topology::has`](crate::Topology::has) before something of it is proposed; what is in the log
-/// already is applied without asking.
+/// [`Topology::has`](crate::Topology::has) before something of it is proposed. A new command is applied
+/// without asking; a changed rule asks the format that its group has adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
     /// Does nothing: tests of the gate watch it go on.
     Rehearsal,
+    /// Only a queue that keeps transactions can commit or roll back an entry.
+    CheckedTransactions,
+    /// `drop_oldest` drops a bounded number of entries per arrival; ticks drop the rest.
+    BoundedOverflow,
+    /// An entry that was never received waits while another entry of its FIFO key is held.
+    ExclusiveKeys,
+    /// A lease can be returned without counting as a receive.
+    UncountedReturn,
+    /// Message ids are unique across brokers and restores.
+    UniqueIds,
+    /// A message body that is JSON with white space around it is stored as JSON.
+    PaddedJson,
+    /// SQS receipt handles are hexadecimal.
+    HexReceipts,
+    /// The command that stores messages of another broker.
+    Import,
+    /// A rewind stops when its queue is full.
+    BoundedRewind,
 }
 
 impl Feature {
@@ -56,6 +74,15 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
+            Self::CheckedTransactions
+            | Self::BoundedOverflow
+            | Self::ExclusiveKeys
+            | Self::UncountedReturn
+            | Self::UniqueIds
+            | Self::PaddedJson
+            | Self::HexReceipts
+            | Self::Import
+            | Self::BoundedRewind => FormatVersion(2),
         }
     }
 }

@@ -1,1 +1,109 @@
 //! Only the state machine decides what is deleted.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use millrace_tests::{Answer, Broker, Client};
+use serde_json::{Value, json};
+
+use crate::scene::{counter, drain, eventually, queue, queue_with, send};
+
+fn broker_at_format(format: &str) -> Broker {
+    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--format-version-max", format]);
+    broker.restart();
+    broker
+}
+
+fn end(client: &Client, queue: &str, sequence: u64, how: &str) -> Answer {
+    let path = format!("/v1/queues/{queue}/transactions/{sequence}/{how}");
+    client.post(&path, &Value::Null)
+}
+
+/// Sends messages while other clients roll back the sequence that the next one will get.
+fn race_rollbacks(broker: &Broker, queue: &str) {
+    const MESSAGES: u64 = 100;
+    let next = AtomicU64::new(1);
+    thread::scope(|scope| {
+        for _ in 0..2 {
+            scope.spawn(|| {
+                let client = broker.client();
+                let sequences = (0..20_000).map(|_| next.load(Ordering::Relaxed));
+                for sequence in sequences.take_while(|sequence| *sequence <= MESSAGES) {
+                    end(&client, queue, sequence, "rollback").refused(404, "transaction_not_found");
+                }
+            });
+        }
+        let client = broker.client();
+        for number in 0..MESSAGES {
+            send(&client, queue, &json!(number));
+            next.fetch_add(1, Ordering::Relaxed);
+        }
+    });
+    assert_eq!(counter(&broker.client(), queue, "ready"), MESSAGES);
+}
+
+#[test]
+fn a_rollback_never_deletes_a_message_that_arrives_meanwhile() {
+    for format in ["1", "2"] {
+        let broker = broker_at_format(format);
+        queue(&broker.client(), "plain");
+        race_rollbacks(&broker, "plain");
+        queue_with(&broker.client(), "mixed", &json!({"transactions": {}}));
+        race_rollbacks(&broker, "mixed");
+    }
+}
+
+#[test]
+fn a_queue_without_transactions_ends_none() {
+    for format in ["1", "2"] {
+        let broker = broker_at_format(format);
+        let client = broker.client();
+        queue(&client, "credits");
+        queue_with(&client, "pending", &json!({"transactions": {}}));
+        let event = json!({"specversion": "1.0", "id": "1", "source": "/t", "type": "t"});
+        let body = json!({"messages": [{"to": {"queue": "credits"}, "event": event}]});
+        client
+            .post("/v1/queues/pending/transactions", &body)
+            .expect(201);
+        client.put("/v1/queues/pending", &json!({})).expect(200);
+        for how in ["rollback", "commit"] {
+            end(&client, "pending", 1, how).refused(404, "transaction_not_found");
+        }
+        let config = json!({"transactions": {}});
+        client.put("/v1/queues/pending", &config).expect(200);
+        end(&client, "pending", 1, "commit").expect(200);
+        assert_eq!(counter(&client, "credits", "ready"), 1);
+    }
+}
+
+#[test]
+fn a_lowered_limit_trims_a_backlog_to_its_newest_messages_across_a_restart() {
+    let mut broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "last");
+    let headers = [("content-type", "application/cloudevents-batch+json")];
+    let event = |n| json!({"specversion": "1.0", "id": "1", "source": "/", "type": "t", "data": n});
+    for first in (0..20_000).step_by(1_000) {
+        let batch = json!((first..first + 1_000).map(event).collect::<Vec<_>>()).to_string();
+        client
+            .send(
+                "POST",
+                "/v1/queues/last/messages",
+                &headers,
+                batch.as_bytes(),
+            )
+            .expect(200);
+    }
+    let config = json!({"max_entries": 3, "overflow": "drop_oldest"});
+    client.put("/v1/queues/last", &config).expect(200);
+    assert_eq!(counter(&client, "last", "ready"), 20_000);
+    send(&client, "last", &json!(20_000));
+    broker.kill();
+    broker.restart();
+    let client = broker.client();
+    eventually("the excess is dropped", Duration::from_secs(60), || {
+        counter(&client, "last", "ready") == 3
+    });
+    assert_eq!(drain(&client, "last"), [19_998, 19_999, 20_000]);
+}

@@ -10,8 +10,8 @@ use super::life::{ack, events, queue, receive};
 use super::rig::{Rig, free_address, send_at_last};
 use crate::{Cluster, ClusterOptions};
 
-const FIRST: FormatVersion = FormatVersion::MAX;
-const NEWEST: FormatVersion = FormatVersion::REHEARSAL;
+const FIRST: FormatVersion = FormatVersion::MIN;
+const NEWEST: FormatVersion = FormatVersion::MAX;
 
 /// Longer than the rig's members must have supported a newer version, and than some looks at it.
 const A_WHILE: Duration = Duration::from_secs(2);
@@ -42,7 +42,7 @@ impl Rig {
     fn assert_closed(&self) {
         for node in self.running.values() {
             assert_eq!(node.topology().version, FIRST);
-            assert!(!node.topology().has(Feature::Rehearsal));
+            assert!(!node.topology().has(Feature::UncountedReturn));
         }
     }
 }

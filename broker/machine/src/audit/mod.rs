@@ -9,7 +9,7 @@ use millrace_model::{Fault, GroupId, QueueId, SubscriptionId, Tables, TopicId};
 
 use crate::keys;
 use crate::machine::Machine;
-use crate::queue::Settings;
+use crate::queue::{Rules, Settings};
 use crate::recall;
 use crate::scan::{damaged, each_row};
 use crate::state::State;
@@ -81,7 +81,7 @@ impl Machine<dyn Tables> {
         let (from, until) = keys::all(keys::QUEUE_CONFIG);
         each_row(&self.tables, &from, &until, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue"))?);
-            let rules = (&Settings::decode(value)?).into();
+            let rules = Rules::new(&Settings::decode(value)?, self.format);
             rows.insert(id);
             if self.moves.is_elsewhere(id) {
                 return Ok(());

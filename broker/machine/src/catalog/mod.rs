@@ -19,7 +19,7 @@ mod subscription;
 mod topic;
 mod trail;
 mod user;
-mod version;
+pub(crate) mod version;
 
 use std::sync::Arc;
 
@@ -151,6 +151,7 @@ impl Changing<'_> {
             C::DeletePlugin { name, version } => return self.delete_plugin(&name, version),
             C::Forget { upto } => return self.forget(upto).map(Ok),
             C::RaiseVersion { to } => return self.raise_version(to).map(Ok),
+            C::StartAtVersion { to } => return self.start_at_version(to).map(Ok),
             C::MoveQueue { name, to } => self.move_queue(&name, to),
             C::Leave { revision } => Ok(self.leave(revision)),
             C::EndMove { revision } => Ok(self.end_move(revision)),

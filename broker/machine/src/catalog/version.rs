@@ -1,8 +1,8 @@
-//! The format version of the cluster, as the catalog keeps it.
+//! The format version of the cluster, as the catalog and each data group store it.
 
 use std::sync::Arc;
 
-use millrace_model::{Fault, FormatVersion, Outcome, Tables, row, version};
+use millrace_model::{Fault, FormatVersion, Outcome, Revision, Tables, row, version};
 
 use super::Changing;
 use crate::keys;
@@ -10,18 +10,39 @@ use crate::keys;
 impl Changing<'_> {
     /// Raises the version; what is not higher than the present one changes nothing.
     pub(super) fn raise_version(&mut self, to: FormatVersion) -> Result<Outcome, Fault> {
-        check(to)?;
         if to > self.topology.version {
             self.revise();
+        }
+        self.set_version(to)
+    }
+
+    /// Raises the version, without a revision if the catalog is empty. Data groups then adopt the
+    /// version with the first revision, before they hold anything.
+    pub(super) fn start_at_version(&mut self, to: FormatVersion) -> Result<Outcome, Fault> {
+        if self.state.revision > Revision(0) {
+            return self.raise_version(to);
+        }
+        self.set_version(to)
+    }
+
+    fn set_version(&mut self, to: FormatVersion) -> Result<Outcome, Fault> {
+        if to > self.topology.version {
+            write(self.tables, to)?;
             Arc::make_mut(self.topology).version = to;
-            self.tables.put(keys::VERSION, row::encode(&to));
         }
         Ok(Outcome::Adopted(self.state.revision))
     }
 }
 
+/// Stores the version of a group.
+pub(crate) fn write(tables: &mut dyn Tables, version: FormatVersion) -> Result<(), Fault> {
+    check(version)?;
+    tables.put(keys::VERSION, row::encode(&version));
+    Ok(())
+}
+
 /// The version that the rows hold.
-pub(super) fn open(tables: &dyn Tables) -> Result<FormatVersion, Fault> {
+pub(crate) fn open(tables: &dyn Tables) -> Result<FormatVersion, Fault> {
     let version = match tables.get(keys::VERSION)? {
         Some(value) => row::decode("the format version", &value)?,
         None => FormatVersion::MIN,

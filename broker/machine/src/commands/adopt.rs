@@ -1,11 +1,12 @@
 //! A data group learns what changed in the catalog.
 
 use millrace_model::command::{Adopt, Change};
-use millrace_model::{Fault, Outcome, QueueId, SubscriptionId, Tables};
+use millrace_model::{Fault, FormatVersion, Outcome, QueueId, SubscriptionId, Tables};
 
+use crate::catalog::version;
 use crate::keys;
 use crate::machine::Machine;
-use crate::queue::{Queue, Settings};
+use crate::queue::{Queue, Rules, Settings};
 
 impl Machine<dyn Tables> {
     /// Adopts all changes up to a revision. Does nothing unless the changes start exactly at the
@@ -77,6 +78,16 @@ impl Machine<dyn Tables> {
             Change::SubscriptionMigrated { id, takes_over } => {
                 self.end_migration(id, takes_over)?;
             }
+            Change::Format { version } => self.adopt_format(version)?,
+        }
+        Ok(())
+    }
+
+    fn adopt_format(&mut self, format: FormatVersion) -> Result<(), Fault> {
+        if format > self.format {
+            version::write(&mut self.tables, format)?;
+            self.format = format;
+            self.queues.set_format(format);
         }
         Ok(())
     }
@@ -84,11 +95,12 @@ impl Machine<dyn Tables> {
     fn set_queue(&mut self, id: QueueId, settings: &Settings) {
         let key = keys::numbered(keys::QUEUE_CONFIG, id.0);
         self.tables.put(&key, settings.encode());
+        let rules = Rules::new(settings, self.format);
         match self.queues.touch(id) {
-            Some(queue) => queue.configure(settings.into()),
+            Some(queue) => queue.configure(rules),
             // The queue is read with this row when it comes here.
             None if self.moves.is_elsewhere(id) => {}
-            None => self.queues.insert(id, Queue::new(id, settings.into())),
+            None => self.queues.insert(id, Queue::new(id, rules)),
         }
     }
 

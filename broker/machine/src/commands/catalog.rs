@@ -1,7 +1,7 @@
 //! The catalog is changed, and tells what data groups must adopt of it (group 0).
 
-use millrace_model::command::{Adopt, CatalogCommand};
-use millrace_model::{Fault, GroupId, Outcome, PayloadRef, Revision, Tables};
+use millrace_model::command::{Adopt, CatalogCommand, Change};
+use millrace_model::{Fault, FormatVersion, GroupId, Outcome, PayloadRef, Revision, Tables};
 
 use crate::catalog;
 use crate::machine::Machine;
@@ -21,7 +21,11 @@ impl Machine<dyn Tables> {
             ));
         }
         let (tables, state) = (&mut self.tables, &mut self.state);
-        self.catalog.change((tables, state), command, places, body)
+        let outcome = self
+            .catalog
+            .change((tables, state), command, places, body)?;
+        self.format = self.catalog.topology().version;
+        Ok(outcome)
     }
 
     /// What a data group at the revision `after` must adopt to stand where the catalog stands, or
@@ -31,6 +35,11 @@ impl Machine<dyn Tables> {
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
     pub fn news(&self, after: Revision, group: GroupId) -> Result<Adopt, Fault> {
-        catalog::news(&self.tables, &self.state, after, group)
+        let mut adopt = catalog::news(&self.tables, &self.state, after, group)?;
+        if self.format > FormatVersion::MIN {
+            let version = self.format;
+            adopt.changes.insert(0, Change::Format { version });
+        }
+        Ok(adopt)
     }
 }

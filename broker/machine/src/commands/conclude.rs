@@ -2,7 +2,7 @@
 
 use millrace_model::command::{Conclude, Concluded};
 use millrace_model::outcome::Accepted;
-use millrace_model::{Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Tables};
+use millrace_model::{Fault, Feature, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Tables};
 
 use super::across::Parted;
 use super::publish::{is_new, place, take_payloads};
@@ -81,8 +81,12 @@ impl Machine<dyn Tables> {
         sequence: u64,
     ) -> Result<Result<(), Refusal>, Fault> {
         let queue = self.queues.touch(id).expect("it was found");
-        let taken = queue.cancel(&mut self.tables, sequence, true)?;
         let missing = || Err(Refusal::TransactionNotFound(sequence));
+        // Sending is the only right needed, so this must not delete an ordinary queue's messages.
+        if self.format.has(Feature::CheckedTransactions) && queue.rules().transactions.is_none() {
+            return Ok(missing());
+        }
+        let taken = queue.cancel(&mut self.tables, sequence, true)?;
         Ok(taken.and_then(|was_there| if was_there { Ok(()) } else { missing() }))
     }
 

@@ -7,7 +7,7 @@ use millrace_model::{Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Rev
 use crate::keys;
 use crate::machine::Machine;
 use crate::moves::read_settings;
-use crate::queue::{Chunk, Queue};
+use crate::queue::{Chunk, Queue, Rules};
 
 impl Machine<dyn Tables> {
     /// Takes over one part of a move. Skips what arrived before, and ignores a part that follows a
@@ -67,7 +67,7 @@ impl Machine<dyn Tables> {
             let settings = read_settings(&self.tables, id)?;
             self.moves.arrive(&mut self.tables, id);
             self.moves.take(&mut self.tables, id);
-            let queue = Queue::begin(&leaving, (&settings).into(), revision);
+            let queue = Queue::begin(&leaving, Rules::new(&settings, self.format), revision);
             self.queues.insert(id, queue);
         }
         let taken = queues.iter().map(|it| self.taken(revision, it.queue));

@@ -1,7 +1,7 @@
 //! An event becomes an entry.
 
 use millrace_model::letter::Letter;
-use millrace_model::totals::{Entrance, Exit};
+use millrace_model::totals::Entrance;
 use millrace_model::{Fault, Lane, Marks, PayloadRef, Tables, Timestamp};
 
 use super::Queue;
@@ -35,7 +35,7 @@ impl Queue {
         at: Timestamp,
         arrival: Arrival,
     ) -> Result<u64, Fault> {
-        self.make_room(tables, u64::from(arrival.payload.len))?;
+        self.make_room(tables, at, u64::from(arrival.payload.len))?;
         let sequence = self.row.tail;
         let delay_ms = arrival.delay_ms.unwrap_or(self.rules.delay_ms);
         let enqueued_at = arrival.accepted_at.unwrap_or(at);
@@ -65,24 +65,6 @@ impl Queue {
         self.row.totals.enter(arrival.how, entry.bytes());
         assert!(self.row.oldest <= at, "time does not go back");
         Ok(sequence)
-    }
-
-    /// Drops the oldest entries until there is room for one of so many bytes, if that is what the
-    /// configuration asks for. While a queue moves here, nobody knows its oldest entry, and all
-    /// stay.
-    fn make_room(&mut self, tables: &mut dyn Tables, bytes: u64) -> Result<(), Fault> {
-        if !self.rules.drops_oldest || self.gap().is_some() {
-            return Ok(());
-        }
-        let (entries_max, bytes_max) = (self.rules.entries_max, self.rules.bytes_max);
-        while self.row.entries > 0
-            && (entries_max.is_some_and(|most| self.row.entries >= most)
-                || bytes_max.is_some_and(|most| self.row.bytes + bytes > most))
-        {
-            let (sequence, entry) = self.first_entry(tables)?;
-            self.drop_first(tables, (sequence, &entry), Exit::Dropped)?;
-        }
-        Ok(())
     }
 
     /// The lane of an entry that joins, if the queue has lanes.

@@ -25,6 +25,7 @@ impl Queue {
         work += self.end_lives(tables, at, budget - work, &mut dead)?;
         work += self.end_retention(tables, at, budget - work)?;
         work += self.end_acked(tables, at, budget - work)?;
+        work += self.trim(tables, at, budget - work)?;
         assert!(work <= budget, "a tick is bounded");
         Ok((work, dead))
     }

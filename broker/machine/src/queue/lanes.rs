@@ -6,7 +6,8 @@
 //!
 //! In a FIFO queue an entry is *held* while it is leased, and while it rests after a receive that
 //! was not acked. Until that is over later entries of its lane wait, so that nobody receives them
-//! too early; earlier ones, which came back, may go.
+//! too early; earlier ones, which came back, may go. An earlier entry that was never received, such
+//! as one whose delay has ended, waits as well (from format 2).
 //!
 //! Rows tell everything: which entries wait in each lane, which were taken out, and the turns.
 //! Memory has the lanes with held entries alone.
@@ -15,7 +16,7 @@ mod audit;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::{Fault, Lane, QueueKind, Tables, limit, row};
+use millrace_model::{Fault, Feature, Lane, QueueKind, Tables, limit, row};
 use serde::{Deserialize, Serialize};
 
 use super::Queue;
@@ -139,10 +140,24 @@ impl Queue {
         if let Some(lock) = self.lanes.locks.get_mut(&lane) {
             lock.waiting_from = lock.waiting_from.min(sequence);
         }
-        if sequence < self.lanes.first_held(lane) {
-            self.open_lane(tables, lane, sequence)?;
+        if sequence >= self.lanes.first_held(lane) {
+            return Ok(());
+        }
+        if !self.is_exclusive(lane) {
+            return self.open_lane(tables, lane, sequence);
+        }
+        let from = self.lanes.locks[&lane].waiting_from;
+        if let Some(first) = self.first_waiting(tables, lane, from)? {
+            self.open_lane(tables, lane, first)?;
+        } else if let Some(open) = self.opened(tables, lane)? {
+            self.close_lane(tables, lane, open.turn);
         }
         Ok(())
+    }
+
+    /// Whether entries of a lane that were never received must wait, because another one is held.
+    fn is_exclusive(&self, lane: Lane) -> bool {
+        self.lanes.locks.contains_key(&lane) && self.rules.format.has(Feature::ExclusiveKeys)
     }
 
     /// An entry is leased, or rests: in a FIFO queue later ones of its lane wait for it.
@@ -179,8 +194,11 @@ impl Queue {
         lane: Lane,
         from: u64,
     ) -> Result<Option<u64>, Fault> {
-        let waiting = self.waiting(tables, lane, from, 1)?;
-        Ok(waiting.first().copied())
+        let Some(&first) = self.waiting(tables, lane, from, 1)?.first() else {
+            return Ok(None);
+        };
+        let must_wait = self.is_exclusive(lane) && self.read(tables, first)?.receive_count == 0;
+        Ok((!must_wait).then_some(first))
     }
 
     /// The first entries of a lane that can be received, of those from `from` on.
@@ -314,10 +332,12 @@ impl Queue {
             && handful.room() > 0
             && let Some((lane, open)) = self.giving_lane(tables, term.nonce)?
         {
-            let mut last = None;
+            let (mut last, is_exclusive) = (None, self.is_exclusive(lane));
             for sequence in self.waiting(tables, lane, open.from, handful.room())? {
                 let entry = self.read(tables, sequence)?;
-                if !handful.fits(&entry) {
+                // The first entry may go in any case: its lane may have been opened at format 1.
+                let must_wait = is_exclusive && last.is_some() && entry.receive_count == 0;
+                if must_wait || !handful.fits(&entry) {
                     break;
                 }
                 tables.remove(&keys::waiting(self.id, lane, sequence));
@@ -345,7 +365,7 @@ impl Queue {
         let Some((lane, open)) = self.next_lane(tables)? else {
             return Ok(None);
         };
-        let first = self.first_waiting(tables, lane, open.from)?;
+        let first = self.waiting(tables, lane, open.from, 1)?.pop();
         let sequence = first.ok_or_else(|| damaged("an open lane"))?;
         self.leave_lane(tables, lane, sequence)?;
         Ok(Some((sequence, self.read(tables, sequence)?)))

@@ -12,6 +12,7 @@ mod figures;
 mod lanes;
 mod late;
 mod leases;
+mod overflow;
 mod peek;
 mod receive;
 mod row;
@@ -365,6 +366,7 @@ impl Queue {
             self.expiring.next_at().filter(|_| self.gap().is_none()),
             retention.map(|ms| oldest.plus_ms(ms)),
             self.acked_until(),
+            self.row.trim_at,
         ];
         lists.into_iter().flatten().min()
     }

@@ -44,6 +44,10 @@ pub(crate) struct QueueRow {
     pub(crate) totals: QueueTotals,
     /// The last purge dropped all entries before this one.
     pub(crate) purged_to: u64,
+    /// Set while ticks drop the excess of a `drop_oldest` queue: when the next step is due. Never
+    /// set at format 1, and not written when unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) trim_at: Option<Timestamp>,
 }
 
 impl Default for QueueRow {
@@ -63,6 +67,7 @@ impl Default for QueueRow {
             used_at: Timestamp(0),
             totals: QueueTotals::default(),
             purged_to: 1,
+            trim_at: None,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use millrace_model::queue::Overflow;
 use millrace_model::transaction::Transactions;
-use millrace_model::{Fault, Name, QueueConfig, QueueId, QueueKind, row};
+use millrace_model::{Fault, FormatVersion, Name, QueueConfig, QueueId, QueueKind, row};
 use serde::{Deserialize, Serialize};
 
 /// The configuration row of a queue: JSON, so that configuration stays extensible.
@@ -26,6 +26,8 @@ impl Settings {
 /// [`Settings`] in the units of the machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rules {
+    /// The format that the group has adopted, which selects among versions of a rule.
+    pub(crate) format: FormatVersion,
     pub(crate) name: Name,
     pub(crate) kind: QueueKind,
     pub(crate) visibility_ms: u64,
@@ -69,12 +71,13 @@ pub(crate) struct DeadLetterRule {
     pub(crate) takes_expired: bool,
 }
 
-impl From<&Settings> for Rules {
-    fn from(settings: &Settings) -> Self {
+impl Rules {
+    pub(crate) fn new(settings: &Settings, format: FormatVersion) -> Self {
         let ms = |seconds: u64| seconds.saturating_mul(1_000);
         let config = &settings.config;
         let dead_letter = config.dead_letter.as_ref().zip(settings.dead_letter);
         Self {
+            format,
             name: settings.name.clone(),
             transactions: config.transactions,
             rewind_ms: ms(config.rewind_seconds),

@@ -1,28 +1,29 @@
 //! Random commands: machine and naive model do the same, and rows alone are enough to go on.
 
+mod events;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millrace_machine::{Machine, MemoryTables, Receivable};
 use millrace_model::command::{
-    Adopt, Carried, CarriedTo, Change, Conclude, Concluded, Deliver, Delivered, Delivery, Discard,
-    Elsewhere, Park, Publish, Purge, Receive, Redrive, RedriveParked, Replanned, Rewind, Routed,
-    Send, Settle, Settlement, StartRedrive, StopRedrive, Verb,
+    Adopt, Carried, CarriedTo, Change, Conclude, Deliver, Delivered, Discard, Elsewhere, Publish,
+    Purge, Receive, Redrive, RedriveParked, Rewind, Send, Settle, Settlement, StartRedrive,
+    StopRedrive, Verb,
 };
 use millrace_model::query::{EventsWanted, States};
 use millrace_model::topic::Retention;
 use millrace_model::{
-    Answer, Batch, Command, GroupId, Lane, Marks, Outcome, Proposal, Query, QueueId, Receipt,
-    Revision, SubscriptionId, Timestamp, TopicId,
+    Answer, Batch, Command, FormatVersion, GroupId, Lane, Marks, Outcome, Proposal, Query, QueueId,
+    Receipt, Revision, SubscriptionId, Timestamp, TopicId,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::naive::{Naive, carried};
-use crate::plans;
 use crate::steps::{
-    Arriving, Config, Do, Event, QUEUES, Step, deduplication, event_options, kind, name,
-    queue_config, step, transaction,
+    Arriving, Config, Do, QUEUES, Step, deduplication, event_options, kind, name, queue_config,
+    step, transaction,
 };
 use crate::world::Group;
 
@@ -51,7 +52,7 @@ struct Run {
 }
 
 impl Run {
-    fn new() -> Self {
+    fn new(version: FormatVersion) -> Self {
         let mut run = Self {
             group: Group::new(GroupId::DATA),
             naive: Naive::default(),
@@ -63,6 +64,8 @@ impl Run {
             queues: (1..=QUEUES).map(|slot| (slot, QueueId(slot))).collect(),
             subscriptions: (1..3).map(|slot| (slot, SubscriptionId(slot))).collect(),
         };
+        let format = run.adopt(Change::Format { version });
+        run.apply(&[Proposal::bare(format)]);
         let all = (1..=QUEUES).map(|queue| Do::Configure(queue, (0, Some(80), None, None, vec![])));
         run.step(Step::Batch(all.collect()));
         run
@@ -395,81 +398,6 @@ impl Run {
             changes: vec![change],
         })
     }
-
-    /// The first event goes to a topic, the others straight to queues.
-    fn concluded(&self, events: &[Event], payloads: &mut Vec<Bytes>) -> Vec<Concluded> {
-        let topics = std::iter::once(Some(TopicId(1))).chain(std::iter::repeat(None));
-        let event = |(topic, event)| Concluded {
-            topic,
-            event: self.routed(event, payloads),
-        };
-        topics.zip(events).map(event).collect()
-    }
-
-    fn routed(&self, (deliveries, parks, asked): &Event, payloads: &mut Vec<Bytes>) -> Routed {
-        payloads.push("published".into());
-        let before = payloads.len() as u32 - 1;
-        let (deliveries, parked) = self.plan(deliveries, parks, payloads, before);
-        Routed {
-            payloads: payloads.len() as u32 - before,
-            decisions: plans::decisions(SubscriptionId(0), (&deliveries, &parked)),
-            deliveries,
-            parked,
-            options: event_options(*asked),
-            id_crc: [0; 4],
-        }
-    }
-
-    fn replanned(
-        &self,
-        (subscription, sequence): (SubscriptionId, u64),
-        (deliveries, parks, _): &Event,
-        payloads: &mut Vec<Bytes>,
-    ) -> Replanned {
-        let before = payloads.len() as u32;
-        // Ordinal 0 is the parked event itself, which is no payload of the proposal.
-        payloads.push("form".into());
-        let (deliveries, parked) = self.plan(deliveries, parks, payloads, before);
-        payloads.remove(before as usize);
-        Replanned {
-            sequence,
-            payloads: payloads.len() as u32 - before,
-            decisions: plans::decisions(subscription, (&deliveries, &parked)),
-            deliveries,
-            parked,
-            writes: vec![],
-        }
-    }
-
-    fn plan(
-        &self,
-        deliveries: &[(u32, Option<u64>, bool)],
-        parks: &[u32],
-        payloads: &mut Vec<Bytes>,
-        before: u32,
-    ) -> (Vec<Delivery>, Vec<Park>) {
-        let mut delivery = |(queue, delay_ms, changed): &(u32, Option<u64>, bool)| {
-            if *changed {
-                payloads.push("changed".into());
-            }
-            Delivery {
-                queue: self.queue(*queue),
-                payload: payloads.len() as u32 - 1 - before,
-                delay_ms: *delay_ms,
-                marks: self.marks(payloads.len() as u64),
-            }
-        };
-        let deliveries = deliveries.iter().map(&mut delivery).collect();
-        let park = |subscription: &u32| Park {
-            subscription: self.subscription(*subscription),
-            payload: 0,
-            code: "paused".to_owned(),
-            detail: format!("subscription {subscription}"),
-            plugin: None,
-            fuel: 0,
-        };
-        (deliveries, parks.iter().map(park).collect())
-    }
 }
 
 /// What is not in this group.
@@ -482,8 +410,11 @@ fn elsewhere() -> Elsewhere {
 
 proptest! {
     #[test]
-    fn the_machine_does_what_the_naive_model_does(steps in vec(step(), 1..80)) {
-        let mut run = Run::new();
+    fn the_machine_does_what_the_naive_model_does(
+        format in FormatVersion::MIN.0..=FormatVersion::MAX.0,
+        steps in vec(step(), 1..80),
+    ) {
+        let mut run = Run::new(FormatVersion(format));
         for step in steps {
             run.step(step);
         }

@@ -435,6 +435,7 @@ pub(crate) fn news(news: &Adopt) -> Vec<String> {
             let dead = dead_letter.map_or_else(String::new, |id| format!(" dead letters to q{id}"));
             format!("queue {name} q{id} awaited from group {from} since {revision}{dead}")
         }
+        Change::Format { version } => format!("format {version}"),
         Change::QueueStays { id } => format!("queue q{id} stays"),
         Change::QueueLeft { id, revision } => format!("queue q{id} left since {revision}"),
     }));

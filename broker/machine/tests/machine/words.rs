@@ -328,6 +328,9 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
         "end-move" => CatalogCommand::EndMove {
             revision: Revision(line.word(0).parse().unwrap()),
         },
+        "start-at-version" => CatalogCommand::StartAtVersion {
+            to: FormatVersion(line.word(0).parse().unwrap()),
+        },
         "raise-version" => CatalogCommand::RaiseVersion {
             to: FormatVersion(line.word(0).parse().unwrap()),
         },

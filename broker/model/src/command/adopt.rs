@@ -7,6 +7,7 @@ use crate::id::{GroupId, QueueId, Revision, SubscriptionId, TopicId};
 use crate::name::Name;
 use crate::queue::QueueConfig;
 use crate::topic::Retention;
+use crate::version::FormatVersion;
 
 /// News of the catalog for a data group. Idempotent: news that is older than the group, or was made
 /// for a revision that the group has left, is answered and changes nothing.
@@ -124,5 +125,11 @@ pub enum Change {
         id: QueueId,
         /// The revision that began the move.
         revision: Revision,
+    },
+    /// The cluster has this format, whose rules apply in the group from this entry on. Never sent
+    /// at format 1.
+    Format {
+        /// The format version. A lower one than the group's changes nothing.
+        version: FormatVersion,
     },
 }

@@ -53,6 +53,7 @@ impl CatalogCommand {
             C::Forget { .. }
             | C::PutPart { .. }
             | C::RaiseVersion { .. }
+            | C::StartAtVersion { .. }
             | C::NoteAlarm(_)
             | C::EndTelling { .. }
             | C::Leave { .. }

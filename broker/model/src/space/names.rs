@@ -340,6 +340,7 @@ impl Names for CatalogCommand {
             C::By { command, .. } => command.names(change),
             C::Forget { .. }
             | C::RaiseVersion { .. }
+            | C::StartAtVersion { .. }
             | C::Leave { .. }
             | C::EndMove { .. }
             | C::NoteAlarm(_)

@@ -17,6 +17,8 @@ pub(in crate::queue) struct Found {
     /// Entries that were taken out of their lanes.
     out: BTreeSet<u64>,
     waiting: BTreeMap<Lane, BTreeSet<u64>>,
+    /// Entries that were never received.
+    unreceived: BTreeSet<u64>,
 }
 
 impl Found {
@@ -31,6 +33,9 @@ impl Found {
         let is_out = entry.lease.is_some() || rests;
         if is_out {
             self.out.insert(sequence);
+        }
+        if entry.receive_count == 0 {
+            self.unreceived.insert(sequence);
         }
         let lanes = match (is_out, is_delayed) {
             (true, _) if is_fifo => &mut self.held,
@@ -91,7 +96,15 @@ impl Queue {
                 violations.push(format!("in lane {lane} {waiting:?} wait, and not {rows:?}"));
             }
         }
-        self.audit_turns(tables, &found.open(), &mut violations)?;
+        let mut open = found.open();
+        for (lane, first) in found.open() {
+            // Such a lane is open only if it was opened at format 1.
+            let must_wait = self.is_exclusive(lane) && found.unreceived.contains(&first);
+            if must_wait && self.opened(tables, lane)?.is_none() {
+                open.remove(&lane);
+            }
+        }
+        self.audit_turns(tables, &open, &mut violations)?;
         Ok(violations)
     }
 

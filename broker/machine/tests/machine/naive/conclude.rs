@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use millrace_model::command::{Conclude, Concluded, Delivery};
 use millrace_model::outcome::Accepted;
 use millrace_model::totals::Exit;
-use millrace_model::{KeyScope, Outcome, PayloadRef, Refusal};
+use millrace_model::{Feature, KeyScope, Outcome, PayloadRef, Refusal};
 
 use super::known::ByWhat;
 use super::{Naive, missing};
@@ -38,7 +38,9 @@ impl Naive {
             }
         }
         let queue = self.queues.get_mut(&id).unwrap();
-        if !queue.entries.iter().any(|it| it.sequence == sequence) {
+        let is_ordinary = queue.config.transactions.is_none();
+        let is_refused = is_ordinary && self.format.has(Feature::CheckedTransactions);
+        if is_refused || !queue.entries.iter().any(|it| it.sequence == sequence) {
             return Outcome::Refused(Refusal::TransactionNotFound(sequence));
         }
         queue.remove(sequence, Exit::Deleted);

@@ -66,6 +66,7 @@ impl Naive {
                     queue.acked.remove(0);
                 }
             }
+            queue.trim();
             self.bury();
         }
     }

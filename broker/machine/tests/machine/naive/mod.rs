@@ -22,8 +22,8 @@ use millrace_model::outcome::{Accepted, ParkedRedriven};
 use millrace_model::query::ParkedEvent;
 use millrace_model::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
-    Command, GroupId, KeyScope, Marks, Outcome, PayloadRef, QueueId, Refusal, Revision,
-    SubscriptionId, Timestamp, TopicId,
+    Command, FormatVersion, GroupId, KeyScope, Marks, Outcome, PayloadRef, QueueId, Refusal,
+    Revision, SubscriptionId, Timestamp, TopicId,
 };
 
 pub(crate) use groups::carried;
@@ -34,6 +34,7 @@ use queue::{Entry, Queue, State};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Naive {
     at: Timestamp,
+    format: FormatVersion,
     revision: Revision,
     queues: BTreeMap<QueueId, Queue>,
     topics: BTreeMap<TopicId, topics::Topic>,
@@ -120,6 +121,8 @@ impl Naive {
                     acked: vec![],
                     acked_oldest: Timestamp(0),
                     totals: QueueTotals::default(),
+                    format: self.format,
+                    trim_at: None,
                 });
                 queue.config = config.clone();
                 queue.dead_letter = *dead_letter;
@@ -142,6 +145,13 @@ impl Naive {
             | Change::SubscriptionMigrates { .. }
             | Change::SubscriptionMigrated { .. } => {
                 panic!("the model knows nothing of cursors")
+            }
+            Change::Format { version } => {
+                assert!(
+                    self.queues.is_empty(),
+                    "the model has one format for a whole run"
+                );
+                self.format = *version;
             }
             Change::QueueLeaves { .. }
             | Change::QueueAwaited { .. }

@@ -5,7 +5,8 @@ use millrace_model::query::{EntryState, Peeked};
 use millrace_model::queue::Overflow;
 use millrace_model::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
-    Lane, Marks, PayloadRef, QueueConfig, QueueId, QueueKind, Refusal, Timestamp,
+    Feature, FormatVersion, Lane, Marks, PayloadRef, QueueConfig, QueueId, QueueKind, Refusal,
+    Timestamp, limit,
 };
 
 #[derive(Clone, Debug)]
@@ -55,6 +56,9 @@ pub(super) struct Queue {
     /// Not later than the oldest of them; decides only when a tick looks.
     pub(super) acked_oldest: Timestamp,
     pub(super) totals: QueueTotals,
+    pub(super) format: FormatVersion,
+    /// Since when ticks have an excess to drop.
+    pub(super) trim_at: Option<Timestamp>,
 }
 
 impl Queue {
@@ -85,16 +89,38 @@ impl Queue {
         bytes.sum()
     }
 
-    /// The oldest entries go until there is room for one more.
-    fn make_room(&mut self, bytes: u32) {
+    /// Whether the oldest entry must go before so many more entries and bytes fit.
+    fn overflows(&self, entries: u64, bytes: u32) -> bool {
         let (entries_max, bytes_max) = (self.config.max_entries, self.config.max_bytes);
-        while self.config.overflow == Overflow::DropOldest
-            && !self.entries.is_empty()
-            && (self.entries.len() as u64 >= entries_max.unwrap_or(u64::MAX)
+        let entries = self.entries.len() as u64 + entries;
+        self.config.overflow == Overflow::DropOldest
+            && entries > 1
+            && (entries > entries_max.unwrap_or(u64::MAX)
                 || self.bytes() + u64::from(bytes) > bytes_max.unwrap_or(u64::MAX))
-        {
+    }
+
+    /// The oldest entries go until there is room for one more, or ticks take over.
+    fn make_room(&mut self, at: Timestamp, bytes: u32) {
+        let mut left = match self.trim_at {
+            Some(_) => 2,
+            None if self.format.has(Feature::BoundedOverflow) => limit::OVERFLOW_DROPS_MAX,
+            None => usize::MAX,
+        };
+        while left > 0 && self.overflows(1, bytes) {
+            self.remove(self.entries[0].sequence, Exit::Dropped);
+            left -= 1;
+        }
+        if self.overflows(1, bytes) {
+            self.trim_at.get_or_insert(at);
+        }
+    }
+
+    /// A tick drops the excess.
+    pub(super) fn trim(&mut self) {
+        while self.trim_at.is_some() && self.overflows(0, 0) {
             self.remove(self.entries[0].sequence, Exit::Dropped);
         }
+        self.trim_at = None;
     }
 
     pub(super) fn append_anyway(
@@ -104,7 +130,17 @@ impl Queue {
         delay_ms: u64,
         (marks, letter, how): (Marks, Option<Letter>, Entrance),
     ) -> u64 {
-        self.make_room(payload.len);
+        self.make_room(at, payload.len);
+        self.push(at, payload, delay_ms, (marks, letter, how))
+    }
+
+    fn push(
+        &mut self,
+        at: Timestamp,
+        payload: PayloadRef,
+        delay_ms: u64,
+        (marks, letter, how): (Marks, Option<Letter>, Entrance),
+    ) -> u64 {
         self.totals.enter(how, payload.len.into());
         let lane = self
             .config
@@ -143,16 +179,19 @@ impl Queue {
     }
 
     /// The ready entries of a lane that a receive may take. In a FIFO queue they end at the first
-    /// entry that is leased, or rests.
+    /// entry that is leased, or rests; while there is one, also at the first that is new.
     fn open(&self, lane: Lane) -> Vec<u64> {
         let own = self.entries.iter().filter(|entry| entry.lane == Some(lane));
-        let open = own.take_while(|entry| match entry.state {
-            _ if self.config.kind != QueueKind::Fifo => true,
-            State::Ready | State::Taken => true,
-            State::Delayed(_) => entry.receive_count == 0,
-            State::Leased { .. } => false,
-        });
+        let is_held = |entry: &Entry| match entry.state {
+            _ if self.config.kind != QueueKind::Fifo => false,
+            State::Ready | State::Taken => false,
+            State::Delayed(_) => entry.receive_count > 0,
+            State::Leased { .. } => true,
+        };
+        let is_exclusive = self.format.has(Feature::ExclusiveKeys) && own.clone().any(is_held);
+        let open = own.take_while(|entry| !is_held(entry));
         let ready = open.filter(|entry| matches!(entry.state, State::Ready));
+        let ready = ready.take_while(|entry| !is_exclusive || entry.receive_count > 0);
         ready.map(|entry| entry.sequence).collect()
     }
 
@@ -240,12 +279,12 @@ impl Queue {
         payload: PayloadRef,
         (delay_ms, marks, how): (Option<u64>, Marks, Entrance),
     ) {
-        self.make_room(payload.len);
+        self.make_room(now, payload.len);
         let (oldest, latest) = (self.oldest, self.latest);
         let was_empty = self.entries.is_empty();
         let due = at.plus_ms(delay_ms.unwrap_or(self.config.delay_seconds * 1_000));
         let delay_ms = due.since(now);
-        let sequence = self.append_anyway(now, payload, delay_ms, (marks, None, how));
+        let sequence = self.push(now, payload, delay_ms, (marks, None, how));
         let is_late = !was_empty && at.plus_ms(LATE_MS) < latest;
         let entry = self.entry(sequence);
         (entry.enqueued_at, entry.late) = (at, is_late);
@@ -274,7 +313,7 @@ impl Queue {
         let late = self.entries.iter().filter(|entry| entry.late);
         let late = late.map(|entry| entry.enqueued_at).min();
         let oldest = self.oldest.min(late.unwrap_or(Timestamp::MAX));
-        let ends = ends.chain(self.acked_until());
+        let ends = ends.chain(self.acked_until()).chain(self.trim_at);
         ends.chain(retention.map(|it| oldest.plus_ms(it * 1_000)))
             .min()
     }

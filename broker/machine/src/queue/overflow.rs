@@ -1,0 +1,80 @@
+//! `drop_oldest`: the oldest entries make way for new ones.
+
+use millrace_model::totals::Exit;
+use millrace_model::{Fault, Feature, Tables, Timestamp, limit};
+
+use super::Queue;
+
+/// Entries that an arrival drops while ticks trim the queue. With more than one, arrivals cannot
+/// outrun the trimming; with few, a large batch stays cheap.
+const DROPS_WHILE_TRIMMING: usize = 2;
+
+impl Queue {
+    /// Drops the oldest entries so that a new one of `bytes` fits, and leaves a large excess to
+    /// ticks. While a queue moves here its oldest entry is unknown, so all stay.
+    pub(super) fn make_room(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        bytes: u64,
+    ) -> Result<(), Fault> {
+        if !self.rules.drops_oldest || self.gap().is_some() {
+            return Ok(());
+        }
+        let budget = match self.row.trim_at {
+            Some(_) => DROPS_WHILE_TRIMMING,
+            None if self.rules.format.has(Feature::BoundedOverflow) => limit::OVERFLOW_DROPS_MAX,
+            None => usize::MAX,
+        };
+        let is_full = |queue: &Self| {
+            let (entries, bytes) = (queue.row.entries, queue.row.bytes + bytes);
+            entries > 0 && queue.exceeds_limits(entries + 1, bytes)
+        };
+        self.drop_oldest(tables, budget, is_full)?;
+        if is_full(self) {
+            self.row.trim_at.get_or_insert(at);
+        }
+        Ok(())
+    }
+
+    /// Drops up to `budget` entries of the excess that arrivals left, and returns how many.
+    pub(super) fn trim(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        budget: usize,
+    ) -> Result<usize, Fault> {
+        if self.row.trim_at.is_none() {
+            return Ok(0);
+        }
+        // The newest entry stays, even if it exceeds `max_bytes` alone.
+        let has_excess = |queue: &Self| {
+            let (entries, bytes) = (queue.row.entries, queue.row.bytes);
+            queue.rules.drops_oldest && entries > 1 && queue.exceeds_limits(entries, bytes)
+        };
+        let dropped = self.drop_oldest(tables, budget, has_excess)?;
+        // The new time puts the queue behind others whose work is due.
+        self.row.trim_at = has_excess(self).then_some(at);
+        Ok(dropped)
+    }
+
+    fn exceeds_limits(&self, entries: u64, bytes: u64) -> bool {
+        self.rules.entries_max.is_some_and(|most| entries > most)
+            || self.rules.bytes_max.is_some_and(|most| bytes > most)
+    }
+
+    fn drop_oldest(
+        &mut self,
+        tables: &mut dyn Tables,
+        budget: usize,
+        is_needed: impl Fn(&Self) -> bool,
+    ) -> Result<usize, Fault> {
+        let mut dropped = 0;
+        while dropped < budget && is_needed(self) {
+            let (sequence, entry) = self.first_entry(tables)?;
+            self.drop_first(tables, (sequence, &entry), Exit::Dropped)?;
+            dropped += 1;
+        }
+        Ok(dropped)
+    }
+}
