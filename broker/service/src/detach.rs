@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::TopicRoute;
 use millrace_model::subscription::DestinationRef;
-use millrace_model::{Name, Topology};
+use millrace_model::{Name, Revision, Topology};
 
 use crate::access::{Action, Resource};
 use crate::{Denied, Precondition, Principal, Service, Tag, catalog};
@@ -42,7 +42,11 @@ impl Service {
             let deleted = self.delete_queue(principal, name.clone(), false, &any);
             match deleted.await {
                 Err(denied) if denied.code() == "in_use" && attempt < ATTEMPTS_MAX => {
-                    self.detach(principal, &name).await?;
+                    match self.detach(principal, &name).await {
+                        // Somebody changed a subscription meanwhile: the next attempt looks again.
+                        Err(denied) if denied.code() == "precondition_failed" => {}
+                        detached => detached?,
+                    }
                 }
                 done => return done,
             }
@@ -57,9 +61,8 @@ impl Service {
         };
         self.may_detach(principal, &topology, name, &subscriptions)
             .await?;
-        let any = Precondition::default();
-        for (topic, subscription) in subscriptions {
-            self.delete_subscription(principal, topic, subscription, &any)
+        for (topic, subscription, version) in subscriptions {
+            self.delete_subscription(principal, topic, subscription, &unchanged(version))
                 .await?;
         }
         for source in sources(&topology, name) {
@@ -68,10 +71,7 @@ impl Service {
             };
             let mut config = queue.settings.config.clone();
             config.dead_letter = None;
-            let unchanged = Precondition {
-                matches: vec![Tag::Version(queue.settings.version)],
-                matches_none: Vec::new(),
-            };
+            let unchanged = unchanged(queue.settings.version);
             self.put_queue(principal, source, config, &unchanged)
                 .await?;
         }
@@ -84,9 +84,9 @@ impl Service {
         principal: Principal,
         topology: &Topology,
         name: &Name,
-        subscriptions: &[(Name, Name)],
+        subscriptions: &[(Name, Name, Revision)],
     ) -> Result<(), Denied> {
-        for (topic, subscription) in subscriptions {
+        for (topic, subscription, _) in subscriptions {
             let resource = Resource::Subscription(topic.as_str(), subscription.as_str());
             self.authorize(principal, Action::Delete, resource).await?;
         }
@@ -115,9 +115,20 @@ pub(crate) fn sources(topology: &Topology, queue: &Name) -> Vec<Name> {
     all.map(|queue| queue.name.clone()).collect()
 }
 
-/// Topics and names of the subscriptions that keep a queue, if all of them lead to it alone and no
-/// schedule or notifier needs the queue.
-pub(crate) fn leading_only_to(topology: &Topology, queue: &Name) -> Option<Vec<(Name, Name)>> {
+/// The precondition that a resource still has the version on which a decision rests.
+pub(crate) fn unchanged(version: Revision) -> Precondition {
+    Precondition {
+        matches: vec![Tag::Version(version)],
+        matches_none: Vec::new(),
+    }
+}
+
+/// Topics, names and versions of the subscriptions that keep a queue, if all of them lead to it
+/// alone and no schedule or notifier needs the queue.
+pub(crate) fn leading_only_to(
+    topology: &Topology,
+    queue: &Name,
+) -> Option<Vec<(Name, Name, Revision)>> {
     let is_it = |to: DestinationRef<'_>| to == DestinationRef::Queue(queue);
     let mut schedules = topology.schedules.values();
     let has_schedule = schedules.any(|it| is_it(it.settings.config.to.as_ref()));
@@ -137,7 +148,8 @@ pub(crate) fn leading_only_to(topology: &Topology, queue: &Name) -> Option<Vec<(
                 if !to.iter().all(|(_, to)| is_it(to)) {
                     return None;
                 }
-                found.push((route.topic.name.clone(), subscription.name.clone()));
+                let (topic, version) = (route.topic.name.clone(), subscription.settings.version);
+                found.push((topic, subscription.name.clone(), version));
             }
         }
     }

@@ -3,16 +3,16 @@
 //! The node that leads the group of a queue does that. It grants each queue its full time from the
 //! moment on when it begins to lead.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::Receive;
-use millrace_model::{Answer, GroupId, Proposal, Query, QueueConfig, QueueId, Revision, Timestamp};
+use millrace_model::{Answer, Proposal, Query, QueueConfig, QueueId, Timestamp};
 
-use crate::detach::{leading_only_to, sources};
-use crate::{Denied, Precondition, Principal, Service, Tag};
+use crate::detach::{leading_only_to, sources, unchanged};
+use crate::{Denied, Principal, Service};
 
 /// How often the node looks for queues whose time is over.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -20,25 +20,22 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// Pause before a queue that could not be deleted is looked at again, in milliseconds.
 const TRY_AGAIN_MS: u64 = 60_000;
 
+/// Each queue that can become idle, with the earliest time at which it may be.
+type Timers = BTreeMap<QueueId, (Arc<Queue>, Timestamp)>;
+
 impl Service {
     /// Deletes idle queues of the groups that this node leads. Never ends.
     pub async fn follow_idle_queues(self) {
         let mut followed = None;
-        let mut queues: Vec<Arc<Queue>> = Vec::new();
-        // No queue is idle for long enough before its time here. Another configuration counts anew.
-        let mut until = BTreeMap::<(QueueId, Revision, GroupId), Timestamp>::new();
+        // No queue is idle for long enough before its time here.
+        let mut timers = Timers::new();
         loop {
-            let scope = self.push_scope();
+            let (scope, now) = (self.push_scope(), self.clock().now());
             if followed.as_ref() != Some(&scope) {
-                queues = self.led(&scope, can_be_idle);
-                let keys: BTreeSet<_> = queues.iter().map(|queue| key(queue)).collect();
-                until.retain(|key, _| keys.contains(key));
+                timers = carried_over(&timers, self.led(&scope, can_be_idle), now);
                 followed = Some(scope);
             }
-            let now = self.clock().now();
-            for queue in &queues {
-                let idle_ms = idle_ms(queue);
-                let until = until.entry(key(queue)).or_insert(now.plus_ms(idle_ms));
+            for (queue, until) in timers.values_mut() {
                 if *until <= now {
                     *until = self.end_if_idle(queue, now).await.unwrap_or_else(|denied| {
                         let (queue, code) = (&queue.name, denied.code());
@@ -68,22 +65,18 @@ impl Service {
         // Checked before any subscription is deleted: a queue that stays must keep getting events.
         let topology = self.fresh().await?;
         let known = topology.queues.get(&queue.name);
-        let unchanged = Precondition {
-            matches: vec![Tag::Version(queue.settings.version)],
-            matches_none: Vec::new(),
-        };
-        unchanged.expect(known.map(|known| known.settings.version))?;
+        let same_queue = unchanged(queue.settings.version);
+        same_queue.expect(known.map(|known| known.settings.version))?;
         let sources = sources(&topology, &queue.name);
         let subscriptions = leading_only_to(&topology, &queue.name);
         let Some(subscriptions) = subscriptions.filter(|_| sources.is_empty()) else {
             return Ok(now.plus_ms(TRY_AGAIN_MS));
         };
-        for (topic, name) in subscriptions {
-            let any = Precondition::default();
-            self.delete_subscription(Principal::BROKER, topic, name, &any)
+        for (topic, name, version) in subscriptions {
+            self.delete_subscription(Principal::BROKER, topic, name, &unchanged(version))
                 .await?;
         }
-        self.delete_queue(Principal::BROKER, queue.name.clone(), false, &unchanged)
+        self.delete_queue(Principal::BROKER, queue.name.clone(), false, &same_queue)
             .await?;
         let seconds = queue.settings.config.idle_seconds;
         tracing::info!(queue = %queue.name, seconds, "deleted: nobody received from the queue");
@@ -114,10 +107,16 @@ fn can_be_idle(config: &QueueConfig) -> bool {
     config.idle_seconds.is_some() && config.push.is_none()
 }
 
-/// The time of a queue begins anew when its key changes. The group is part of the key, because a
-/// move does not hand over the time of the last receive.
-fn key(queue: &Queue) -> (QueueId, Revision, GroupId) {
-    (queue.id, queue.settings.version, queue.group)
+/// The timers of `queues`. A timer restarts whenever the catalog has rewritten its queue. That
+/// includes a move there and back, since a move does not hand over the time of the last receive.
+fn carried_over(timers: &Timers, queues: Vec<Arc<Queue>>, now: Timestamp) -> Timers {
+    let timer = |queue: Arc<Queue>| {
+        let running = timers.get(&queue.id);
+        let running = running.filter(|(known, _)| Arc::ptr_eq(known, &queue));
+        let until = running.map_or(now.plus_ms(idle_ms(&queue)), |(_, until)| *until);
+        (queue.id, (queue, until))
+    };
+    queues.into_iter().map(timer).collect()
 }
 
 fn idle_ms(queue: &Queue) -> u64 {
