@@ -51,6 +51,8 @@ pub(crate) struct View {
     pub(crate) applied_bytes: watch::Sender<u64>,
     /// The deliveries that wait for each other data group. The groups are fixed.
     pub(crate) outboxes: BTreeMap<GroupId, watch::Sender<Outbox>>,
+    /// The last sequence that was taken in from the outbox of each other data group.
+    pub(crate) inboxes: BTreeMap<GroupId, watch::Sender<u64>>,
     /// The queues that leave for another group.
     pub(crate) departures: watch::Sender<Vec<Departure>>,
     /// Queue entries that this node handed over to other groups, retries included.
@@ -89,6 +91,13 @@ impl View {
         topology: Arc<ArcSwap<Topology>>,
         others: impl Iterator<Item = GroupId>,
     ) -> Self {
+        let channels = |other| {
+            (
+                (other, watch::Sender::default()),
+                (other, watch::Sender::new(0)),
+            )
+        };
+        let (outboxes, inboxes) = others.map(channels).unzip();
         Self {
             waiters,
             board: Arc::default(),
@@ -98,7 +107,8 @@ impl View {
             due: watch::Sender::new(Timestamp::MAX),
             applied: AtomicU64::new(0),
             applied_bytes: watch::Sender::new(0),
-            outboxes: others.map(|to| (to, watch::Sender::default())).collect(),
+            outboxes,
+            inboxes,
             departures: watch::Sender::default(),
             handed_over: AtomicU64::new(0),
             carried: AtomicU64::new(0),
@@ -469,6 +479,7 @@ impl Applier {
     fn publish_outboxes(&self) {
         for (to, outbox) in &self.view.outboxes {
             set(outbox, self.machine.outbox(*to));
+            set(&self.view.inboxes[to], self.machine.taken_in(*to));
         }
         set(
             &self.view.departures,

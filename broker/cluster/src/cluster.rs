@@ -9,7 +9,9 @@ use futures::future::{join_all, select_all};
 use millrace_model::backtest::{BacktestTask, Backtests, BacktestsWanted};
 use millrace_model::board::Board;
 use millrace_model::command::Receive;
-use millrace_model::ledger::{ChangeError, MemberChange, Message, NodeFormats, Pieces, Status};
+use millrace_model::ledger::{
+    ChangeError, MemberChange, Message, NodeFormats, Pieces, Relay, Status,
+};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
@@ -34,8 +36,8 @@ use crate::peer::peers::Peers;
 use crate::peer_port::PeerPort;
 use crate::standing::Standing;
 use crate::{
-    arrivals, backup, balance, carrier, catalog, change, formation, mover, purge, removed, request,
-    room, spill, succession, ticker, version, witness,
+    arrivals, backup, balance, carrier, catalog, change, formation, mover, purge, relayed, removed,
+    request, room, spill, succession, ticker, version, witness,
 };
 
 /// Longest time that a leader that stops takes to hand over one group.
@@ -169,7 +171,8 @@ impl Cluster {
             Arc::clone(node.meta()),
             node.data().to_vec(),
         ));
-        tasks.spawn(version::run(Arc::clone(node)));
+        let is_new = self.standing.own.cluster_now().is_none();
+        tasks.spawn(version::run(Arc::clone(node), is_new));
         tasks.spawn(removed::run(Arc::clone(node)));
     }
 
@@ -198,7 +201,9 @@ impl Cluster {
             let (node, standing) = (Arc::clone(&self.node), Arc::clone(&self.standing));
             self.lock_tasks().spawn(formation::together(node, standing));
         }
-        self.recover().await
+        self.recover().await?;
+        version::raise_alone(&self.node).await;
+        Ok(())
     }
 
     /// Waits until a node that is the only voter has applied what its log held. Others cannot tell
@@ -335,6 +340,10 @@ impl Ledger for Cluster {
         proposal: Proposal,
     ) -> BoxFuture<'_, Result<Outcome, Unavailable>> {
         request::commit(&self.node, group, proposal)
+    }
+
+    fn relayed(&self, home: GroupId, relay: Relay) -> BoxFuture<'_, Result<(), Unavailable>> {
+        Box::pin(relayed::wait(&self.node, home, relay))
     }
 
     fn receive(

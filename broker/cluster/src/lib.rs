@@ -41,6 +41,7 @@ mod position;
 mod purge;
 mod receiving;
 mod relay;
+mod relayed;
 mod removed;
 mod request;
 mod returns;

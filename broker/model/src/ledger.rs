@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backtest::{BacktestTask, Backtests, BacktestsWanted};
 use crate::batch::Proposal;
-use crate::catalog::Topology;
+use crate::catalog::{Queue, Topology};
 use crate::command::Receive;
 use crate::fault::Fault;
 use crate::id::{GroupId, PayloadRef, TopicId};
@@ -26,6 +26,20 @@ use crate::version::FormatVersion;
 /// A future that can cross threads.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
+/// The deliveries between groups that [`Ledger::relayed`] waits for.
+#[derive(Clone, Debug)]
+pub enum Relay {
+    /// Those to these queues, as the catalog had them before the deliveries were committed.
+    To {
+        /// Queues that are not moving, and whose deliveries were addressed to their group.
+        direct: Vec<Arc<Queue>>,
+        /// Queues whose deliveries may be forwarded by a group that the queue leaves or has left.
+        forwarded: Vec<Arc<Queue>>,
+    },
+    /// All of them, since the queues are not known.
+    All,
+}
+
 /// The groups of the cluster, as the service sees them. Implemented by `broker/cluster`.
 pub trait Ledger: Send + Sync + 'static {
     /// Commits one command, on whatever node the group is led: durable on a majority and applied by
@@ -39,6 +53,12 @@ pub trait Ledger: Send + Sync + 'static {
         group: GroupId,
         proposal: Proposal,
     ) -> BoxFuture<'_, Result<Outcome, Unavailable>>;
+
+    /// Ready when what `home` committed before the call has reached its queues in other groups.
+    ///
+    /// # Errors
+    /// [`Unavailable::OutcomeUnknown`] when that takes too long. The deliveries arrive later.
+    fn relayed(&self, home: GroupId, relay: Relay) -> BoxFuture<'_, Result<(), Unavailable>>;
 
     /// Leases entries, waiting up to `wait` for the first; costs nothing while it waits. Their
     /// events come along when they have at most [`crate::limit::RECEIVE_ALONG_BYTES_MAX`] together;

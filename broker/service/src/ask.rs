@@ -38,14 +38,17 @@ impl Service {
         proposal: Proposal,
         read: fn(Outcome) -> Option<T>,
     ) -> Answered<T> {
+        let relay = self.fifo_relay(group, &proposal.command);
         let committing = self.ledger().commit(group, readable(proposal)?);
-        match committing.await? {
-            Outcome::Refused(refusal) => Ok(Err(refusal)),
-            outcome => match read(outcome) {
-                Some(told) => Ok(Ok(told)),
-                None => Err(Denied::bug("a command has the outcome of another one")),
-            },
+        let result = match committing.await? {
+            Outcome::Refused(refusal) => return Ok(Err(refusal)),
+            outcome => read(outcome),
+        };
+        if let Some(relay) = relay {
+            self.ledger().relayed(group, relay).await?;
         }
+        let result = result.ok_or_else(|| Denied::bug("a command has the outcome of another one"));
+        result.map(Ok)
     }
 
     /// Asks a group; `read` takes what belongs to the question from the answer.

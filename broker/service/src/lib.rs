@@ -29,6 +29,7 @@ mod entropy;
 mod event;
 mod explain;
 mod explanation;
+mod fifo_order;
 mod flow;
 mod history;
 mod idle;

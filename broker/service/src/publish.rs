@@ -228,6 +228,10 @@ impl Service {
             return Ok(None);
         };
         let scope = KeyScope::Topic(topic.id);
-        Ok(self.remembered(topic.group, scope, key, false).await??)
+        let results = self.remembered(topic.group, scope, key, false).await??;
+        if results.is_some() {
+            Box::pin(self.await_repeated_publish(topic)).await?;
+        }
+        Ok(results)
     }
 }

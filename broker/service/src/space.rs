@@ -15,7 +15,7 @@ use millrace_model::backtest::{BacktestTask, Backtests, BacktestsWanted};
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::command::{CatalogCommand, Receive};
 use millrace_model::cursor::Obstacle;
-use millrace_model::ledger::{ChangeError, MemberChange, Message, Pieces, Status};
+use millrace_model::ledger::{ChangeError, MemberChange, Message, Pieces, Relay, Status};
 use millrace_model::letter::Letter;
 use millrace_model::plugin::Wishes;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
@@ -146,6 +146,10 @@ impl Ledger for Space {
             self.account.shorten(&mut outcome);
             Ok(outcome)
         })
+    }
+
+    fn relayed(&self, home: GroupId, relay: Relay) -> BoxFuture<'_, Result<(), Unavailable>> {
+        self.ledger.relayed(home, relay)
     }
 
     fn receive(

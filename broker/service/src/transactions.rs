@@ -8,13 +8,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::catalog::{Queue, Topology};
 use millrace_model::command::{Conclude, Concluded, Delivery, Elsewhere, Once, Routed};
+use millrace_model::ledger::Relay;
 use millrace_model::outcome::Accepted;
 use millrace_model::query::States;
 use millrace_model::router::{PlanRequest, Rejection, Scope};
 use millrace_model::subscription::Destination;
 use millrace_model::{
-    Data, DeduplicationKey, Event, KeyScope, Name, Proposal, Refusal, Revision, Timestamp, digest,
-    limit,
+    Data, DeduplicationKey, Event, KeyScope, Name, Proposal, QueueId, Refusal, Revision, Timestamp,
+    digest, limit,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -119,8 +120,8 @@ impl Service {
     ) -> Result<Vec<Accepted>, Denied> {
         self.authorize(principal, Action::Send, Resource::Queue(queue))
             .await?;
-        let Some(holder) = self.held(queue, sequence).await? else {
-            return self.ended(queue, sequence).await;
+        let Some((id, holder)) = self.held(queue, sequence).await? else {
+            return self.ended(queue, sequence, true).await;
         };
         let data = holder.data.bytes();
         let held: Option<Held<'_>> = serde_json::from_slice(&data).ok();
@@ -134,6 +135,7 @@ impl Service {
         let accepted = self.located(queue, |topology, queue| {
             let held = &held;
             async move {
+                check_same(&queue, id, sequence)?;
                 let ready = self.all_ready(principal, (&topology, &queue), held).await?;
                 let proposal = proposal(&topology, &queue, sequence, ready);
                 let answer = self.commit(queue.group, proposal).await?;
@@ -158,11 +160,15 @@ impl Service {
     ) -> Result<(), Denied> {
         self.authorize(principal, Action::Send, Resource::Queue(queue))
             .await?;
-        let holder = self.held(queue, sequence).await?;
-        if holder.is_some_and(|holder| holder.kind != KIND) {
+        // Without an entry nothing is proposed: another message may have its sequence by then.
+        let Some((id, holder)) = self.held(queue, sequence).await? else {
+            return self.ended(queue, sequence, false).await.map(drop);
+        };
+        if holder.kind != KIND {
             return Err(Refusal::TransactionNotFound(sequence).into());
         }
         let ended = self.located(queue, |topology, queue| async move {
+            check_same(&queue, id, sequence)?;
             let proposal = proposal(&topology, &queue, sequence, Vec::new());
             let answer = self.commit(queue.group, proposal).await?;
             Ok(answer.map_err(|refusal| unless_arriving(&queue, refusal)))
@@ -172,11 +178,12 @@ impl Service {
         Ok(())
     }
 
-    /// The event that holds a transaction, if it still waits.
-    async fn held(&self, name: &str, sequence: u64) -> Result<Option<Event>, Denied> {
+    /// The event that holds a transaction, if it still waits, and the id of its queue. A queue never
+    /// reuses a sequence, so the two name this event for good.
+    async fn held(&self, name: &str, sequence: u64) -> Result<Option<(QueueId, Event)>, Denied> {
         let held = self.located(name, |_, before| async move {
             match Box::pin(self.peeked(name, sequence)).await? {
-                Some(holder) => Ok(Ok(Some(holder))),
+                Some(holder) => Ok(Ok(Some((before.id, holder)))),
                 None => self.absent(name, &before).await,
             }
         });
@@ -185,7 +192,7 @@ impl Service {
 
     /// What a peek that found nothing means. A peek misses the entries that are on their way to
     /// another group, so the queue must have stayed where it was `before` the peek.
-    async fn absent(&self, name: &str, before: &Queue) -> Answered<Option<Event>> {
+    async fn absent<T>(&self, name: &str, before: &Queue) -> Answered<Option<T>> {
         let topology = self.fresh().await?;
         let after = catalog::queue(&topology, name)?;
         if is_arriving(before) || is_arriving(after) || before.group != after.group {
@@ -213,12 +220,21 @@ impl Service {
     }
 
     /// The result of a transaction that has ended.
-    async fn ended(&self, queue: &str, sequence: u64) -> Result<Vec<Accepted>, Denied> {
+    async fn ended(
+        &self,
+        queue: &str,
+        sequence: u64,
+        is_commit: bool,
+    ) -> Result<Vec<Accepted>, Denied> {
         let results = self.located(queue, |_, queue| async move {
             let scope = KeyScope::Queue(queue.id);
-            let results = self.remembered(queue.group, scope, key(sequence, true), false);
+            let results = self.remembered(queue.group, scope, key(sequence, is_commit), false);
             match results.await? {
                 Ok(None) if is_arriving(&queue) => Ok(Err(moving(queue.name.as_str()))),
+                Ok(Some(results)) if is_commit => {
+                    self.ledger().relayed(queue.group, Relay::All).await?;
+                    Ok(Ok(Some(results)))
+                }
                 answer => Ok(answer),
             }
         });
@@ -321,6 +337,15 @@ impl Service {
         let topic = Some(topic.id);
         Ok((Concluded { topic, event }, payloads, since))
     }
+}
+
+/// Refuses to end a transaction in a queue that replaced the one in which it was found, or that
+/// keeps no transactions. The state machine checks the latter again, from format 2.
+fn check_same(queue: &Queue, found_in: QueueId, sequence: u64) -> Result<(), Refusal> {
+    if queue.id == found_in && queue.settings.config.transactions.is_some() {
+        return Ok(());
+    }
+    Err(Refusal::TransactionNotFound(sequence))
 }
 
 /// Whether the group of a queue may still lack entries and keys, which come from another group.

@@ -39,6 +39,7 @@ impl Client {
         }
         self.configure(&self.put_topic()).await;
         self.configure(&put_subscription(OnFailure::Park)).await;
+        self.configure(&put_fifo_subscription()).await;
         for proposal in put_followers() {
             self.propose(proposal).await;
         }
@@ -178,6 +179,18 @@ fn put_subscription(on_failure: OnFailure) -> CatalogCommand {
             on_failure,
             ..config
         },
+        cause: Cause::default(),
+        expect: Expect::Any,
+    }
+}
+
+/// Shows the service that the topic leads to the FIFO queue; the plans name that queue themselves.
+fn put_fifo_subscription() -> CatalogCommand {
+    let to = serde_json::json!({ "to": { "queue": THREE } });
+    CatalogCommand::PutSubscription {
+        topic: name(TOPIC),
+        name: name(THREE),
+        config: serde_json::from_value(to).expect("a subscription"),
         cause: Cause::default(),
         expect: Expect::Any,
     }

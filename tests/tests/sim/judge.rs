@@ -42,6 +42,7 @@ pub(crate) fn judge(scene: &Scene) -> Vec<String> {
     let violations = violations.filter(|found| whole || !matches!(found, Violation::Lost { .. }));
     wrong.extend(violations.map(|violation| format!("{violation:?}")));
     wrong.extend(scene.other_numbers());
+    wrong.extend(scene.out_of_accepted_order());
     wrong.extend(scene.half_transactions());
     if whole {
         // Before all has come, nobody knows what dead letters held up, and what was handled.

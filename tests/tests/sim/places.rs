@@ -9,7 +9,7 @@ use millrace_model::{GroupId, Push, QueueConfig, QueueKind};
 use crate::client::name;
 use crate::endpoint::ENDPOINT;
 
-/// Its subscriptions lead to [`ONE`] and [`TWO`].
+/// Its subscriptions lead to [`ONE`], [`TWO`] and [`THREE`].
 pub(crate) const TOPIC: &str = "topic";
 
 /// The subscription that leads to [`TWO`]; some events are parked at it first.
@@ -18,8 +18,8 @@ pub(crate) const SUBSCRIPTION: &str = "second";
 pub(crate) const ONE: &str = "one";
 pub(crate) const TWO: &str = "two";
 
-/// Takes sends, so many entries at most, keeps the order of events with one key, and is configured
-/// anew again and again.
+/// Takes sends and events of the topic, so many entries at most, keeps the order of events with one
+/// key, and is configured anew again and again.
 pub(crate) const THREE: &str = "three";
 const THREE_ENTRIES_MAX: u64 = 150;
 

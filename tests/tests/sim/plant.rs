@@ -37,6 +37,8 @@ pub(crate) enum Plant {
     Order,
     /// An entry of the FIFO queue comes before its turn.
     Lane,
+    /// A publish to the FIFO queue succeeds before the group of the queue has the event.
+    Relay,
     /// An entry gets another number on its way.
     Number,
     /// A topic keeps another byte than was published.
@@ -89,6 +91,7 @@ impl Plant {
             Self::End,
             Self::Order,
             Self::Lane,
+            Self::Relay,
             Self::Number,
             Self::Kept,
             Self::Half,

@@ -94,7 +94,10 @@ impl Client {
             changed,
             parks: percent(10),
             delay_ms: (!is_transaction && !is_past && percent(10)).then(|| below(2_000)),
+            via_topic: queues == [THREE] && percent(60),
             queues,
+            began_at: self.scene.history.tick(),
+            acknowledged_at: None,
             has_key: is_transaction || percent(50),
             busy: true,
             acknowledged: false,
@@ -262,8 +265,10 @@ impl Client {
             self.node,
             if acknowledged { "acknowledged" } else { "not" }
         ));
+        let now = acknowledged.then(|| self.scene.history.tick());
         self.with(id, |event| {
             event.busy = false;
+            event.acknowledged_at = event.acknowledged_at.or(now);
             event.acknowledged |= acknowledged;
             event.unknown = unknown;
         });
@@ -291,6 +296,7 @@ impl Published {
     fn topic(&self) -> Option<&'static str> {
         match self.queues[0] {
             ONE | TWO => Some(TOPIC),
+            THREE if self.via_topic => Some(TOPIC),
             PAST => Some(PAST),
             _ => None,
         }

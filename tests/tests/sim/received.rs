@@ -175,6 +175,28 @@ impl Scene {
         wrong
     }
 
+    /// The events that stand in the FIFO queue before one that was acknowledged before they were
+    /// first published, whichever way the two took.
+    pub(crate) fn out_of_accepted_order(&self) -> Vec<String> {
+        let (published, entries) = (self.published.borrow(), self.entries.borrow());
+        let mut latest: Option<(u64, &str)> = None;
+        let mut wrong = Vec::new();
+        for (_, id) in entries.iter().filter(|((queue, _), _)| queue == THREE) {
+            let Some(event) = published.get(id) else {
+                continue;
+            };
+            if let Some((began_at, ahead)) = latest
+                && event.acknowledged_at.is_some_and(|at| at < began_at)
+            {
+                wrong.push(format!(
+                    "accepted in another order: {ahead} stands before {id} in {THREE}"
+                ));
+            }
+            latest = latest.max(Some((event.began_at, id)));
+        }
+        wrong
+    }
+
     /// Whether each queue may take an event once only.
     pub(crate) fn is_once(&self, event: &[u8]) -> bool {
         let published = self.published.borrow();

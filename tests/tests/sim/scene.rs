@@ -48,6 +48,12 @@ pub(crate) struct Published {
     /// A client tries it.
     pub(crate) busy: bool,
     pub(crate) acknowledged: bool,
+    /// When the first attempt began, by the history's clock.
+    pub(crate) began_at: u64,
+    /// When the first attempt succeeded.
+    pub(crate) acknowledged_at: Option<u64>,
+    /// Whether it reaches the FIFO queue through the topic, which may be in another group.
+    pub(crate) via_topic: bool,
     /// Some attempt may have taken effect.
     pub(crate) unknown: bool,
     pub(crate) attempts: u32,
@@ -153,6 +159,8 @@ pub(crate) struct Scene {
     pub(crate) plant: Cell<Option<Plant>>,
     /// Plans leave out `since`, so a group follows them too early (`Plant::Ahead`).
     pub(crate) plans_ahead: Cell<bool>,
+    /// Nobody waits for deliveries between groups (`Plant::Relay`).
+    pub(crate) skips_relay: Cell<bool>,
     pub(crate) audits: RefCell<BTreeMap<(u64, GroupId), Audited>>,
     /// What a group is at an entry, and the node that was there first.
     pub(crate) digests: RefCell<BTreeMap<(GroupId, u64), (u64, Digest)>>,
@@ -204,6 +212,7 @@ impl Scene {
             rights: RefCell::default(),
             plant: Cell::new(None),
             plans_ahead: Cell::new(false),
+            skips_relay: Cell::new(false),
             audits: RefCell::default(),
             digests: RefCell::default(),
             left: Cell::new(None),

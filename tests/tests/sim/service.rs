@@ -12,7 +12,7 @@ use millrace_model::board::Thing;
 use millrace_model::catalog::Subscription;
 use millrace_model::command::{Delivery, Park, Receive};
 use millrace_model::decision::Verdict;
-use millrace_model::ledger::{ChangeError, MemberChange, Message, Pieces, Status};
+use millrace_model::ledger::{ChangeError, MemberChange, Message, Pieces, Relay, Status};
 use millrace_model::plugin::{PluginVersion, Wishes};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::report::Report;
@@ -157,7 +157,11 @@ fn plan(request: &PlanRequest, event: &Event) -> Plan {
         if *queue == TWO && published.parks {
             plan.parked.push(park(payload));
         } else {
-            plan.deliveries.push(delivery(queue, payload));
+            let kind = request.topology.queues[&name(queue)].settings.config.kind;
+            plan.deliveries.push(Delivery {
+                marks: kind.marks(event, ""),
+                ..delivery(queue, payload)
+            });
         }
     }
     let runs_once = published.attempts > 1 || plan.deliveries.is_empty();
@@ -233,6 +237,17 @@ impl Ledger for Forgetful {
     ) -> BoxFuture<'_, Result<Outcome, Unavailable>> {
         spoil(&mut proposal.command);
         self.0.commit(group, proposal)
+    }
+
+    fn relayed(&self, home: GroupId, relay: Relay) -> BoxFuture<'_, Result<(), Unavailable>> {
+        let scene = scene();
+        if scene.is_planted(Plant::Relay) {
+            scene.skips_relay.set(true);
+        }
+        if scene.skips_relay.get() {
+            return Box::pin(async { Ok(()) });
+        }
+        self.0.relayed(home, relay)
     }
 
     fn receive(

@@ -11,7 +11,7 @@ use millrace_model::board::Thing;
 use millrace_model::catalog::Moving;
 use millrace_model::command::{CatalogCommand, Delivered, Receive};
 use millrace_model::ledger::{
-    ChangeError, GroupStatus, MemberChange, MemberStatus, Message, Pieces, Status,
+    ChangeError, GroupStatus, MemberChange, MemberStatus, Message, Pieces, Relay, Status,
 };
 use millrace_model::metric::Figures;
 use millrace_model::outcome::Taken;
@@ -20,8 +20,8 @@ use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{
-    Answer, Batch, BoxFuture, Command, Fault, GroupId, Ledger, Outcome, PayloadRef, Proposal,
-    Query, Refusal, Revision, Timestamp, Topology, Unavailable, Watch, limit,
+    Answer, Batch, BoxFuture, Command, Fault, FormatVersion, GroupId, Ledger, Outcome, PayloadRef,
+    Proposal, Query, Refusal, Revision, Timestamp, Topology, Unavailable, Watch, limit,
 };
 use millrace_service::Clock;
 use tokio::sync::Notify;
@@ -73,7 +73,10 @@ pub(super) struct MemoryLedger {
 
 impl MemoryLedger {
     pub(super) fn new(clock: Clock, data_groups: u32) -> Arc<Self> {
-        let groups = (0..=data_groups).map(GroupId).map(Group::new).collect();
+        let mut groups: Vec<_> = (0..=data_groups).map(GroupId).map(Group::new).collect();
+        let to = FormatVersion::MAX;
+        let start = CatalogCommand::StartAtVersion { to };
+        groups[0].apply(clock.now(), &Proposal::bare(Command::Catalog(start)));
         Arc::new(Self {
             clock,
             groups: Mutex::new(groups),
@@ -328,6 +331,11 @@ impl Ledger for MemoryLedger {
         proposal: Proposal,
     ) -> BoxFuture<'_, Result<Outcome, Unavailable>> {
         Box::pin(async move { self.run(group, &proposal) })
+    }
+
+    /// This ledger carries deliveries between groups within each commit.
+    fn relayed(&self, _: GroupId, _: Relay) -> BoxFuture<'_, Result<(), Unavailable>> {
+        Box::pin(async { Ok(()) })
     }
 
     fn receive(

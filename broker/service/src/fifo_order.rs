@@ -1,0 +1,118 @@
+//! Keeps the order of FIFO queues across groups.
+//!
+//! A delivery to another group waits in an outbox, where a later event that takes another route
+//! could overtake it. So a request that delivers to a FIFO queue through an outbox succeeds only
+//! once the queue has the event. Other requests do not wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millrace_model::catalog::{Queue, Topic};
+use millrace_model::command::{Delivery, Elsewhere};
+use millrace_model::ledger::Relay;
+use millrace_model::subscription::DestinationRef;
+use millrace_model::{Command, GroupId, Name, QueueId, QueueKind, Topology};
+
+use crate::{Denied, Service};
+
+impl Service {
+    /// What the response to `command` in group `home` must wait for. Call it before the commit.
+    pub(crate) fn fifo_relay(&self, home: GroupId, command: &Command) -> Option<Relay> {
+        let find = |deliveries: &mut dyn Iterator<Item = &Vec<Delivery>>, elsewhere: &Elsewhere| {
+            let topology = self.whole();
+            if elsewhere.is_empty() && topology.placement.groups().all(|group| group == home) {
+                return None;
+            }
+            let queues = deliveries.flatten().map(|delivery| delivery.queue);
+            let addressed = queues.map(|id| (id, elsewhere.queue(id).unwrap_or(home)));
+            addressed_to(&topology, home, addressed)
+        };
+        macro_rules! planned {
+            ($command:expr, $event:ident => $plan:expr) => {
+                find(
+                    &mut $command.events.iter().map(|$event| &$plan.deliveries),
+                    &$command.elsewhere,
+                )
+            };
+        }
+        match command {
+            Command::Publish(it) => planned!(it, event => event),
+            Command::Conclude(it) => planned!(it, concluded => concluded.event),
+            Command::RedriveParked(it) => planned!(it, event => event),
+            Command::Advance(it) => planned!(it, event => event),
+            Command::Redo(it) => planned!(it, event => event),
+            Command::Redrive(it) => {
+                let addressed = it.to.zip(it.group).into_iter();
+                addressed_to(&self.whole(), home, addressed)
+            }
+            _ => None,
+        }
+    }
+
+    /// Waits for the deliveries of an earlier publish to `topic` that is now repeated. Its plan is
+    /// not known any more, so every FIFO queue that the topic leads to counts.
+    pub(crate) async fn await_repeated_publish(&self, topic: &Topic) -> Result<(), Denied> {
+        if self.ledger().data_groups().len() == 1 {
+            return Ok(());
+        }
+        let relay = {
+            let (topology, home) = (self.whole(), topic.group);
+            let queues = reachable(&topology, &topic.name.full(self.account()));
+            let has_stayed = |queue: &Queue| queue.moving.is_none() && queue.left.is_empty();
+            relay(home, queues.into_iter().map(|it| (it, has_stayed(it))))
+        };
+        if let Some(relay) = relay {
+            self.ledger().relayed(topic.group, relay).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The relay for deliveries, given as queues with the groups that they are addressed to.
+fn addressed_to(
+    topology: &Topology,
+    home: GroupId,
+    deliveries: impl Iterator<Item = (QueueId, GroupId)>,
+) -> Option<Relay> {
+    let addressed: BTreeMap<_, _> = deliveries.collect();
+    let queues = addressed.into_iter().filter_map(|(id, group)| {
+        let queue = topology.queue(id)?;
+        Some((queue, queue.moving.is_none() && queue.group == group))
+    });
+    relay(home, queues)
+}
+
+/// The relay for the FIFO queues among `queues`, each with whether it is reached directly.
+fn relay<'t>(home: GroupId, queues: impl Iterator<Item = (&'t Arc<Queue>, bool)>) -> Option<Relay> {
+    let (mut direct, mut forwarded) = (Vec::new(), Vec::new());
+    for (queue, is_direct) in queues {
+        if queue.settings.config.kind != QueueKind::Fifo {
+            continue;
+        }
+        if !is_direct {
+            forwarded.push(Arc::clone(queue));
+        } else if queue.group != home {
+            direct.push(Arc::clone(queue));
+        }
+    }
+    (direct.len() + forwarded.len() > 0).then_some(Relay::To { direct, forwarded })
+}
+
+/// The queues that the subscriptions of a topic lead to, also through other topics.
+fn reachable<'t>(topology: &'t Topology, topic: &Name) -> Vec<&'t Arc<Queue>> {
+    let (mut queues, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut next: Vec<_> = topology.topics.get(topic).into_iter().collect();
+    while let Some(route) = next.pop() {
+        let subscriptions = route.subscriptions.values();
+        for (_, to) in subscriptions.flat_map(|it| it.settings.config.to.iter()) {
+            match to {
+                DestinationRef::Queue(name) => queues.extend(topology.queues.get(name)),
+                DestinationRef::Topic(name) if seen.insert(name) => {
+                    next.extend(topology.topics.get(name));
+                }
+                DestinationRef::Topic(_) => {}
+            }
+        }
+    }
+    queues
+}
