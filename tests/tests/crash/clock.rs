@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Client, Cluster, Endpoint, Load, Setting};
+use millrace_tests::{Broker, Client, Cluster, Endpoint, Load, Setting, faketime};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -189,7 +189,7 @@ impl Clocks {
 
     fn variables(&self, node: u64) -> Vec<(String, String)> {
         let file = self.file(node).display().to_string();
-        let preload = library().display().to_string();
+        let preload = faketime::library().display().to_string();
         let variables = [
             ("LD_PRELOAD", preload.as_str()),
             ("FAKETIME_TIMESTAMP_FILE", &file),
@@ -204,20 +204,5 @@ impl Clocks {
 
 /// Variables with which a command takes it for so many seconds earlier.
 pub(crate) fn earlier(seconds: u64) -> Vec<(String, String)> {
-    let preload = library().display().to_string();
-    let variables = [
-        ("LD_PRELOAD", preload),
-        ("FAKETIME", format!("-{seconds}")),
-        ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
-    ];
-    let named = |(name, value): (&str, String)| (name.to_owned(), value);
-    variables.into_iter().map(named).collect()
-}
-
-fn library() -> PathBuf {
-    let name = "faketime/libfaketimeMT.so.1";
-    let folders = std::fs::read_dir("/usr/lib").expect("a folder");
-    let mut found = folders.flatten().map(|folder| folder.path().join(name));
-    let found = found.find(|path| path.is_file());
-    found.expect("libfaketime is installed (Debian: faketime)")
+    faketime::environment(&format!("-{seconds}"))
 }
