@@ -23,7 +23,11 @@ pub(super) fn write(
         Api::Cmq | Api::Tdmq => new(done, id),
     };
     let mut response = Response::new(body);
-    let media_type = HeaderValue::from_static("application/json; charset=utf-8");
+    let media_type = HeaderValue::from_static(match api {
+        Api::Old => "application/json; charset=utf-8",
+        // Tencent's SDK for Python looks for an error only if the type has no parameters.
+        Api::Cmq | Api::Tdmq => "application/json",
+    });
     response.headers_mut().insert(CONTENT_TYPE, media_type);
     Answer {
         action: action.map(|action| action.name),
