@@ -4,6 +4,7 @@ pub(crate) mod action;
 pub(crate) mod batch;
 pub(crate) mod call;
 pub(crate) mod fault;
+pub(crate) mod flag;
 pub(crate) mod form;
 pub(crate) mod identity;
 pub(crate) mod list;

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::call::{Call, seconds};
 use super::fault::{Fault, Kind};
 use super::parameters::Parameters;
+use crate::aws::flag;
 
 /// Prefix of the labels that keep settings of CMQ which the broker does not follow.
 const KEPT: &str = "qcs:";
@@ -132,11 +133,16 @@ fn set_transactions(config: &mut QueueConfig, given: &Parameters) -> Result<(), 
 /// Sets tags, and what is kept only to be shown again.
 ///
 /// # Errors
-/// 10350.
+/// 10350, or 10360.
 pub(super) fn set_labels(labels: &mut Labels, given: &Parameters) -> Result<(), Fault> {
     if let Some(trace) = given.text(TRACE) {
-        let is_on = trace.eq_ignore_ascii_case("true") || trace == "1";
-        match is_on {
+        let is_on = match trace {
+            "" | "0" => Some(false),
+            "1" => Some(true),
+            word => flag::parse(word),
+        };
+        let invalid = || given.fault(TRACE, &Kind::TYPE, "must be true or false");
+        match is_on.ok_or_else(invalid)? {
             true => labels.0.insert(label(TRACE), "true".to_owned()),
             false => labels.0.remove(&label(TRACE)),
         };

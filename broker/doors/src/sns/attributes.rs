@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::{delivery, fault, permissions};
 use crate::aws::call::{Call, RETRIES};
 use crate::aws::fault::Fault;
+use crate::aws::flag;
 use crate::aws::permissions::POLICY;
 
 /// Prefix of the labels that keep settings of SNS which the broker does not follow.
@@ -60,7 +61,20 @@ pub(super) fn label(name: &str) -> String {
 
 /// Whether the attribute is not set, and `value` is its default.
 pub(super) fn is_default(config: &TopicConfig, name: &str, value: &str) -> bool {
-    config.labels.get(&label(name)).is_none() && DEFAULTS.contains(&(name, value))
+    let is_off = name == RETRIES && flag::parse(value) == Some(false);
+    config.labels.get(&label(name)).is_none() && (is_off || DEFAULTS.contains(&(name, value)))
+}
+
+/// Parses a boolean attribute or parameter. An empty one is unset, and therefore false.
+///
+/// # Errors
+/// `InvalidParameter` for any other text than `true` and `false`.
+pub(super) fn optional_flag(name: &str, value: &str) -> Result<bool, Fault> {
+    if value.is_empty() {
+        return Ok(false);
+    }
+    let invalid = || fault::parameter(format!("{name} Reason: must be true or false"));
+    flag::parse(value).ok_or_else(invalid)
 }
 
 /// Sets the attributes of a new topic.
@@ -79,7 +93,7 @@ pub(super) fn set(
 /// Sets one attribute; an empty value takes it away.
 pub(super) fn set_one(config: &mut TopicConfig, name: &str, value: &str) -> Result<(), Fault> {
     if name == "ContentBasedDeduplication" {
-        let is_on = value.eq_ignore_ascii_case("true");
+        let is_on = optional_flag(name, value)?;
         if is_on && !config.key_required {
             let what = format!(
                 "{name} Reason: Content-based deduplication can only be set for FIFO topics"
@@ -103,9 +117,7 @@ pub(super) fn set_one(config: &mut TopicConfig, name: &str, value: &str) -> Resu
     let wrong = |why: &str| fault::parameter(format!("{name} Reason: {why}"));
     let value = match name {
         _ if value.is_empty() => None,
-        RETRIES if !["true", "false"].contains(&value) => {
-            return Err(wrong("must be true or false"));
-        }
+        RETRIES => Some(optional_flag(name, value)?.to_string()),
         "DeliveryPolicy" => Some(delivery::read_topic(value).map_err(|why| wrong(&why))?),
         SIZE => {
             let size = value.parse::<usize>().ok();

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::endpoint::{self, Question};
-use super::{fault, settings, subscriptions};
+use super::{attributes, fault, settings, subscriptions};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
@@ -29,9 +29,8 @@ pub(super) async fn confirm(call: &Call) -> Result<Output, Fault> {
     let name = endpoint::confirmed(call, topic, token)?;
     let topic = Name::new(topic).map_err(|_| fault::parameter("Topic"))?;
     let is_signed = call.principal.who != Who::Nobody;
-    let guards = request
-        .authenticate_on_unsubscribe
-        .eq_ignore_ascii_case("true");
+    let guards = &request.authenticate_on_unsubscribe;
+    let guards = attributes::optional_flag("AuthenticateOnUnsubscribe", guards)?;
     let arn = call.subscription_arn(topic.as_str(), name.as_str());
     let names = (topic, name);
     let confirmed = subscriptions::edit(call, Principal::BROKER, &names, |_, config| {

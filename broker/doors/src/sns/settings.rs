@@ -11,6 +11,7 @@ use super::attributes::label;
 use super::{delivery, endpoint, fault, filter, redrive};
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
+use crate::aws::flag;
 
 /// The attribute that says whether messages are delivered as they are.
 const RAW: &str = "RawMessageDelivery";
@@ -176,9 +177,7 @@ fn filter_of(
 }
 
 fn flag(value: &str) -> Result<bool, String> {
-    let small = value.to_ascii_lowercase();
-    let flag = small.parse();
-    flag.map_err(|_| format!("Invalid value [{value}]. Must be true or false."))
+    flag::parse(value).ok_or_else(|| format!("Invalid value [{value}]. Must be true or false."))
 }
 
 /// Notes that only a signed request may end the subscription.

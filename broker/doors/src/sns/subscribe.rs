@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
 
+use super::attributes::optional_flag;
 use super::endpoint::{self, Question};
 use super::settings::{self, By, QUEUES};
 use super::topics::absent;
@@ -43,6 +44,7 @@ struct Request {
 /// `Subscribe`. Whoever subscribes an endpoint again gets the subscription that is there.
 pub(super) async fn subscribe(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
+    let wants_arn = optional_flag("ReturnSubscriptionArn", &request.return_subscription_arn)?;
     let topic = call.topic_of("TopicArn", request.topic_arn.as_deref())?;
     let topic = call.service().topic(call.principal, topic).await?;
     let protocol = request.protocol.as_str();
@@ -64,7 +66,6 @@ pub(super) async fn subscribe(call: &Call) -> Result<Output, Fault> {
             return Err(fault::parameter(what));
         }
     };
-    let wants_arn = request.return_subscription_arn.eq_ignore_ascii_case("true");
     let arn = match subscription.settings.config.is_pending() && !wants_arn {
         true => "pending confirmation".to_owned(),
         false => call.subscription_arn(topic.name.as_str(), subscription.name.as_str()),

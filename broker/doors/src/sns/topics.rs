@@ -55,7 +55,7 @@ pub(super) fn absent() -> Precondition {
 pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let is_fifo = request.attributes.get("FifoTopic");
-    let is_fifo = is_fifo.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    let is_fifo = attributes::optional_flag("FifoTopic", is_fifo.map_or("", String::as_str))?;
     let name = topic_name(&request.name, is_fifo)?;
     let mut config = TopicConfig {
         key_required: is_fifo,

@@ -9,6 +9,7 @@ use millrace_model::{QueueConfig, QueueKind, Timestamp};
 use super::{permissions, policy};
 use crate::aws::call::{Call, RETRIES};
 use crate::aws::fault::{Fault, Kind};
+use crate::aws::flag;
 use crate::aws::permissions::POLICY;
 use crate::aws::tags::{TAGS_MAX, is_reserved};
 
@@ -92,14 +93,23 @@ pub(super) fn set(
     attributes: &Attributes,
 ) -> Result<(), Fault> {
     // The kind comes first: it decides which other attributes are allowed.
-    let is_fifo = attributes.get("FifoQueue").map(|value| value == "true");
-    if is_fifo == Some(true) {
+    if fifo_flag(attributes)? == Some(true) {
         config.kind = QueueKind::Fifo;
     }
     for (name, value) in attributes {
         set_one(call, config, (name.trim(), value.trim()))?;
     }
     check_encryption(config, attributes)
+}
+
+/// The value of `FifoQueue`, if it is given.
+///
+/// # Errors
+/// `InvalidAttributeValue`.
+pub(super) fn fifo_flag(attributes: &Attributes) -> Result<Option<bool>, Fault> {
+    let mut all = attributes.iter();
+    let given = all.find(|(name, _)| name.trim() == "FifoQueue");
+    given.map(|(_, it)| boolean(("FifoQueue", it))).transpose()
 }
 
 /// Checks that a queue has one kind of encryption. A key takes the place of the other kind.
@@ -124,11 +134,11 @@ fn check_encryption(config: &mut QueueConfig, attributes: &Attributes) -> Result
 /// # Errors
 /// `InvalidAttributeName`, or `InvalidAttributeValue`.
 pub(super) fn check_kind(config: &QueueConfig, attributes: &Attributes) -> Result<(), Fault> {
-    match attributes.get("FifoQueue").map(String::as_str) {
+    match fifo_flag(attributes)? {
         None => Ok(()),
         Some(_) if config.kind != QueueKind::Fifo => Err(unknown("FifoQueue")),
-        Some("true") => Ok(()),
-        Some(_) => {
+        Some(true) => Ok(()),
+        Some(false) => {
             let message = "Invalid value for the parameter FifoQueue. Reason: Modifying queue type \
                            is not supported.";
             Err(Fault::new(&Kind::ATTRIBUTE_VALUE, message))
@@ -141,7 +151,11 @@ fn set_one(call: &Call, config: &mut QueueConfig, given: (&str, &str)) -> Result
     let is_fifo = config.kind == QueueKind::Fifo;
     match name {
         LIMIT | SCOPE => check_order(given, is_fifo)?,
-        RETRIES if !["true", "false"].contains(&value) => return Err(wrong_value(name)),
+        SSE if value.is_empty() => {}
+        RETRIES | SSE => {
+            set_kept_flag(config, name, boolean(given)?);
+            return Ok(());
+        }
         KMS_SECONDS if !value.is_empty() => drop(number::<u64>(given, 60, 86_400)?),
         _ => {}
     }
@@ -170,8 +184,8 @@ fn set_one(call: &Call, config: &mut QueueConfig, given: (&str, &str)) -> Result
         }
         "RedrivePolicy" => policy::set_redrive(call, config, value)?,
         "RedriveAllowPolicy" => policy::set_allow(call, config, value)?,
-        "ContentBasedDeduplication" if is_fifo || value != "true" => {
-            config.content_deduplication = value == "true";
+        "ContentBasedDeduplication" if is_fifo || !boolean(given)? => {
+            config.content_deduplication = boolean(given)?;
         }
         SCOPE => config.deduplication_by_key = value == BY_GROUP,
         // `set` has handled `FifoQueue` already. The policy is not part of the configuration:
@@ -180,6 +194,23 @@ fn set_one(call: &Call, config: &mut QueueConfig, given: (&str, &str)) -> Result
         name => return Err(unknown(name)),
     }
     Ok(())
+}
+
+/// A boolean attribute that is kept in a label. Stored labels may have any spelling.
+fn kept_flag(config: &QueueConfig, name: &str) -> bool {
+    config.labels.get(&label(name)).and_then(flag::parse) == Some(true)
+}
+
+/// Leaves a label with the same meaning untouched, so a repeated `CreateQueue` sees no difference.
+fn set_kept_flag(config: &mut QueueConfig, name: &str, is_on: bool) {
+    if kept_flag(config, name) == is_on {
+        return;
+    }
+    if is_on {
+        config.labels.0.insert(label(name), "true".to_owned());
+    } else {
+        config.labels.0.remove(&label(name));
+    }
 }
 
 /// Checks a setting that FIFO queues alone have.
@@ -201,6 +232,10 @@ fn check_order((name, value): (&str, &str), is_fifo: bool) -> Result<(), Fault> 
 fn wrong_value(name: &str) -> Fault {
     let message = format!("Invalid value for the parameter {name}.");
     Fault::new(&Kind::ATTRIBUTE_VALUE, message)
+}
+
+fn boolean((name, value): (&str, &str)) -> Result<bool, Fault> {
+    flag::parse(value).ok_or_else(|| wrong_value(name))
 }
 
 fn number<N: TryFrom<u64>>((name, value): (&str, &str), least: u64, most: u64) -> Result<N, Fault> {
@@ -280,7 +315,7 @@ pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Vec<(S
         ),
         ("RedriveAllowPolicy", policy::allow(call, config)),
         ("RedrivePolicy", policy::redrive(call, config)),
-        (SSE, Some(or(SSE, "false"))),
+        (SSE, Some(kept_flag(config, SSE).to_string())),
         (
             "VisibilityTimeout",
             Some(config.visibility_seconds.to_string()),

@@ -109,9 +109,7 @@ async fn set_policy(
 
 /// The name of a new queue.
 fn queue_name(name: &str, attributes: &Attributes) -> Result<Name, Fault> {
-    let is_fifo = attributes
-        .get("FifoQueue")
-        .is_some_and(|value| value == "true");
+    let is_fifo = attributes::fifo_flag(attributes)? == Some(true);
     let letters = name.strip_suffix(FIFO);
     if is_fifo && letters.is_none() {
         let message = "Queue name must end in .fifo for FIFO queues";
