@@ -14,6 +14,8 @@ use crate::id::QueueId;
 /// As text it is base64url of 24 bytes: queue, sequence, receive count and nonce, big-endian. The
 /// nonce is random, so the receipt of a lease cannot be made up from the others' parts. But a
 /// receipt is not signed, and late acks and extends ignore the nonce: no field can be trusted.
+///
+/// [`Receipt::to_hex`] is a second text form of the same bytes. Parsing accepts both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Receipt {
     /// The queue.
@@ -34,6 +36,34 @@ pub struct BadReceipt;
 /// Bytes of a receipt before they become text.
 const BYTES: usize = 24;
 
+impl Receipt {
+    /// The receipt as 48 hex digits, for clients that cannot handle the `-` of base64url. Nodes
+    /// accept this form from [`Feature::HexReceipts`](crate::version::Feature::HexReceipts) on.
+    #[must_use]
+    pub fn to_hex(self) -> String {
+        let (queue, sequence) = (self.queue.0, self.sequence);
+        let (count, nonce) = (self.receive_count, self.nonce);
+        format!("{queue:08x}{sequence:016x}{count:08x}{nonce:016x}")
+    }
+
+    /// `text` has 48 bytes.
+    fn from_hex(text: &str) -> Option<Self> {
+        // `from_str_radix` would accept a sign, and slicing needs ASCII.
+        if !text
+            .bytes()
+            .all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+        {
+            return None;
+        }
+        Some(Self {
+            queue: QueueId(u32::from_str_radix(&text[..8], 16).ok()?),
+            sequence: u64::from_str_radix(&text[8..24], 16).ok()?,
+            receive_count: u32::from_str_radix(&text[24..32], 16).ok()?,
+            nonce: u64::from_str_radix(&text[32..], 16).ok()?,
+        })
+    }
+}
+
 impl fmt::Display for Receipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut bytes = [0; BYTES];
@@ -53,6 +83,9 @@ impl FromStr for Receipt {
     type Err = BadReceipt;
 
     fn from_str(text: &str) -> Result<Self, BadReceipt> {
+        if text.len() == 2 * BYTES {
+            return Self::from_hex(text).ok_or(BadReceipt);
+        }
         let mut bytes = [0; BYTES];
         let length = URL_SAFE_NO_PAD
             .decode_slice(text, &mut bytes)
@@ -84,12 +117,15 @@ mod tests {
             nonce: 0x0123_4567_89ab_cdef,
         };
         assert_eq!(receipt.to_string().parse(), Ok(receipt));
+        assert_eq!(receipt.to_hex().parse(), Ok(receipt));
         for bad in [
             "",
             "AAAA",
             "ä",
             &"A".repeat(33),
             &"=".repeat(32),
+            &"ä".repeat(24),
+            &format!("+{}", "0".repeat(47)),
             &"A".repeat(10_000),
         ] {
             assert_eq!(bad.parse::<Receipt>(), Err(BadReceipt), "{bad:?}");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
-use millrace_model::{Account, Ledger, Revision, Router, Topology, Watch, limit};
+use millrace_model::{Account, FormatVersion, Ledger, Revision, Router, Topology, Watch, limit};
 use prometheus_client::registry::Registry;
 use tokio::sync::{Semaphore, watch};
 
@@ -252,6 +252,12 @@ impl Service {
     /// The catalog of all accounts, as this node has it: who asks is looked up there.
     pub(crate) fn whole(&self) -> Arc<Topology> {
         self.handle.parts.ledger.topology()
+    }
+
+    /// The format version of the cluster, which tells the features that every node understands.
+    #[must_use]
+    pub fn format(&self) -> FormatVersion {
+        self.whole().version
     }
 
     /// Makes requests that wait answer at once, now and from now on. Called when the node stops.

@@ -12,15 +12,25 @@ use std::fmt::Write as _;
 use millrace_gateway::rfc3339;
 use millrace_model::event::Attribute as Extension;
 use millrace_model::event::message::{ATTRIBUTES, MESSAGE};
-use millrace_model::{Event, Timestamp};
+use millrace_model::{Data, Event, Feature, FormatVersion, Timestamp};
 
 pub(crate) use attribute::{Attribute, Attributes};
 pub(crate) use digest::{hex, md5, of_attributes};
 pub(crate) use millrace_model::event::message::data;
 
 /// An event around a message, which comes from `source` at `now`.
-pub(crate) fn event(id: String, source: String, now: Timestamp, body: String) -> Event {
-    let (data, content_type) = data(body);
+pub(crate) fn event(
+    format: FormatVersion,
+    id: String,
+    source: String,
+    now: Timestamp,
+    body: String,
+) -> Event {
+    let (mut data, mut content_type) = data(body);
+    // A node that reads only format 1 would deliver such JSON without its white space.
+    if data.is_padded_json() && !format.has(Feature::PaddedJson) {
+        (data, content_type) = (Data::Text(data.bytes()), "text/plain");
+    }
     Event {
         id,
         source,
@@ -80,14 +90,14 @@ pub(crate) fn is_xml(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use millrace_model::Data;
     use proptest::prelude::*;
 
     use super::*;
 
     fn sent(body: &str, attributes: Attributes) -> Event {
         let now = Timestamp(1_763_000_000_123);
-        let mut event = event("1".to_owned(), "/queues/q".to_owned(), now, body.to_owned());
+        let (id, source) = ("1".to_owned(), "/queues/q".to_owned());
+        let mut event = event(FormatVersion::MAX, id, source, now, body.to_owned());
         put(&mut event, attributes);
         assert_eq!(event.problems(), []);
         Event::from_json(event.stored()).expect("what is stored can be read")
@@ -95,9 +105,12 @@ mod tests {
 
     #[test]
     fn json_bodies_are_json_data_and_all_others_text() {
-        assert!(matches!(data("{\"a\": 1}".to_owned()).0, Data::Json(_)));
-        assert!(matches!(data("[1,2]".to_owned()).0, Data::Json(_)));
-        for text in ["", "1", "null", "\"a\"", " {}", "{} ", "{a}", "[1,]", "{]"] {
+        for text in ["{\"a\": 1}", "[1,2]", " {}", "{}\r\n", "\t[]\n"] {
+            assert!(matches!(data(text.to_owned()).0, Data::Json(_)), "{text:?}");
+        }
+        for text in [
+            "", "1", "null", "\"a\"", " ", "{}\u{c}", "{a}", "[1,]", "{]",
+        ] {
             assert!(matches!(data(text.to_owned()).0, Data::Text(_)), "{text:?}");
         }
         let deep = format!("{}{}", "[".repeat(1_000), "]".repeat(1_000));
@@ -171,7 +184,7 @@ mod tests {
     proptest! {
         #[test]
         fn messages_come_back_as_they_were(
-            body in prop_oneof!["\\PC{0,40}", "\\{\"a\": ?[0-9]{1,3}\\}", "[{}\\[\\]\"\\\\a1:,\n\r]{0,12}"],
+            body in prop_oneof!["\\PC{0,40}", "[ \t\r\n]{0,2}\\{\"a\": ?[0-9]{1,3}\\}[ \t\r\n]{0,2}", "[{}\\[\\]\"\\\\a1:,\n\r]{0,12}"],
             attributes in proptest::collection::btree_map("[A-Za-z0-9_.-]{1,12}", attribute(), 0..5),
         ) {
             let event = sent(&body, attributes.clone());

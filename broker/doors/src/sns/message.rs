@@ -137,7 +137,7 @@ impl Message {
             _ => None,
         };
         let source = ["/topics/", topic.name.as_str()].concat();
-        let mut event = message::event(id, source, now, text);
+        let mut event = message::event(service.format(), id, source, now, text);
         event.subject = self.subject;
         for (name, value) in [
             (TEXTS, texts),

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use millrace_model::event::message::{IGNORED_ID, SEQUENCE};
 use millrace_model::ledger::Message as Leased;
-use millrace_model::{Event, QueueId, QueueKind};
+use millrace_model::{Event, Feature, QueueId, QueueKind, Receipt};
 use millrace_service::{Attempt, ReceiveRequest, Received};
 use serde::{Deserialize, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
@@ -88,6 +88,16 @@ pub(crate) fn message_id(queue: QueueId, sequence: u64) -> String {
     uuid::Builder::from_custom_bytes(bytes)
         .into_uuid()
         .to_string()
+}
+
+/// AWS's extended clients cut a handle at its last hyphen, so handles are hex. While nodes that
+/// read only base64url may be members, any of them could get the delete: handles keep that form.
+fn receipt_handle(call: &Call, receipt: Receipt) -> String {
+    if call.service().format().has(Feature::HexReceipts) {
+        receipt.to_hex()
+    } else {
+        receipt.to_string()
+    }
 }
 
 /// `ReceiveMessage`.
@@ -197,7 +207,7 @@ impl Wanted {
         };
         Message {
             message_id: message_id(queue, sequence),
-            receipt_handle: receipt.to_string(),
+            receipt_handle: receipt_handle(call, receipt),
             body_digest: digest,
             attributes: self.system(call, leased, &event, &body),
             body,

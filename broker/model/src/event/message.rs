@@ -79,11 +79,12 @@ pub fn is_own(extension: &str) -> bool {
 }
 
 /// Converts the text of a message to data and its media type. A JSON object or array is JSON, so
-/// that filters, schemas and plugins see into it.
+/// that filters, schemas and plugins see into it. White space around the value stays in the data.
 #[must_use]
 pub fn data(text: String) -> (Data, &'static str) {
+    let value = text.as_bytes().trim_ascii();
     let is_bracketed = matches!(
-        (text.as_bytes().first(), text.as_bytes().last()),
+        (value.first(), value.last()),
         (Some(b'{'), Some(b'}')) | (Some(b'['), Some(b']'))
     );
     let is_json = is_bracketed

@@ -22,6 +22,10 @@ const PARTITION_KEY: &str = "partitionkey";
 const PRIORITY: &str = "priority";
 const EXPIRY_TIME: &str = "expirytime";
 
+/// Precedes JSON data in the stored form if the white space around the value belongs to the data,
+/// as the final newline of a message body does. To other JSON readers the tab means nothing.
+const PADDED_DATA: &str = ",\"data\"\t:";
+
 /// A CloudEvent as the broker works with it: attributes parsed, data kept as it came.
 #[derive(Clone, Debug, Default)]
 pub struct Event {
@@ -80,7 +84,7 @@ pub enum Data {
     /// No data.
     #[default]
     None,
-    /// Well-formed JSON text (checked), as it came.
+    /// Well-formed JSON text (checked), as it came. It may have white space around the value.
     Json(Bytes),
     /// Text (UTF-8, checked) of another media type, unescaped.
     Text(Bytes),
@@ -96,6 +100,12 @@ impl Data {
             Self::None => Bytes::new(),
             Self::Json(bytes) | Self::Text(bytes) | Self::Binary(bytes) => bytes.clone(),
         }
+    }
+
+    /// Whether this is JSON with white space around its value.
+    #[must_use]
+    pub fn is_padded_json(&self) -> bool {
+        matches!(self, Self::Json(json) if json.trim_ascii().len() < json.len())
     }
 }
 
@@ -248,7 +258,11 @@ impl Data {
             // The data was validated when it was read. Parsing it again, as a `RawValue` would,
             // took a tenth of the time of writing an event.
             Self::Json(json) => {
-                put_name(text, "data");
+                if self.is_padded_json() {
+                    text.extend_from_slice(PADDED_DATA.as_bytes());
+                } else {
+                    put_name(text, "data");
+                }
                 text.extend_from_slice(json);
             }
             Self::Text(bytes) => {

@@ -10,7 +10,7 @@ use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Vis
 use serde_json::value::RawValue;
 
 use crate::event::check::{duplicate, invalid, missing, pointer, too_many};
-use crate::event::{Attribute, Data, Event, media_type};
+use crate::event::{Attribute, Data, Event, PADDED_DATA, media_type};
 use crate::limit;
 use crate::problem::Problem;
 
@@ -258,7 +258,7 @@ impl<'a> Draft<'a> {
                 "an event has data or data_base64, not both",
             )),
             (Some(raw), None) if raw.starts_with('"') && self.is_text() => read_text(raw, text),
-            (Some(raw), None) => Ok(Data::Json(text.slice_ref(raw.as_bytes()))),
+            (Some(raw), None) => Ok(Data::Json(json_with_padding(raw, text))),
             (None, None) => Ok(Data::None),
         }
     }
@@ -268,6 +268,19 @@ impl<'a> Draft<'a> {
         let content_type = self.event.content_type.as_deref();
         content_type.is_some_and(|content_type| !media_type::is_json(content_type))
     }
+}
+
+/// The JSON value `raw`, which is a slice of `text`, with the white space around it if
+/// [`PADDED_DATA`] precedes it.
+fn json_with_padding(raw: &str, text: &Bytes) -> Bytes {
+    let start = raw.as_ptr().addr() - text.as_ptr().addr();
+    let end = start + raw.len();
+    let before = text[..start].trim_ascii_end();
+    if !before.ends_with(PADDED_DATA.as_bytes()) {
+        return text.slice(start..end);
+    }
+    let after = text[end..].trim_ascii_start();
+    text.slice(before.len()..text.len() - after.len())
 }
 
 fn read_base64(encoded: &str) -> Result<Data, Problem> {
