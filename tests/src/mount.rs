@@ -57,6 +57,19 @@ impl LoopDisk {
     /// When that fails: the test needs root, loop devices and mkfs.ext4.
     #[must_use]
     pub fn make(mebibytes: u32) -> Self {
+        Self::formatted(Command::new("mkfs.ext4").args(["-q", "-F"]), mebibytes)
+    }
+
+    /// As [`LoopDisk::make`], with btrfs. Its power cannot be cut.
+    ///
+    /// # Panics
+    /// When that fails: the test needs root, loop devices and mkfs.btrfs.
+    #[must_use]
+    pub fn make_btrfs(mebibytes: u32) -> Self {
+        Self::formatted(Command::new("mkfs.btrfs").arg("-q"), mebibytes)
+    }
+
+    fn formatted(mkfs: &mut Command, mebibytes: u32) -> Self {
         let folder = TempDir::new().expect("a temporary folder");
         let mut disk = Self {
             folder,
@@ -67,9 +80,7 @@ impl LoopDisk {
         run(Command::new("truncate")
             .args(["-s", &size])
             .arg(disk.image()));
-        run(Command::new("mkfs.ext4")
-            .args(["-q", "-F"])
-            .arg(disk.image()));
+        run(mkfs.arg(disk.image()));
         disk.mount();
         disk
     }

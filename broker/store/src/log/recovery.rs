@@ -78,6 +78,12 @@ pub(crate) fn lock(dir: &Path) -> Result<Lock, LogError> {
 
 /// Opens or creates the log in `dir`, which is locked.
 pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<Opened, LogError> {
+    // Receives and acks go on when the disk is full only if overwriting a segment needs no space.
+    if disk::is_copy_on_write(dir)
+        && let Err(error) = disk::disable_copy_on_write(dir)
+    {
+        tracing::warn!(dir = %dir.display(), %error, "cannot disable copy-on-write for the log");
+    }
     let files = Files::find(dir, options)?;
     let (watermark, mark, is_new) = match Watermark::open(dir)? {
         Some((watermark, mark)) => {

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::disk;
 use crate::fault::IoFault;
+use crate::log::LogError;
 use crate::log::segment::make_zeroed;
 use crate::log::shared::Shared;
 use crate::log::state::State;
@@ -82,6 +83,44 @@ impl Shared {
         let size = self.spare_bytes(state);
         let ready = state.free.iter().filter(|spare| spare.size == size);
         ready.count() < self.spares_wanted(state)
+    }
+
+    /// Called by the writer before it retries a write that failed for lack of space. That happens
+    /// only where overwriting needs new blocks, so a spare reserves nothing there: removing it lets
+    /// the writer use its blocks. Without a spare, waits for somebody else to free space.
+    ///
+    /// # Errors
+    /// The log is closing.
+    pub(crate) fn make_space(&self, fault: &IoFault) -> Result<(), LogError> {
+        let mut state = self.lock();
+        if let Some(Spare { path, .. }) = state.take_smallest(0) {
+            state.starved = true;
+            self.tell_full(&state);
+            let free = state.free.len() as u64;
+            self.metrics.segments_free.store(free, Relaxed);
+            drop(state);
+            tracing::warn!(%fault, "the disk is full; the log frees a spare segment");
+            if let Err(error) = disk::remove_file(&path) {
+                tracing::warn!(path = %path.display(), %error, "a spare segment cannot be removed");
+            }
+            self.spares.notify_all();
+            return Ok(());
+        }
+        drop(state);
+        tracing::warn!(%fault, "the disk is full; the log waits");
+        let mut state = self.lock();
+        state.stuck = true;
+        self.tell_full(&state);
+        let waited = self.work.wait_timeout(state, self.options.full_retry);
+        state = waited
+            .expect("a panic under the log's lock is a bug, and nothing may be written after it")
+            .0;
+        state.stuck = false;
+        self.tell_full(&state);
+        if state.closing {
+            return Err(LogError::Closed);
+        }
+        Ok(())
     }
 
     /// How many spares are to stand ready.

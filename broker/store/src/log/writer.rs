@@ -253,7 +253,7 @@ impl Writer {
             match self.at.tail.write() {
                 Ok(written) => break written,
                 // Only on a file system that does not overwrite in place.
-                Err(fault) if fault.is_full() => self.wait_for_disk(&fault)?,
+                Err(fault) if fault.is_full() => self.shared.make_space(&fault)?,
                 Err(fault) => return Err(fault.into()),
             }
         };
@@ -266,27 +266,6 @@ impl Writer {
             .bytes_written
             .fetch_add(u64::from(bytes), Relaxed);
         Ok(())
-    }
-
-    fn wait_for_disk(&self, fault: &IoFault) -> Result<(), LogError> {
-        tracing::warn!(%fault, "the disk is full; the log waits");
-        let mut state = self.shared.lock();
-        state.stuck = true;
-        self.shared.tell_full(&state);
-        let waited = self
-            .shared
-            .work
-            .wait_timeout(state, self.shared.options.full_retry);
-        state = waited
-            .expect("a panic under the log's lock is a bug, and nothing may be written after it")
-            .0;
-        state.stuck = false;
-        self.shared.tell_full(&state);
-        if state.closing {
-            Err(LogError::Closed)
-        } else {
-            Ok(())
-        }
     }
 
     fn sync(&mut self) -> Result<(), LogError> {
@@ -449,13 +428,16 @@ impl Writer {
     }
 
     fn give_back(&self, live: &Live) -> Result<(), LogError> {
-        let mut state = self.shared.lock();
         let path = &live.file.path;
+        let is_copy_on_write = disk::is_copy_on_write(path);
+        let mut state = self.shared.lock();
         let (wanted, size) = (
             state.free.len() < self.shared.options.free_segments_max,
             live.file.size,
         );
-        if wanted && size == self.shared.spare_bytes(&state) {
+        // A new spare is overwritten in place, so it replaces this file while there is space.
+        let is_replaced = is_copy_on_write && !state.starved;
+        if wanted && !is_replaced && size == self.shared.spare_bytes(&state) {
             let free = self
                 .shared
                 .dir

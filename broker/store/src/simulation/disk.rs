@@ -290,6 +290,16 @@ pub fn exists(path: &Path) -> bool {
     disk.image.names.contains_key(path) || disk.image.folders.contains(path)
 }
 
+/// The simulated disk overwrites in place.
+pub(crate) fn is_copy_on_write(_: &Path) -> bool {
+    false
+}
+
+/// The simulated disk has no file attributes.
+pub(crate) fn disable_copy_on_write(_: &Path) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// As [`File::read_at`]: all is at hand.
 pub(crate) fn read_cached(file: &File, buffer: &mut [u8], at: u64) -> io::Result<usize> {
     file.read_at(buffer, at)
