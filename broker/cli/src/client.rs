@@ -3,6 +3,7 @@
 mod answer;
 mod download;
 mod endpoint;
+mod hints;
 mod payload;
 #[cfg(test)]
 pub(crate) mod scripted;
@@ -24,9 +25,11 @@ use tokio::time::timeout;
 pub use answer::Answer;
 pub use download::Download;
 pub use endpoint::Endpoint;
+pub(crate) use hints::Hints;
 pub use payload::Payload;
 
 use crate::failure::{Problem, Usage};
+use crate::output::Verbatim;
 
 /// The timeout for opening a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
@@ -47,6 +50,8 @@ pub struct Client {
     /// The account to work in, if that is not the client's own.
     account: Option<String>,
     connection: Option<SendRequest<Payload>>,
+    /// Writes commands that reach the same broker as this client.
+    pub(crate) hints: Hints,
 }
 
 impl Client {
@@ -132,6 +137,7 @@ impl Client {
             authorization: None,
             account: None,
             connection: None,
+            hints: Hints::default(),
         })
     }
 
@@ -163,6 +169,18 @@ impl Client {
     pub async fn get_text(&mut self, endpoint: Endpoint) -> Result<String> {
         let answer = self.send(Method::GET, endpoint, &[], Payload::empty());
         Ok(String::from_utf8_lossy(&answer.await?.body).into_owned())
+    }
+
+    /// As [`Client::get`], for a response that contains event data.
+    pub(crate) async fn get_events(&mut self, endpoint: Endpoint) -> Result<Verbatim> {
+        let response = self.send(Method::GET, endpoint, &[], Payload::empty());
+        response.await?.verbatim()
+    }
+
+    /// `POST` of JSON, for a response that contains event data.
+    pub(crate) async fn post_for_events(&mut self, to: Endpoint, body: &Value) -> Result<Verbatim> {
+        let response = self.send(Method::POST, to, &JSON, Payload::json(body));
+        response.await?.verbatim()
     }
 
     /// `POST` of JSON, and the JSON that comes back.

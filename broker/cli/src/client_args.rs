@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use clap::Args;
 
-use crate::client::Client;
+use crate::client::{Client, Hints};
 use crate::failure::Usage;
 use crate::output::{Output, OutputForm};
 use crate::profile::{self, Profile, Profiles};
@@ -101,7 +101,28 @@ impl ClientArgs {
     /// # Errors
     /// When the URL is not that of a broker, or the profile cannot be used.
     pub fn open(&self) -> Result<(Client, Output)> {
-        Ok((self.over(self.saved()?)?.client()?, self.output()))
+        let mut client = self.over(self.saved()?)?.client()?;
+        client.hints = self.hints();
+        Ok((client, self.output()))
+    }
+
+    /// The connection flags that a later command in the same shell does not get from its
+    /// environment.
+    fn hints(&self) -> Hints {
+        let path = |file: &Option<PathBuf>| file.as_ref().map(|it| it.display().to_string());
+        let inherited = [
+            ("--server", "MILLRACE_SERVER", self.server.clone()),
+            ("--profile", "MILLRACE_PROFILE", self.profile.clone()),
+            ("--ca", "MILLRACE_CA", path(&self.ca)),
+            ("--cert", "MILLRACE_CERT", path(&self.cert)),
+            ("--account", "MILLRACE_ACCOUNT", self.account.clone()),
+        ];
+        let flags = inherited.into_iter().filter_map(|(flag, variable, value)| {
+            let value = value.filter(|it| std::env::var(variable).as_ref() != Ok(it))?;
+            Some((flag, value))
+        });
+        let token_file = path(&self.token_file).map(|file| ("--token-file", file));
+        Hints(flags.chain(token_file).collect())
     }
 
     /// A client of another node of the same cluster, with the same credentials.

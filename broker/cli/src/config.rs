@@ -103,8 +103,7 @@ async fn run(verb: ConfigVerb) -> Result<()> {
     match verb {
         ConfigVerb::Export { client } => {
             let (mut client, _) = client.open()?;
-            let text = serde_json::to_string_pretty(&all(&mut client).await?)?;
-            output::write(format!("{text}\n").as_bytes())
+            output::write_json(&all(&mut client).await?)
         }
         ConfigVerb::Apply {
             client,

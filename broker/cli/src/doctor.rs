@@ -70,6 +70,9 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
     }
     let firing = alarms::look(&mut nodes[0], &findings).await;
     findings.extend(firing);
+    for finding in &mut findings {
+        finding.fix = nodes[0].hints.complete(&finding.fix);
+    }
     tell(out, findings)
 }
 

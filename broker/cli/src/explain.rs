@@ -32,10 +32,13 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
         _ => find(&mut client, &args.topic, &args.event).await?,
     };
     let endpoint = Endpoint::of(["v1", "topics", &args.topic, "events", &sequence.to_string()]);
-    let answer = client.get(endpoint.query("explain", Some(true))).await?;
+    let response = client
+        .get_events(endpoint.query("explain", Some(true)))
+        .await?;
     if out.is_json() {
-        return out.object(&answer);
+        return out.event_object(&response);
     }
+    let answer = response.view();
     let (id, at) = (&answer["event"]["id"], &answer["accepted_at"]);
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let (id, at, topic) = (text(id), text(at), &args.topic);
@@ -49,7 +52,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
         .filter_map(|one| one["log"].as_array())
         .flatten();
     let text: String = lines.map(|line| log_line::told(line) + "\n").collect();
-    output::write(output::harmless(&text).as_bytes())
+    output::write(text.as_bytes())
 }
 
 /// The sequence of the newest event with an id. The search is limited in each request; `next` says
@@ -61,7 +64,7 @@ async fn find(client: &mut Client, topic: &str, id: &str) -> Result<u64> {
             .query("id", Some(id))
             .query("limit", Some(1))
             .query("after", after.as_ref());
-        let answer = client.get(endpoint).await?;
+        let answer = client.get_events(endpoint).await?.view();
         if let Some(sequence) = answer["items"][0]["sequence"].as_u64() {
             return Ok(sequence);
         }

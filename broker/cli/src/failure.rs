@@ -99,7 +99,9 @@ impl std::error::Error for Problem {}
 
 impl std::fmt::Display for Problem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", self.detail)?;
+        // Details quote users' text, whose lines must not pass for messages of their own.
+        let indented = |text: &str| text.replace('\n', "\n  ");
+        write!(f, "{}", indented(&self.detail))?;
         match (self.code.as_str(), self.status) {
             ("", status) => write!(f, " (status {status})")?,
             // No answer of a broker: the command itself found it.
@@ -107,11 +109,11 @@ impl std::fmt::Display for Problem {
             (code, status) => write!(f, " ({code}, status {status})")?,
         }
         if let Some(pointer) = &self.pointer {
-            write!(f, "\n  at {pointer}")?;
+            write!(f, "\n  at {}", output::one_line(pointer))?;
         }
         for cause in self.errors.iter().filter(|it| it.detail != self.detail) {
-            let pointer = cause.pointer.as_deref().unwrap_or("");
-            write!(f, "\n  {pointer}: {}", cause.detail)?;
+            let pointer = output::one_line(cause.pointer.as_deref().unwrap_or(""));
+            write!(f, "\n  {pointer}: {}", indented(&cause.detail))?;
         }
         match self.advice {
             Some(advice) => write!(f, "\n  {advice}"),
@@ -142,10 +144,7 @@ pub fn report(error: &anyhow::Error, fix: fn(&str) -> Option<&'static str>) -> E
     if is_closed_pipe(error) {
         return ExitCode::SUCCESS;
     }
-    output::tell(&format!(
-        "millrace: {}",
-        output::harmless(&format!("{error:#}"))
-    ));
+    output::tell(&format!("millrace: {error:#}"));
     let problem = error.downcast_ref::<Problem>();
     let problem = problem.filter(|problem| problem.advice.is_none());
     if let Some(fix) = problem.and_then(|problem| fix(&problem.code)) {
@@ -180,7 +179,7 @@ fn advice(fix: &str) -> String {
 
 /// Tells the user something beside the result, on standard error.
 pub(crate) fn note(sentence: &str) {
-    output::tell(&format!("note: {sentence}"));
+    output::tell(&format!("note: {}", sentence.replace('\n', "\n  ")));
 }
 
 /// Whether the broker refused a request with this code.

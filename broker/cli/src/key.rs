@@ -95,6 +95,7 @@ pub(crate) async fn run(args: KeyArgs) -> Result<()> {
             }
         }
         KeyVerb::List { user } => {
+            let create = client.hints.command("key create", &[&user]);
             let answer = client.get(Endpoint::of(["v1", "users", &user, "keys"]));
             let columns = [
                 "id",
@@ -103,7 +104,7 @@ pub(crate) async fn run(args: KeyArgs) -> Result<()> {
                 "expires_at",
                 "restriction/statements",
             ];
-            let empty = format!("{user} has no keys; `millrace key create {user}` makes one");
+            let empty = format!("{user} has no keys; `{create}` makes one");
             out.rows(&answer.await?, "items", &columns, &empty)
         }
         KeyVerb::Delete { user, key } => {

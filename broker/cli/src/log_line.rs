@@ -16,12 +16,12 @@ pub(crate) fn told(line: &Value) -> String {
         (None, Some(events @ 1..)) => format!(" ({})", output::count(events, "event")),
         _ => String::new(),
     };
-    format!(
+    output::one_line(&format!(
         "{} {}{place}{about}: {}",
         text("at"),
         text("level"),
         text("text")
-    )
+    ))
 }
 
 #[cfg(test)]
@@ -50,5 +50,7 @@ mod tests {
         line["topic"] = Value::Null;
         line["events"] = 0.into();
         assert_eq!(told(&line), format!("{head}: no tenant"));
+        line["text"] = "x\nFORGED".into();
+        assert_eq!(told(&line), format!("{head}: x\\nFORGED"));
     }
 }

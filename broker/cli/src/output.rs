@@ -1,5 +1,8 @@
-//! What commands print: a table for people, or the broker's JSON with its members sorted. Numbers
-//! beyond 64 bits are rounded on the way.
+//! What commands print: a table for people, or the broker's JSON with its members sorted. Event
+//! data is printed as it was sent.
+
+mod escape;
+mod verbatim;
 
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
@@ -13,6 +16,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
+
+pub(crate) use escape::harmless;
+pub use escape::{one_line, safe_json};
+pub(crate) use verbatim::{Verbatim, inexact_number};
 
 /// How often a progress bar moves while nothing else does.
 const TICK: Duration = Duration::from_millis(100);
@@ -63,17 +70,26 @@ impl Output {
     /// Prints the objects of `answer[list]` as rows, or `empty` when there are none. A column is a
     /// field's name, or a path to one (`counters/ready`).
     pub fn rows(self, answer: &Value, list: &str, columns: &[&str], empty: &str) -> Result<()> {
-        self.print(answer, || {
-            let items = answer[list].as_array().map(Vec::as_slice);
-            let mut text = match items.unwrap_or_default() {
-                [] => empty.to_owned(),
-                items => rows(items, columns),
-            };
-            if let Some(next) = answer["next"].as_str() {
-                text.push_str(&format!("\nmore: --after {next}"));
-            }
-            text
-        })
+        self.print(answer, || page(answer, list, columns, empty))
+    }
+
+    /// As [`Output::rows`], for a response that contains event data.
+    pub(crate) fn event_rows(
+        self,
+        response: &Verbatim,
+        list: &str,
+        columns: &[&str],
+        empty: &str,
+    ) -> Result<()> {
+        self.print(response, || page(&response.view(), list, columns, empty))
+    }
+
+    /// As [`Output::object`], for a response that contains event data.
+    pub(crate) fn event_object(self, response: &Verbatim) -> Result<()> {
+        match self.form {
+            OutputForm::Json => write_json(response),
+            OutputForm::Table => self.object(&response.view()),
+        }
     }
 
     /// Prints `items` as rows below a sentence for people, or `json` for programs.
@@ -82,7 +98,7 @@ impl Output {
         sentence: &str,
         items: &[Value],
         columns: &[&str],
-        json: &Value,
+        json: &impl Serialize,
     ) -> Result<()> {
         self.print(json, || match items {
             [] => sentence.to_owned(),
@@ -98,38 +114,26 @@ impl Output {
     /// Prints one item of an endless list on a line of its own: as JSON, or as text.
     pub fn line(self, json: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
         let mut line = match self.form {
-            OutputForm::Json => serde_json::to_string(json)?,
-            OutputForm::Table => harmless(&text()).replace('\n', " "),
-        };
+            OutputForm::Json => safe_json(&serde_json::to_string(json)?),
+            OutputForm::Table => harmless(&text()),
+        }
+        .replace('\n', " ");
         line.push('\n');
         write(line.as_bytes())
     }
 
     fn print(self, json: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
-        let mut line = match self.form {
-            OutputForm::Json => serde_json::to_string_pretty(json)?,
-            OutputForm::Table => harmless(&text()),
-        };
-        line.push('\n');
-        write(line.as_bytes())
+        match self.form {
+            OutputForm::Json => write_json(json),
+            OutputForm::Table => write((harmless(&text()) + "\n").as_bytes()),
+        }
     }
 }
 
-/// Replaces control and bidirectional characters, which events and plugins could use to manipulate
-/// a terminal. Newlines and tabs stay.
-pub(crate) fn harmless(text: &str) -> String {
-    let steers = |letter: char| {
-        let is_control = letter.is_control() && !matches!(letter, '\n' | '\t');
-        let turns_direction = matches!(
-            letter,
-            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
-        );
-        is_control || turns_direction
-    };
-    let letters = text.chars();
-    letters
-        .map(|letter| if steers(letter) { '\u{fffd}' } else { letter })
-        .collect()
+/// Writes indented JSON to standard output.
+pub(crate) fn write_json(json: &impl Serialize) -> Result<()> {
+    let text = safe_json(&serde_json::to_string_pretty(json)?) + "\n";
+    write(text.as_bytes())
 }
 
 /// A number with its noun: `1 event`, `3 deliveries`.
@@ -144,10 +148,19 @@ pub(crate) fn count(number: u64, thing: &str) -> String {
 /// Longest line of a text for people, in characters.
 const COLUMNS_MAX: usize = 100;
 
-/// The words of a text in lines of at most 100 characters, each of which begins with `start`.
+/// The words of a text in lines of at most 100 characters, each of which begins with `start`. A
+/// command in backticks stays on one line, so that it can be copied.
 pub fn wrapped(text: &str, start: &str) -> String {
     let mut lines = vec![start.to_owned()];
-    for word in text.split_whitespace() {
+    let mut words = text.split_whitespace();
+    while let Some(first) = words.next() {
+        let mut word = first.to_owned();
+        while word.starts_with("`millrace")
+            && word.matches('`').count() == 1
+            && let Some(next) = words.next()
+        {
+            word = format!("{word} {next}");
+        }
         let line = lines.last_mut().expect("there is one at least");
         let is_new = line.len() == start.len();
         if !is_new && line.chars().count() + 1 + word.chars().count() > COLUMNS_MAX {
@@ -157,7 +170,7 @@ pub fn wrapped(text: &str, start: &str) -> String {
         if !is_new {
             line.push(' ');
         }
-        line.push_str(word);
+        line.push_str(&word);
     }
     lines.join("\n")
 }
@@ -174,7 +187,7 @@ pub fn write(bytes: &[u8]) -> Result<()> {
 /// Writes a line to standard error. `eprintln!` would panic when the reader has gone.
 pub fn tell(line: &str) {
     // A write error means that nobody reads the line, so it is ignored.
-    let _ = writeln!(io::stderr(), "{line}");
+    let _ = writeln!(io::stderr(), "{}", harmless(line));
 }
 
 /// A progress bar on standard error; invisible when that is no terminal.
@@ -281,6 +294,19 @@ impl<'de> Visitor<'de> for OrderedVisitor {
         }
         Ok(Ordered(pairs))
     }
+}
+
+/// The objects of `response[list]` as rows, and how to get the next page.
+fn page(response: &Value, list: &str, columns: &[&str], empty: &str) -> String {
+    let items = response[list].as_array().map(Vec::as_slice);
+    let mut text = match items.unwrap_or_default() {
+        [] => empty.to_owned(),
+        items => rows(items, columns),
+    };
+    if let Some(next) = response["next"].as_str() {
+        text.push_str(&format!("\nmore: --after {next}"));
+    }
+    text
 }
 
 fn rows(items: &[Value], columns: &[&str]) -> String {
@@ -418,15 +444,6 @@ mod tests {
         assert_eq!(
             pairs,
             [("z".to_owned(), json!(1)), ("a".to_owned(), Value::Null)]
-        );
-    }
-
-    #[test]
-    fn what_an_event_holds_cannot_steer_the_terminal() {
-        let text = "a\tb\nü \u{1b}[2J\u{9b}1m\u{202e}\r";
-        assert_eq!(
-            harmless(text),
-            "a\tb\nü \u{fffd}[2J\u{fffd}1m\u{fffd}\u{fffd}"
         );
     }
 

@@ -129,9 +129,9 @@ pub(crate) async fn run(args: ParkedArgs) -> Result<()> {
 }
 
 async fn show(client: &mut Client, out: Output, on: &Subscription, sequence: u64) -> Result<()> {
-    out.object(
+    out.event_object(
         &client
-            .get(on.endpoint("parked").then(&sequence.to_string()))
+            .get_events(on.endpoint("parked").then(&sequence.to_string()))
             .await?,
     )
 }
@@ -144,13 +144,13 @@ impl ListArgs {
             .query("after", self.after.as_ref())
             .query("code", self.reasons.code.as_ref())
             .query("plugin", self.reasons.plugin.as_ref());
-        let answer = client.get(endpoint).await?;
+        let answer = client.get_events(endpoint).await?;
         let is_part = self.after.is_some() || self.reasons.are_given();
         let empty = match is_part {
             true => "no parked event matches",
             false => "no event is parked",
         };
-        out.rows(&answer, "items", &COLUMNS, empty)
+        out.event_rows(&answer, "items", &COLUMNS, empty)
     }
 }
 

@@ -190,8 +190,7 @@ pub(crate) async fn run(args: PolicyArgs) -> Result<()> {
             let endpoint = endpoint("convert");
             let document = json!({ "document": document.0 });
             let policy = client.post(endpoint, &document).await?;
-            let text = serde_json::to_string_pretty(&policy["statements"])? + "\n";
-            output::write(text.as_bytes())
+            output::write_json(&policy["statements"])
         }
     }
 }

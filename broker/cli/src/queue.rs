@@ -401,12 +401,12 @@ impl PeekArgs {
             .query("state", states)
             .query("limit", self.limit)
             .query("after", self.after.as_ref());
-        let answer = client.get(endpoint).await?;
+        let answer = client.get_events(endpoint).await?;
         let empty = match (&self.after, self.state.as_slice()) {
             (None, []) => format!("{} is empty", self.name),
             _ => format!("{} has no such events", self.name),
         };
-        out.rows(&answer, "items", &PEEK_COLUMNS, &empty)
+        out.event_rows(&answer, "items", &PEEK_COLUMNS, &empty)
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::client::{Client, Endpoint};
 use crate::edit::Fields;
-use crate::output::{self, Output};
+use crate::output::{self, Output, Verbatim};
 use crate::{ClientArgs, failure, settle};
 
 #[derive(Debug, Args)]
@@ -16,10 +16,13 @@ use crate::{ClientArgs, failure, settle};
 Examples:
   millrace receive work --wait 20 --ack
   millrace receive work --max 100 --output json
-  millrace receive work --follow
+  millrace receive work --follow --output json >> consumed.jsonl
 
 Without --ack, acknowledge each event with its receipt before its lease ends:
-  millrace ack work RECEIPT")]
+  millrace ack work RECEIPT
+
+To look at events without consuming them:
+  millrace queue peek work")]
 pub struct ReceiveArgs {
     #[command(flatten)]
     client: ClientArgs,
@@ -40,7 +43,7 @@ pub struct ReceiveArgs {
     /// Acknowledge the events once they are printed
     #[arg(long)]
     ack: bool,
-    /// Print events as they come, one line each, and acknowledge them, until you press Ctrl+C
+    /// Consume events until Ctrl+C: print each on one line, then acknowledge it, which deletes it
     #[arg(long, conflicts_with = "wait")]
     follow: bool,
 }
@@ -58,19 +61,19 @@ pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
         .with("attempt", args.attempt.as_ref());
     let endpoint = Endpoint::of(["v1", "queues", &args.queue]);
     let answer = client
-        .post(endpoint.then("receive"), &Value::Object(body.0))
+        .post_for_events(endpoint.then("receive"), &Value::Object(body.0))
         .await?;
     let empty = format!(
         "no event is ready in {}; --wait 20 waits for one",
         args.queue
     );
-    out.rows(&answer, "messages", &COLUMNS, &empty)?;
-    let receipts = receipts(&answer);
+    out.event_rows(&answer, "messages", &COLUMNS, &empty)?;
+    let receipts = receipts(&answer.into_items("messages"));
     if receipts.is_empty() {
         return Ok(());
     }
     if !args.ack {
-        return tell_receipts(out, &args.queue, &receipts);
+        return tell_receipts(&client, out, &args.queue, &receipts);
     }
     settle::check(
         &settle::post(
@@ -89,6 +92,11 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// Receives until the user stops it, also while the broker is away for some time.
 async fn follow(client: &mut Client, out: Output, args: &ReceiveArgs) -> Result<()> {
+    failure::note(&format!(
+        "--follow acknowledges each event that it prints, which deletes it from the queue. To look \
+         without deleting: `{}`",
+        client.hints.command("queue peek", &[&args.queue])
+    ));
     let (mut has_worked, mut is_away) = (false, false);
     loop {
         match print_next(client, out, args).await {
@@ -112,11 +120,13 @@ async fn print_next(client: &mut Client, out: Output, args: &ReceiveArgs) -> Res
         .with("max", Some(args.max.unwrap_or(100)))
         .with("wait_seconds", Some(20))
         .with("visibility_seconds", args.visibility);
-    let answer = client.post(endpoint, &Value::Object(body.0)).await?;
-    for message in answer["messages"].as_array().into_iter().flatten() {
-        out.line(message, || line(message))?;
+    let body = Value::Object(body.0);
+    let response = client.post_for_events(endpoint, &body).await?;
+    let messages = response.into_items("messages");
+    for message in &messages {
+        out.line(message, || line(&message.view()))?;
     }
-    let receipts = receipts(&answer);
+    let receipts = receipts(&messages);
     if receipts.is_empty() {
         return Ok(());
     }
@@ -143,21 +153,19 @@ const COLUMNS: [&str; 4] = ["sequence", "receive_count", "event/type", "event/da
 
 /// Prints the receipts for people, as the command that needs them: a cell of the table would break
 /// them at a narrow terminal.
-fn tell_receipts(out: Output, queue: &str, receipts: &[String]) -> Result<()> {
+fn tell_receipts(client: &Client, out: Output, queue: &str, receipts: &[String]) -> Result<()> {
     if out.is_json() {
         return Ok(());
     }
-    let text = format!("Acknowledge: millrace ack {queue} {}\n", receipts.join(" "));
+    let mut operands = vec![queue];
+    operands.extend(receipts.iter().map(String::as_str));
+    let text = format!("Acknowledge: {}\n", client.hints.command("ack", &operands));
     output::write(text.as_bytes())
 }
 
-fn receipts(answer: &Value) -> Vec<String> {
-    let messages = answer["messages"]
-        .as_array()
-        .map(Vec::as_slice)
-        .unwrap_or_default();
+fn receipts(messages: &[Verbatim]) -> Vec<String> {
     messages
         .iter()
-        .filter_map(|message| message["receipt"].as_str().map(str::to_owned))
+        .filter_map(|message| message.view()["receipt"].as_str().map(str::to_owned))
         .collect()
 }

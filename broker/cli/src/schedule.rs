@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::ClientArgs;
@@ -10,6 +11,7 @@ use crate::choice::Pair;
 use crate::client::Endpoint;
 use crate::edit::{self, Fields, ListArgs};
 use crate::failure::Usage;
+use crate::output;
 use crate::subscription::Destination;
 
 /// The fields of a schedule's configuration.
@@ -83,7 +85,7 @@ struct ScheduleConfig {
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
     /// Data of the events, as JSON or text
-    #[arg(long)]
+    #[arg(long, value_parser = exact_data)]
     data: Option<String>,
     /// Another attribute, as in partitionkey=reports
     #[arg(long, value_name = "NAME=VALUE")]
@@ -105,6 +107,18 @@ enum Missed {
     One,
     /// Those of the last day
     All,
+}
+
+/// A schedule stores its event as configuration, which holds numbers in 64 bits. Data that would
+/// change is refused, as the broker refuses it.
+fn exact_data(text: &str) -> Result<String, String> {
+    let is_json = serde_json::from_str::<&RawValue>(text).is_ok();
+    match output::inexact_number(text).filter(|_| is_json) {
+        Some(number) => Err(format!(
+            "a schedule cannot store the number {number} exactly; write it as a string"
+        )),
+        None => Ok(text.to_owned()),
+    }
 }
 
 impl ScheduleConfig {

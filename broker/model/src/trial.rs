@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::document::JsonDocument;
+use crate::document::{self, JsonDocument};
 use crate::event::Event;
 use crate::memory::Memory;
 use crate::name::Name;
@@ -139,8 +139,35 @@ pub struct PluginOutput {
     /// The new data, as text if it is no JSON; absent when the data stays.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
-    pub data: Option<Value>,
+    pub data: Option<OutputData>,
     /// Its delay, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delay_ms: Option<u64>,
+}
+
+/// The data of a [`PluginOutput`]. It is reported as the plugin wrote it, and compared by value.
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged)]
+pub enum OutputData {
+    /// JSON that a [`serde_json::Value`] can hold, if need be with rounded numbers.
+    Json(Box<RawValue>),
+    /// All other data.
+    Text(String),
+}
+
+impl OutputData {
+    /// Classifies the bytes that a plugin returned.
+    #[must_use]
+    pub fn new(bytes: &[u8]) -> Self {
+        match document::value(bytes).and_then(|_| serde_json::from_slice(bytes)) {
+            Ok(json) => Self::Json(json),
+            Err(_) => Self::Text(String::from_utf8_lossy(bytes).into_owned()),
+        }
+    }
+}
+
+impl PartialEq for OutputData {
+    fn eq(&self, other: &Self) -> bool {
+        serde_json::to_value(self).ok() == serde_json::to_value(other).ok()
+    }
 }

@@ -66,6 +66,7 @@ impl Service {
         });
         let facts = Facts {
             queue,
+            account: self.account(),
             counters,
             receives: self.receives_of_first(queue).await,
             has_letters,

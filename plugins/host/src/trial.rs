@@ -5,8 +5,9 @@ use std::sync::Arc;
 use millrace_model::Event;
 use millrace_model::memory::Memory;
 use millrace_model::router::PlanError;
-use millrace_model::trial::{PluginAnswer, PluginOutput, PluginReason, TrialRequest, Tried};
-use serde_json::Value;
+use millrace_model::trial::{
+    OutputData, PluginAnswer, PluginOutput, PluginReason, TrialRequest, Tried,
+};
 
 use crate::binding::{Binding, Verdict};
 use crate::contract::{Output, Payload};
@@ -130,15 +131,12 @@ fn failed(failure: Failure) -> PluginAnswer {
 
 fn output(output: Output) -> PluginOutput {
     let edits = output.attributes.into_iter();
-    let text = |bytes: Vec<u8>| Value::String(String::from_utf8_lossy(&bytes).into_owned());
     PluginOutput {
         to: output.to,
         attributes: edits.map(|edit| (edit.name, edit.value)).collect(),
         data: match output.payload {
             Payload::Same => None,
-            Payload::Replaced(bytes) => {
-                Some(serde_json::from_slice(&bytes).unwrap_or_else(|_| text(bytes)))
-            }
+            Payload::Replaced(bytes) => Some(OutputData::new(&bytes)),
         },
         delay_ms: output.delay_ms,
     }

@@ -9,6 +9,10 @@ use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 use serde_json::Value;
 
+use crate::output::Verbatim;
+
+const NOT_JSON: &str = "the server's answer is not JSON; is this a millrace broker?";
+
 /// An answer: its status, its version tag and its whole body.
 #[derive(Debug)]
 pub struct Answer {
@@ -42,7 +46,11 @@ impl Answer {
         if self.body.is_empty() {
             return Ok(Value::Null);
         }
-        serde_json::from_slice(&self.body)
-            .context("the server's answer is not JSON; is this a millrace broker?")
+        serde_json::from_slice(&self.body).context(NOT_JSON)
+    }
+
+    /// The body as JSON in which event data keeps its text.
+    pub(super) fn verbatim(&self) -> Result<Verbatim> {
+        Verbatim::parse(&self.body).context(NOT_JSON)
     }
 }

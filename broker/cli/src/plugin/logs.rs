@@ -103,9 +103,9 @@ fn print(out: Output, answer: &Value, empty: &str) -> Result<()> {
     let mut text = String::new();
     for line in items {
         let line = if out.is_json() {
-            line.to_string()
+            output::safe_json(&line.to_string())
         } else {
-            output::harmless(&told(line))
+            told(line)
         };
         text.push_str(&line);
         text.push('\n');

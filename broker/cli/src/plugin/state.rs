@@ -107,7 +107,7 @@ async fn export(client: &mut Client, endpoint: &Endpoint) -> Result<()> {
         let page = client.get(page.query("after", after.as_ref())).await?;
         let items = page["items"].as_array().into_iter().flatten();
         let lines: String = items.map(|item| format!("{item}\n")).collect();
-        output::write(lines.as_bytes())?;
+        output::write(output::safe_json(&lines).as_bytes())?;
         after = page["next"].as_str().map(str::to_owned);
         if after.is_none() {
             return Ok(());

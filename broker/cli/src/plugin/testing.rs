@@ -1,6 +1,7 @@
 //! `millrace plugin test`: the tests of a plugin in its own language, and cases that the plugin
 //! decides in the sandbox of the broker.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -14,7 +15,7 @@ use super::{project, remote, trial};
 use crate::choice::PluginVersion;
 use crate::client::Client;
 use crate::failure::Usage;
-use crate::output::Output;
+use crate::output::{Output, Verbatim};
 use crate::process::{self, Process};
 
 /// Where a plugin has its cases.
@@ -67,9 +68,13 @@ impl TestArgs {
             true => project::built(&self.plugin)?,
             false => self.plugin.clone(),
         };
-        let results = decide(&component, &files, self.update).await?;
+        let decided = decide(&component, &files, self.update).await?;
+        let results: Vec<_> = decided.iter().map(Verbatim::view).collect();
         let bytes = fs::metadata(&component).map_or(0, |file| file.len());
-        let json = json!({"bytes": bytes, "results": results});
+        let json = BTreeMap::from([
+            ("bytes", Verbatim::Other(bytes.into())),
+            ("results", Verbatim::Array(decided)),
+        ]);
         out.headed_rows(
             &summary(&component, bytes, &results),
             &results,
@@ -101,7 +106,7 @@ fn found(folder: &Path) -> Result<Vec<PathBuf>> {
 
 /// Starts a temporary broker, and runs the component there on the cases of all files. Returns the
 /// result of each case, with the name of its file.
-async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Vec<Value>> {
+async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Vec<Verbatim>> {
     let trials = files.iter().map(|file| trial::read(file));
     let trials = trials.collect::<Result<Vec<_>>>()?;
     let data = TempDir::with_prefix("millrace-test-").context("a directory for the broker")?;
@@ -119,13 +124,16 @@ async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Ve
     let mut decided = Vec::new();
     for (file, cases) in files.iter().zip(trials) {
         let answer = trial::run(&mut client, &plugin, &cases).await;
-        let mut answer = answer.with_context(|| format!("{} cannot be run", file.display()))?;
+        let answer = answer.with_context(|| format!("{} cannot be run", file.display()))?;
+        let results = answer.into_items("results");
         if updates {
-            trial::update(file, cases, trial::results(&answer))?;
+            trial::update(file, cases, &results)?;
         }
-        let results = answer["results"].as_array_mut().map(std::mem::take);
-        for mut result in results.unwrap_or_default() {
-            result["file"] = json!(file.file_name().map(|name| name.to_string_lossy()));
+        for mut result in results {
+            if let Verbatim::Object(members) = &mut result {
+                let name = json!(file.file_name().map(|name| name.to_string_lossy()));
+                members.insert("file".to_owned(), Verbatim::Other(name));
+            }
             decided.push(result);
         }
     }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::choice::{JsonArg, PluginVersion};
 use crate::client::{Client, Endpoint};
 use crate::failure::Usage;
-use crate::output::{self, Output};
+use crate::output::{self, Output, Verbatim};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -61,11 +61,11 @@ impl TryArgs {
             None => self.stored(),
         };
         let answer = run(client, &self.plugin, &trial).await?;
-        out.rows(&answer, "results", &COLUMNS, "there are no events")?;
-        let results = results(&answer);
+        out.event_rows(&answer, "results", &COLUMNS, "there are no events")?;
+        let results = answer.into_items("results");
         match self.file.filter(|_| self.update) {
-            Some(file) => update(&file, trial, results),
-            None => judge(results),
+            Some(file) => update(&file, trial, &results),
+            None => judge(&results.iter().map(Verbatim::view).collect::<Vec<_>>()),
         }
     }
 
@@ -83,15 +83,9 @@ pub(super) async fn run(
     client: &mut Client,
     plugin: &PluginVersion,
     trial: &Value,
-) -> Result<Value> {
+) -> Result<Verbatim> {
     let versions = Endpoint::of(["v1", "plugins", &plugin.name, "versions", &plugin.version]);
-    client.post(versions.then("try"), trial).await
-}
-
-/// The answer for each event.
-pub(super) fn results(answer: &Value) -> &[Value] {
-    let results = answer["results"].as_array();
-    results.map(Vec::as_slice).unwrap_or_default()
+    client.post_for_events(versions.then("try"), trial).await
 }
 
 /// The trial in this file.
@@ -102,7 +96,7 @@ pub(super) fn read(file: &Path) -> Result<Value> {
 }
 
 /// Writes the answers into the file of the trial, as what is expected from now on.
-pub(super) fn update(file: &Path, mut trial: Value, results: &[Value]) -> Result<()> {
+pub(super) fn update(file: &Path, mut trial: Value, results: &[Verbatim]) -> Result<()> {
     for (at, result) in results.iter().enumerate() {
         let case = trial.get_mut("cases").and_then(|cases| cases.get_mut(at));
         let Some(Value::Object(case)) = case else {
@@ -110,6 +104,8 @@ pub(super) fn update(file: &Path, mut trial: Value, results: &[Value]) -> Result
             let why = format!("--update writes answers into `cases`, and {name} has none");
             return Err(Usage::new(why).into());
         };
+        // The broker compares expected answers as values, so numbers are rounded to 64 bits here.
+        let result = serde_json::to_value(result)?;
         case.insert("expect".to_owned(), result["answer"].clone());
     }
     let text = serde_json::to_string_pretty(&trial)? + "\n";
@@ -158,7 +154,11 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("trial.json");
         let trial = json!({"stored": {"topic": "orders"}});
-        let updated = update(&file, trial, &[json!({"answer": {"to": []}})]);
+        let updated = update(
+            &file,
+            trial,
+            &[Verbatim::Other(json!({"answer": {"to": []}}))],
+        );
         assert!(updated.expect_err("no cases").is::<Usage>());
         assert!(!file.exists(), "nothing is written");
     }

@@ -9,7 +9,13 @@ use crate::output::{Output, wrapped};
 
 /// Says why a queue grows, or why nothing leaves it.
 pub(super) async fn run(client: &mut Client, out: Output, name: &str) -> Result<()> {
-    let answer = client.get(endpoint(name).then("diagnosis")).await?;
+    let mut answer = client.get(endpoint(name).then("diagnosis")).await?;
+    let findings = answer.get_mut("findings").and_then(Value::as_array_mut);
+    for finding in findings.into_iter().flatten() {
+        if let Some(Value::String(fix)) = finding.get_mut("fix") {
+            *fix = client.hints.complete(fix);
+        }
+    }
     let findings = answer["findings"].as_array().into_iter().flatten();
     let told: Vec<_> = findings.map(told).collect();
     out.done(&told.join("\n"), &answer)

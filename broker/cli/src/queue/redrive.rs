@@ -89,10 +89,11 @@ impl RedriveArgs {
         let mut redrive = client.post(self.redrives(), &body).await?;
         let number = |value: &Value| value.as_u64().unwrap_or(0);
         let endpoint = self.redrives().then(&number(&redrive["id"]).to_string());
-        let (id, name) = (&redrive["id"], &self.name);
+        let id = &redrive["id"];
+        let cancel = format!("queue redrive --cancel {id}");
         failure::note(&format!(
-            "redrive {id} goes on without this command; `millrace queue redrive {name} --cancel \
-             {id}` stops it"
+            "redrive {id} goes on without this command; `{}` stops it",
+            client.hints.command(&cancel, &[&self.name])
         ));
         let bar = output::progress(number(&redrive["total"]), "events", "moved");
         while redrive["state"] == "running" {

@@ -64,9 +64,10 @@ impl PrepareArgs {
         let sent = client.send(Method::POST, endpoint, &headers, Payload::bytes(body));
         let answer = sent.await?.json()?;
         let (name, id) = (&self.name, &answer["id"]);
-        let text = format!(
-            "transaction {id} waits in {name}: millrace queue commit {name} {id}, or rollback"
-        );
+        let commit = client
+            .hints
+            .command("queue commit", &[name, &id.to_string()]);
+        let text = format!("transaction {id} waits in {name}: {commit}, or rollback");
         out.done(&text, &answer)
     }
 }

@@ -42,14 +42,15 @@ impl EventsArgs {
             None => format!("{} keeps no such events", self.name),
         };
         loop {
-            let answer = client.get(self.endpoint()).await?;
+            let response = client.get_events(self.endpoint()).await?;
+            let answer = response.view();
             let items = answer["items"].as_array();
             match answer["next"].as_str() {
                 // The search for an id is limited in each request; `next` says where to go on.
                 Some(next) if items.is_some_and(Vec::is_empty) => {
                     self.after = Some(next.to_owned());
                 }
-                _ => return out.rows(&answer, "items", &COLUMNS, &empty),
+                _ => return out.event_rows(&response, "items", &COLUMNS, &empty),
             }
         }
     }

@@ -2,8 +2,8 @@
 
 use millrace_model::catalog::Queue;
 use millrace_model::finding::{Cause, Evidence, Finding, Severity};
-use millrace_model::limit;
 use millrace_model::queue::{Overflow, QueueCounters};
+use millrace_model::{Account, Name, limit};
 
 use super::flow::{Flow, number};
 
@@ -31,6 +31,8 @@ const ENDPOINT: &str = "The log of the broker tells what the endpoint answers.";
 /// What is known of a queue.
 pub(super) struct Facts<'q> {
     pub(super) queue: &'q Queue,
+    /// The account that short names belong to.
+    pub(super) account: Account,
     pub(super) counters: QueueCounters,
     /// How often the first message was received.
     pub(super) receives: u32,
@@ -86,8 +88,15 @@ impl Facts<'_> {
         found
     }
 
-    fn name(&self) -> &str {
-        self.queue.name.as_str()
+    /// `millrace queue VERB` for a queue, written so that it runs as printed.
+    fn command(&self, verb: &str, queue: &Name) -> String {
+        let (account, name) = Account::split(queue.as_str());
+        let account = match account.unwrap_or(self.account) {
+            account if account.is_default() => String::new(),
+            account => format!(" --account {account}"),
+        };
+        let separator = if name.starts_with('-') { " --" } else { "" };
+        format!("`millrace queue {verb}{account}{separator} {name}`")
     }
 
     fn age(&self) -> u64 {
@@ -168,8 +177,8 @@ impl Facts<'_> {
             time(idle)
         );
         let fix = format!(
-            "Start a consumer, or look: `millrace receive {} --follow`.",
-            self.name()
+            "Start a consumer, or look: {}.",
+            self.command("peek", &self.queue.name)
         );
         Some(finding(Cause::NoReceivers, Severity::Bad, text, evidence).with(fix))
     }
@@ -226,9 +235,9 @@ impl Facts<'_> {
             ..Evidence::default()
         };
         let fix = format!(
-            "Find out why they failed with `millrace queue peek {0}`, then send them back with \
-             `millrace queue redrive {0}`.",
-            self.name()
+            "Find out why they failed with {}, then send them back with {}.",
+            self.command("peek", &self.queue.name),
+            self.command("redrive", &self.queue.name)
         );
         Some(finding(Cause::DeadLetters, Severity::Warn, text, evidence).with(fix))
     }
@@ -265,10 +274,13 @@ impl Facts<'_> {
             ..Evidence::default()
         };
         let config = &self.queue.settings.config;
+        let peek = self.command("peek", &self.queue.name);
         let fix = match config.dead_letter {
-            Some(_) => "Look at the message with `millrace queue peek`.",
+            Some(_) => format!("Look at the message with {peek}."),
             None => {
-                "Look at the message with `millrace queue peek`, and give the queue a `dead_letter` queue."
+                format!(
+                    "Look at the message with {peek}, and give the queue a `dead_letter` queue."
+                )
             }
         };
         let found = finding(Cause::Poison, Severity::Warn, text, evidence);
@@ -293,8 +305,8 @@ impl Facts<'_> {
             ..Evidence::default()
         };
         let fix = format!(
-            "`millrace queue peek {}` shows them with the reasons.",
-            rule.queue
+            "{} shows them with the reasons.",
+            self.command("peek", &rule.queue)
         );
         Some(finding(Cause::DeadLettersGrow, Severity::Warn, text, evidence).with(fix))
     }

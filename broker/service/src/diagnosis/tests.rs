@@ -35,6 +35,7 @@ fn queue(config: QueueConfig) -> Queue {
 fn facts(queue: &Queue, ready: u64, age: u64, step: Point) -> Facts<'_> {
     Facts {
         queue,
+        account: millrace_model::Account::DEFAULT,
         counters: QueueCounters {
             ready,
             oldest_ready_age_seconds: (ready > 0).then_some(age),
@@ -77,6 +78,8 @@ fn nobody_receives_or_they_are_too_slow() {
     let queue = queue(QueueConfig::default());
     let alone = facts(&queue, 600, 500, flow(10, 0));
     assert_eq!(causes(&alone), [Cause::NoReceivers]);
+    let fix = "Start a consumer, or look: `millrace queue peek mails`.";
+    assert_eq!(alone.findings()[0].fix.as_deref(), Some(fix));
     let early = facts(&queue, 30, 30, flow(10, 0));
     assert_eq!(causes(&early), [Cause::Grows]);
     let slow = facts(&queue, 600, 60, flow(100, 50));

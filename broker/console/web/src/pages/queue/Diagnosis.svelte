@@ -4,12 +4,17 @@
   import type { Queue } from '../../figures'
   import { language } from '../../language.svelte'
   import { link } from '../../route.svelte'
+  import { session } from '../../session.svelte'
   import Copy from '../../ui/Copy.svelte'
   import Icon from '../../ui/Icon.svelte'
 
   let { queue, findings }: { queue: Queue; findings: Finding[] } = $props()
 
   const text = $derived(language.text.queues)
+  const account = $derived(session.account ? ` --account ${session.account}` : '')
+  const peek = $derived(
+    `millrace queue peek${account}${queue.name.startsWith('-') ? ' --' : ''} ${queue.name}`,
+  )
   const toSettings: Cause[] = [
     'full',
     'drops_oldest',
@@ -35,7 +40,7 @@
         {text.settings}
       </a>
     {:else if toConsumers.includes(code)}
-      <Copy text={`millrace receive ${queue.name} --follow`} label={text.copyReceive} />
+      <Copy text={peek} label={text.copyPeek} />
     {/if}
   </div>
 {/each}

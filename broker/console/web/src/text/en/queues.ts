@@ -38,7 +38,7 @@ export const queues = {
   messages: 'Messages',
   ways: 'Connections',
   settings: 'Settings',
-  copyReceive: 'Copy the receive command',
+  copyPeek: 'Copy the peek command',
   from: 'Where messages come from',
   to: 'Where they go if nobody acknowledges them',
   deadLetters: 'dead letters',

@@ -37,7 +37,7 @@ export const queues = {
   messages: '消息',
   ways: '来源与去向',
   settings: '设置',
-  copyReceive: '复制接收命令',
+  copyPeek: '复制查看命令',
   from: '消息从哪里来',
   to: '无人确认时去哪里',
   deadLetters: '死信',

@@ -1,0 +1,168 @@
+//! JSON documents whose event data stays as it was sent.
+//!
+//! A [`Value`] rounds long numbers, sorts members, and rejects valid JSON such as `1e400` or half a
+//! surrogate pair. Event data must therefore never pass through one.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+/// The member that holds the data of an event.
+const DATA: &str = "data";
+
+/// Members that a table shows as JSON text, because they are event data or contain it.
+const SHOWN_AS_JSON: [&str; 2] = [DATA, "answer"];
+
+/// How deep responses nest event data. The bound also limits the recursion of the parser.
+const LEVELS_MAX: usize = 8;
+
+/// Significant digits that tell each double from all others.
+const DOUBLE_DIGITS: usize = 17;
+
+/// A JSON document in which every member named `data` keeps its text.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub(crate) enum Verbatim {
+    Object(BTreeMap<String, Self>),
+    Array(Vec<Self>),
+    Data(Box<RawValue>),
+    Other(Value),
+}
+
+impl Verbatim {
+    pub(crate) fn parse(json: &[u8]) -> serde_json::Result<Self> {
+        Self::nested(serde_json::from_slice(json)?, 0)
+    }
+
+    fn nested(json: &RawValue, level: usize) -> serde_json::Result<Self> {
+        let text = json.get();
+        match text.bytes().next().filter(|_| level < LEVELS_MAX) {
+            Some(b'{') => {
+                let mut members = BTreeMap::new();
+                for (name, value) in serde_json::from_str::<BTreeMap<String, &RawValue>>(text)? {
+                    let value = if name == DATA {
+                        Self::Data(value.to_owned())
+                    } else {
+                        Self::nested(value, level + 1)?
+                    };
+                    members.insert(name, value);
+                }
+                Ok(Self::Object(members))
+            }
+            Some(b'[') => {
+                let items = serde_json::from_str::<Vec<&RawValue>>(text)?.into_iter();
+                let items = items.map(|item| Self::nested(item, level + 1));
+                items.collect::<Result<_, _>>().map(Self::Array)
+            }
+            _ => serde_json::from_str(text).map(Self::Other),
+        }
+    }
+
+    /// The items of the array member `list`; none if there is no such member.
+    pub(crate) fn into_items(self, list: &str) -> Vec<Self> {
+        let Self::Object(mut members) = self else {
+            return Vec::new();
+        };
+        match members.remove(list) {
+            Some(Self::Array(items)) => items,
+            _ => Vec::new(),
+        }
+    }
+
+    /// The document for tables and lookups. Event data is a string there: its JSON text without
+    /// white space, or its content if it is a JSON string.
+    pub(crate) fn view(&self) -> Value {
+        match self {
+            Self::Object(members) => {
+                let members = members.iter().map(|(name, value)| {
+                    let is_json = SHOWN_AS_JSON.contains(&name.as_str());
+                    (name, if is_json { value.text() } else { value.view() })
+                });
+                members.collect()
+            }
+            Self::Array(items) => items.iter().map(Self::view).collect(),
+            Self::Data(_) => self.text(),
+            Self::Other(value) => value.clone(),
+        }
+    }
+
+    fn text(&self) -> Value {
+        let json = serde_json::to_string(self).expect("all member names are strings");
+        let string = serde_json::from_str::<Option<String>>(&json);
+        string.unwrap_or_else(|_| Some(compact(&json))).into()
+    }
+}
+
+/// The characters of JSON text, each with whether it belongs to a string.
+fn characters(json: &str) -> impl Iterator<Item = (char, bool)> {
+    let (mut in_string, mut is_escaped) = (false, false);
+    json.chars().map(move |character| {
+        let was_in_string = in_string;
+        in_string ^= character == '"' && !is_escaped;
+        is_escaped = character == '\\' && !is_escaped;
+        (character, in_string || was_in_string)
+    })
+}
+
+/// JSON text without the white space between its tokens.
+fn compact(json: &str) -> String {
+    let kept = characters(json).filter(|(it, in_string)| *in_string || !it.is_ascii_whitespace());
+    kept.map(|(character, _)| character).collect()
+}
+
+/// The first number of JSON text that a [`Value`] would change.
+pub(crate) fn inexact_number(json: &str) -> Option<String> {
+    let blanked = characters(json).map(|(it, in_string)| if in_string { ' ' } else { it });
+    let blanked: String = blanked.collect();
+    let tokens = blanked.split(|it: char| it.is_ascii_whitespace() || "[]{},:".contains(it));
+    let mut numbers = tokens.filter(|token| token.contains(|it: char| it.is_ascii_digit()));
+    numbers.find(|it| !is_exact(it)).map(str::to_owned)
+}
+
+fn is_exact(number: &str) -> bool {
+    if !number.contains(['.', 'e', 'E']) {
+        return number.parse::<i64>().is_ok() || number.parse::<u64>().is_ok();
+    }
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    let digits = mantissa.replace(['-', '.'], "").trim_matches('0').len();
+    let is_in_range = number.parse().is_ok_and(f64::is_normal);
+    digits == 0 || (digits <= DOUBLE_DIGITS && is_in_range)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tables_show_data_without_white_space_and_strings_without_quotes() {
+        for (data, shown) in [
+            (
+                "{\"b\": 10.10,\n \"a\": \" \\\" \\\\\" }",
+                r#"{"b":10.10,"a":" \" \\"}"#,
+            ),
+            (r#""a \"b\"""#, r#"a "b""#),
+            (r#""\ud83d""#, r#""\ud83d""#),
+        ] {
+            let document = format!(r#"{{"event":{{"data":{data}}}}}"#);
+            let document = Verbatim::parse(document.as_bytes()).expect("JSON");
+            assert_eq!(document.view()["event"]["data"], shown);
+        }
+    }
+
+    #[test]
+    fn numbers_that_a_value_would_change_are_found() {
+        let exact = r#"[18446744073709551615, -1.50, 0.0, 1e300, true, "1e400"]"#;
+        assert_eq!(inexact_number(exact), None);
+        for number in [
+            "18446744073709551616",
+            "1234567890.123456789",
+            "1e400",
+            "1e-400",
+        ] {
+            let found = inexact_number(&format!(r#"{{"a":[1,{number}]}}"#));
+            assert_eq!(found.as_deref(), Some(number));
+        }
+    }
+}
