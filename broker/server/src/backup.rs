@@ -13,6 +13,8 @@ use millrace_cluster::{BackupError, BackupWriter, ClusterOptions, Manifest};
 use millrace_service::NODE_MAX;
 use serde_json::json;
 
+use crate::permissions;
+
 #[derive(Debug, Args)]
 #[command(subcommand_negates_reqs = true)]
 pub(crate) struct BackupArgs {
@@ -72,6 +74,7 @@ pub(crate) fn run(args: BackupArgs) -> Result<()> {
 /// # Errors
 /// [`Problem`] with the code of what is wrong.
 pub(crate) fn restore(args: &RestoreArgs) -> Result<()> {
+    permissions::restrict_new_files();
     let options = ClusterOptions::new(&args.data, args.node);
     let manifest = millrace_cluster::restore(&args.dir, &options).map_err(told)?;
     let (data, node) = (args.data.display(), args.node);
@@ -85,6 +88,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<()> {
 }
 
 async fn take(mut client: millrace_cli::client::Client, to: &Path) -> Result<Manifest> {
+    permissions::restrict_new_files();
     let mut writer = BackupWriter::create(to).map_err(told)?;
     let endpoint = Endpoint::of(["v1", "cluster", "backup"]);
     let mut download = client.download(endpoint).await?;

@@ -24,6 +24,7 @@ use millrace_cli::failure::Usage;
 use millrace_watch::{SpanCounts, Traces};
 
 use crate::config::{Config, ServeArgs};
+use crate::permissions;
 
 /// The command with which the broker starts itself to compile a plugin.
 pub(crate) const COMPILE_PLUGIN: &str = "compile-plugin";
@@ -34,11 +35,13 @@ pub(crate) const COMPILE_PLUGIN: &str = "compile-plugin";
 /// When the configuration is wrong, the broker cannot start, or it had to stop by itself.
 pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
     let config = Config::load(args)?;
+    permissions::restrict_new_files();
     let runtime = crate::runtime::start(config.threads)?;
     let spans = Arc::new(SpanCounts::default());
     let traces = Traces::from_environment(config.node, runtime.handle().clone(), &spans);
     let traces = traces.map_err(Usage::new)?;
     logging::start(config.log_format, traces.as_ref())?;
+    permissions::warn_if_public(&config.data);
     let end = runtime.block_on(house::run(config, spans));
     if let Some(traces) = traces {
         traces.stop();

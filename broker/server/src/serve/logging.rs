@@ -1,5 +1,7 @@
 //! The log on standard error.
 
+mod escaping;
+
 use std::io::IsTerminal as _;
 
 use millrace_cli::failure::Usage;
@@ -12,6 +14,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt};
 
 use crate::config::LogFormat;
+use escaping::{EscapedFields, EscapedJson};
 
 /// What is logged when `MILLRACE_LOG` says nothing: our own lines from `info`, those of libraries
 /// from `warn`. Openraft warns of every attempt to reach a peer that is away; that it is away is
@@ -43,8 +46,8 @@ fn subscriber(
         .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr);
     let lines = match format {
-        LogFormat::Text => lines.boxed(),
-        LogFormat::Json => lines.json().boxed(),
+        LogFormat::Text => lines.fmt_fields(EscapedFields).boxed(),
+        LogFormat::Json => lines.json().with_writer(|| EscapedJson).boxed(),
     };
     // Lines name their request, and nothing else of the target. Without a hint, the lines of all
     // levels would be looked at.
