@@ -244,7 +244,7 @@ impl IdentityFile {
 ///
 /// # Errors
 /// A [`Fault`] that says so, or that the identity cannot be read.
-pub(crate) fn check_format(dir: &Path, max: FormatVersion) -> Result<(), Fault> {
+pub fn check_format(dir: &Path, max: FormatVersion) -> Result<(), Fault> {
     read(&dir.join(FILE), max).map(drop)
 }
 

@@ -59,6 +59,7 @@ mod witness;
 
 pub use backup::{BackupError, BackupWriter, GroupBackup, Manifest, restore, verify};
 pub use cluster::Cluster;
+pub use identity::check_format;
 pub use offline::{GroupReport, check, is_in_use};
 pub use options::ClusterOptions;
 

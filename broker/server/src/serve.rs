@@ -21,6 +21,7 @@ mod tokens;
 use std::sync::Arc;
 
 use millrace_cli::failure::Usage;
+use millrace_model::FormatVersion;
 use millrace_watch::{SpanCounts, Traces};
 
 use crate::config::{Config, ServeArgs};
@@ -35,6 +36,12 @@ pub(crate) const COMPILE_PLUGIN: &str = "compile-plugin";
 /// When the configuration is wrong, the broker cannot start, or it had to stop by itself.
 pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
     let config = Config::load(args)?;
+    // Before anything is written to a directory that is not ours to change.
+    let newest = config
+        .format_version_max
+        .map_or(FormatVersion::MAX, FormatVersion);
+    millrace_cluster::check_format(&config.data, newest)
+        .map_err(|fault| damage::at_start(&config, &fault))?;
     permissions::restrict_new_files();
     let runtime = crate::runtime::start(config.threads)?;
     let spans = Arc::new(SpanCounts::default());
