@@ -1,22 +1,27 @@
 //! Sends e-mails through the operator's mail server.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use lettre::address::Envelope;
 use lettre::message::Mailbox;
 use lettre::transport::smtp;
-use lettre::{Address, AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
+use lettre::{Address, AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
+use tokio::sync::Semaphore;
 
 use crate::answer::shortened;
 
 /// How long the server may take for an e-mail, from the connection on.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The most connections to the server at one time. Some servers refuse more than three.
+const CONNECTIONS_MAX: usize = 2;
+
 /// The mail server of the broker, and the sender's address.
 #[derive(Clone, Debug)]
 pub struct Mailer {
     server: AsyncSmtpTransport<Tokio1Executor>,
+    connections: Arc<Semaphore>,
     pub(crate) from: Mailbox,
 }
 
@@ -25,8 +30,33 @@ pub struct Mailer {
 pub(crate) struct Refusal {
     /// Why, in words.
     pub(crate) reason: String,
-    /// Whether the server will never take the e-mail, for this address.
-    pub(crate) is_final: bool,
+    pub(crate) scope: Scope,
+}
+
+/// What a refusal applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// This address, for good.
+    Final,
+    /// This address, for now.
+    Address,
+    /// All addresses, for now: the server is unreachable, shuts down, or refuses the login.
+    Server,
+}
+
+impl Scope {
+    fn of(error: &smtp::Error) -> Self {
+        let is_closing = error.status().map(u16::from) == Some(421);
+        if wants_login(error) || is_closing {
+            Self::Server
+        } else if error.is_permanent() {
+            Self::Final
+        } else if error.is_transient() {
+            Self::Address
+        } else {
+            Self::Server
+        }
+    }
 }
 
 impl Mailer {
@@ -51,37 +81,35 @@ impl Mailer {
             format!("smtp_from: {from:?} must be an address as in millrace@example.org")
         })?;
         let server = server.timeout(Some(TIMEOUT)).build();
-        Ok(Self { server, from })
+        let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        Ok(Self {
+            server,
+            connections,
+            from,
+        })
     }
 
-    /// Sends the e-mail to each address separately, so that a bad address does not block the
-    /// others. Returns the refusals.
-    pub(crate) async fn send(&self, message: &Message) -> Vec<Refusal> {
-        let text = message.formatted();
-        let each = message.envelope().to().iter();
-        let sent = join_all(each.map(|to| self.send_to(to, &text))).await;
-        sent.into_iter().filter_map(Result::err).collect()
-    }
-
-    async fn send_to(&self, to: &Address, text: &[u8]) -> Result<(), Refusal> {
+    /// Sends an e-mail to one address, so that a bad address does not block the others.
+    pub(crate) async fn send(&self, to: &Address, text: &[u8]) -> Result<(), Refusal> {
         let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.clone()]);
         let envelope = envelope.map_err(|error| Refusal {
             reason: format!("{to}: {error}"),
-            is_final: true,
+            scope: Scope::Final,
         })?;
+        let _connection = self.connections.acquire().await;
         let sending = tokio::time::timeout(TIMEOUT, self.server.send_raw(&envelope, text));
         match sending.await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(Refusal {
                 reason: shortened(format!("{to}: {}", told(&error))),
-                is_final: error.is_permanent() && !wants_login(&error),
+                scope: Scope::of(&error),
             }),
             Err(_) => Err(Refusal {
                 reason: format!(
                     "the mail server did not answer within {} s",
                     TIMEOUT.as_secs()
                 ),
-                is_final: false,
+                scope: Scope::Server,
             }),
         }
     }

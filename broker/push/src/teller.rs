@@ -6,6 +6,8 @@
 
 mod alone;
 mod form;
+mod mail;
+mod progress;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, Uri};
 use ipnet::IpNet;
-use millrace_model::alarm::{Email, NewsKind, Record, Slack, Target, Webhook};
+use millrace_model::alarm::{NewsKind, Record, Slack, Target, Webhook};
 use millrace_model::push::Secret;
 use millrace_model::subscription::Destination;
 use millrace_model::{Event, Name, limit};
@@ -25,12 +27,14 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use tokio::task::{AbortHandle, Id, JoinSet};
+use tokio::time::Instant;
 
 use crate::answer::{self, Verdict};
 use crate::health::Blame;
 use crate::mailer::Mailer;
 use crate::post::Poster;
 use crate::teller::alone::{Alert, Alone};
+use crate::teller::progress::Progress;
 
 /// How often the node looks whether somebody is to be told.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -193,22 +197,29 @@ fn trial(record: &Record) -> Option<u64> {
 impl Shared {
     /// Tells a notifier all that it has to hear, in order, until nothing is left.
     async fn tell_all(&self, (notifier, of): &Task) {
-        let mut pause = PAUSE_MIN;
-        // Records that were delivered, or given up with a reason. The catalog may not have noted
-        // them yet.
-        let mut told = BTreeMap::new();
-        loop {
+        let (mut pause, mut progress) = (PAUSE_MIN, Progress::default());
+        let pending = || {
             let untold = self.service.untold().into_iter();
             let own = untold.filter(|(name, record)| name == notifier && trial(record) == *of);
-            let own: Vec<_> = own.map(|(_, record)| record).collect();
+            own.map(|(_, record)| record).collect::<Vec<_>>()
+        };
+        let newest = |records: &[Arc<Record>]| records.iter().map(|it| it.number).max();
+        loop {
+            let mut own = pending();
             if own.is_empty() {
                 return;
             }
-            if self.tell_some(notifier, &own, &mut told).await {
+            progress.begin_round(&mut own);
+            if self.tell_some(notifier, &own, &mut progress).await {
                 pause = PAUSE_MIN;
                 continue;
             }
-            tokio::time::sleep(pause).await;
+            // A new notification does not wait for the backoff of an old one.
+            let until = Instant::now() + pause;
+            tokio::time::sleep(progress.retry_after.max(PAUSE_MIN)).await;
+            while Instant::now() < until && newest(&pending()) <= newest(&own) {
+                tokio::time::sleep_until(until.min(Instant::now() + PAUSE_MIN)).await;
+            }
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }
@@ -218,13 +229,13 @@ impl Shared {
         &self,
         notifier: &Name,
         records: &[Arc<Record>],
-        told: &mut BTreeMap<u64, Option<String>>,
+        progress: &mut Progress,
     ) -> bool {
         let mut is_done = true;
         for record in records {
             let mut failure = None;
-            if !told.contains_key(&record.number)
-                && let Err(failed) = self.tell(notifier, record).await
+            if !progress.ended.contains_key(&record.number)
+                && let Err(failed) = self.tell(notifier, record, progress).await
             {
                 let age = self.service.clock().now().since(record.at);
                 let is_late = trial(record).is_some() || age > limit::ALARM_TOLD_MS_MAX;
@@ -234,14 +245,16 @@ impl Shared {
                     tracing::warn!(%notifier, reason, "a notifier was not told of an alarm yet");
                     is_done = false;
                     if failed.blame == Blame::Endpoint {
+                        *progress.failures.entry(record.alarm.clone()).or_default() += 1;
                         return false;
                     }
                     continue;
                 }
                 failure = Some(failed.reason);
             }
+            progress.failures.remove(&record.alarm);
             // If the catalog was not reached the first time, the first outcome still holds.
-            let failure = told.entry(record.number).or_insert_with(|| {
+            let failure = progress.ended.entry(record.number).or_insert_with(|| {
                 self.count(failure.as_ref().map_or("told", |_| "given_up"));
                 failure
             });
@@ -254,8 +267,8 @@ impl Shared {
 
     /// Sends a notification that is not in the log of alarms, and retries for an hour.
     async fn alert(&self, notifier: &Name, record: &Record) {
-        let mut pause = PAUSE_MIN;
-        while let Err(failure) = self.tell(notifier, record).await {
+        let (mut pause, mut progress) = (PAUSE_MIN, Progress::default());
+        while let Err(failure) = self.tell(notifier, record, &mut progress).await {
             let age = self.service.clock().now().since(record.at);
             let reason = failure.reason;
             tracing::warn!(%notifier, reason, "a notifier was not told what this node says");
@@ -263,7 +276,8 @@ impl Shared {
                 return self.count("given_up");
             }
             self.count("failed");
-            tokio::time::sleep(pause).await;
+            progress.deferred.clear();
+            tokio::time::sleep(pause.max(std::mem::take(&mut progress.retry_after))).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
         self.count("told");
@@ -273,13 +287,18 @@ impl Shared {
         self.told.get_or_create(&[("outcome", outcome)]).inc();
     }
 
-    async fn tell(&self, notifier: &Name, record: &Record) -> Result<(), Failure> {
+    async fn tell(
+        &self,
+        notifier: &Name,
+        record: &Record,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
         let known = self.service.known_notifier(notifier);
         let known = known.ok_or_else(|| Failure::last("the notifier was deleted"))?;
         match known.settings.config.target() {
-            Some(Target::Webhook(webhook)) => self.post_event(webhook, record).await,
-            Some(Target::Slack(slack)) => self.post_text(slack, record).await,
-            Some(Target::Email(email)) => self.write_to(email, record).await,
+            Some(Target::Webhook(webhook)) => self.post_event(webhook, record, progress).await,
+            Some(Target::Slack(slack)) => self.post_text(slack, record, progress).await,
+            Some(Target::Email(email)) => self.write_to(email, record, progress).await,
             Some(Target::Inside(to)) => self.announce(&to, record).await,
             None => Err(Failure::last("the notifier names no place")),
         }
@@ -299,7 +318,12 @@ impl Shared {
         })
     }
 
-    async fn post_event(&self, webhook: &Webhook, record: &Record) -> Result<(), Failure> {
+    async fn post_event(
+        &self,
+        webhook: &Webhook,
+        record: &Record,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
         let sealing = self.service.sealing_keys();
         let secrets = webhook.secrets.iter().flatten();
         let keys = secrets.map(|secret: &Secret| {
@@ -309,11 +333,16 @@ impl Shared {
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
         let body = form::event(record).to_string();
         let media_type = "application/cloudevents+json; charset=utf-8";
-        self.post(&webhook.url, media_type, (record, body, &keys))
+        self.post(&webhook.url, media_type, (record, body, &keys), progress)
             .await
     }
 
-    async fn post_text(&self, slack: &Slack, record: &Record) -> Result<(), Failure> {
+    async fn post_text(
+        &self,
+        slack: &Slack,
+        record: &Record,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
         let no_url = || Failure::last("the notifier has no URL");
         let url = match slack.url.as_ref().ok_or_else(no_url)?.text() {
             Ok(url) => url.to_owned(),
@@ -323,37 +352,8 @@ impl Shared {
             }
         };
         let body = form::slack(record).to_string();
-        self.post(&url, "application/json", (record, body, &[]))
+        self.post(&url, "application/json", (record, body, &[]), progress)
             .await
-    }
-
-    /// Sends an e-mail. It counts as delivered if some recipients got it and the others are refused
-    /// for good, so that nobody gets it twice. A test must reach every recipient.
-    async fn write_to(&self, email: &Email, record: &Record) -> Result<(), Failure> {
-        let mailer = self.mailer.as_ref().ok_or_else(|| Failure {
-            reason: "the node knows no mail server: start it with smtp_url and smtp_from"
-                .to_owned(),
-            is_final: false,
-            blame: Blame::Endpoint,
-        })?;
-        let mail = form::mail(record, &mailer.from, email);
-        let mail = mail.map_err(|reason| Failure::last(&reason))?;
-        let refusals = mailer.send(&mail).await;
-        let is_final = refusals.iter().all(|it| it.is_final);
-        let reasons: Vec<_> = refusals.iter().map(|it| &*it.reason).collect();
-        let reason = reasons.join("; ");
-        let is_told = refusals.len() < email.to.len() && is_final && trial(record).is_none();
-        if refusals.is_empty() || is_told {
-            if is_told {
-                tracing::warn!(reason, "some people cannot be told of an alarm");
-            }
-            return Ok(());
-        }
-        Err(Failure {
-            reason,
-            is_final,
-            blame: Blame::Endpoint,
-        })
     }
 
     async fn post(
@@ -361,6 +361,7 @@ impl Shared {
         url: &str,
         media_type: &'static str,
         (record, body, keys): (&Record, String, &[Vec<u8>]),
+        progress: &mut Progress,
     ) -> Result<(), Failure> {
         let url: Uri = url
             .parse()
@@ -373,7 +374,14 @@ impl Shared {
             Err(reason) => (reason, Blame::Endpoint, false),
             Ok(answer) => match answer::read(answer).await {
                 Verdict::Taken => return Ok(()),
-                Verdict::Refused { blame, reason, .. } => (reason, blame, false),
+                Verdict::Refused {
+                    blame,
+                    reason,
+                    retry_after,
+                } => {
+                    progress.retry_after = retry_after.unwrap_or_default();
+                    (reason, blame, false)
+                }
                 Verdict::Silent(reason) => (reason, Blame::Endpoint, false),
                 Verdict::Gone => (
                     "the endpoint answered 410 Gone".into(),

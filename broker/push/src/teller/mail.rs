@@ -1,0 +1,83 @@
+//! Sends a notification by e-mail, to each address once.
+
+use millrace_model::alarm::{Email, Record};
+
+use super::progress::Progress;
+use super::{Failure, Shared, form, trial};
+use crate::health::Blame;
+use crate::mailer::Scope;
+
+/// After this many failures of the server, the remaining addresses wait for the next round.
+const SERVER_FAILURES_MAX: u32 = 2;
+
+impl Shared {
+    /// Sends an e-mail to the addresses that lack it, one after the other. It counts as delivered
+    /// if some got it and the others are refused for good. A test must reach every address.
+    pub(super) async fn write_to(
+        &self,
+        email: &Email,
+        record: &Record,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
+        let mailer = self.mailer.as_ref().ok_or_else(|| Failure {
+            reason: "the node knows no mail server: start it with smtp_url and smtp_from"
+                .to_owned(),
+            is_final: false,
+            blame: Blame::Endpoint,
+        })?;
+        let mail = form::mail(record, &mailer.from, email);
+        let mail = mail.map_err(|reason| Failure::last(&reason))?;
+        let (text, mailed) = (
+            mail.formatted(),
+            progress.mailed.entry(record.number).or_default(),
+        );
+        let (mut waiting, mut server_failures) = (Vec::new(), 0);
+        let mut addresses = mail.envelope().to().to_vec();
+        addresses.sort_by_key(|to| progress.server_failures.get(&to.to_string()).copied());
+        for to in &addresses {
+            let address = to.to_string();
+            if mailed.contains_key(&address) || server_failures == SERVER_FAILURES_MAX {
+                continue;
+            }
+            if progress.deferred.contains(&address) {
+                waiting.push(format!("{address}: an earlier e-mail still waits"));
+                continue;
+            }
+            match mailer.send(to, &text).await {
+                Ok(()) => drop(mailed.insert(address, None)),
+                Err(it) if it.scope == Scope::Final => {
+                    drop(mailed.insert(address, Some(it.reason)))
+                }
+                Err(it) => {
+                    if it.scope == Scope::Server {
+                        server_failures += 1;
+                        *progress.server_failures.entry(address.clone()).or_default() += 1;
+                    }
+                    progress.deferred.insert(address);
+                    waiting.push(it.reason);
+                }
+            }
+        }
+        let is_final = waiting.is_empty();
+        let reasons: Vec<_> = mailed.values().flatten().cloned().chain(waiting).collect();
+        if reasons.is_empty() {
+            return Ok(());
+        }
+        let reason = reasons.join("; ");
+        let reached_some = mailed.values().any(Option::is_none);
+        if is_final && reached_some && trial(record).is_none() {
+            tracing::warn!(reason, "some people cannot be told of an alarm");
+            return Ok(());
+        }
+        let blame = if server_failures > 0 && !reached_some {
+            Blame::Endpoint
+        } else {
+            Blame::Message
+        };
+        Err(Failure {
+            reason,
+            is_final,
+            blame,
+        })
+    }
+}
