@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use millrace_model::{Batch, Command, GroupId, Proposal, Unavailable, limit};
+use arc_swap::ArcSwap;
+use millrace_model::{Batch, Command, GroupId, Proposal, Topology, Unavailable, limit};
 use openraft::errors::ClientWriteError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -47,6 +48,8 @@ pub(crate) struct Receivers {
     pub(crate) group: GroupId,
     /// The receivers of all groups.
     pub(crate) waiters: Arc<WaitersByQueue>,
+    /// Its format version decides how the leases of receivers that left are given back.
+    pub(crate) topology: Arc<ArcSwap<Topology>>,
 }
 
 impl Batcher {
@@ -63,7 +66,7 @@ impl Batcher {
     ) -> Self {
         let (queue, waiting) = mpsc::unbounded_channel();
         let load = Arc::new(Load::default());
-        let returns = Returns::new(&queue, &load);
+        let returns = Returns::new(&queue, &load, Arc::clone(&receivers.topology));
         let proposer = Proposer {
             raft,
             clock,
@@ -218,7 +221,7 @@ impl Proposer {
 
     /// Adds the receives of sleeping receivers whose queues get entries from this batch.
     fn piggyback(&self, batch: &mut Vec<Waiting>) {
-        let Receivers { group, waiters } = &self.receivers;
+        let Receivers { group, waiters, .. } = &self.receivers;
         if waiters.waiting() == 0 {
             return;
         }

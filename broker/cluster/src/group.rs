@@ -87,6 +87,7 @@ impl Group {
         let receivers = Receivers {
             group: id,
             waiters: Arc::clone(&view.waiters),
+            topology: Arc::clone(&view.topology),
         };
         let batcher = Batcher::start(
             raft.clone(),

@@ -1,13 +1,14 @@
 //! Gives leases back whose receiver left before it got them.
 //!
-//! Otherwise the entries would be out of reach until the leases end. It is a nack without a delay,
-//! so the receive still counts: the client may have read the messages.
+//! Otherwise the entries would be out of reach until the leases end. Nobody has seen the messages,
+//! so the receive does not count.
 
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use millrace_model::command::{Settle, Verb};
 use millrace_model::outcome::Lease;
-use millrace_model::{Command, Outcome, Proposal, Unavailable};
+use millrace_model::{Command, Outcome, Proposal, Topology, Unavailable};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::backlog::{Answered, Load, Waiting};
@@ -19,21 +20,31 @@ pub(crate) struct Returns(Arc<Way>);
 struct Way {
     queue: mpsc::WeakUnboundedSender<Waiting>,
     load: Arc<Load>,
+    topology: Arc<ArcSwap<Topology>>,
 }
 
 impl Returns {
-    /// Into `queue`, whose load is `load`.
-    pub(crate) fn new(queue: &mpsc::UnboundedSender<Waiting>, load: &Arc<Load>) -> Self {
+    /// Into `queue`, whose load is `load`. `topology` has the format version.
+    pub(crate) fn new(
+        queue: &mpsc::UnboundedSender<Waiting>,
+        load: &Arc<Load>,
+        topology: Arc<ArcSwap<Topology>>,
+    ) -> Self {
         Self(Arc::new(Way {
             queue: queue.downgrade(),
             load: Arc::clone(load),
+            topology,
         }))
     }
 
     /// To no batcher.
     #[cfg(test)]
     pub(crate) fn nowhere() -> Self {
-        Self::new(&mpsc::unbounded_channel().0, &Arc::default())
+        Self::new(
+            &mpsc::unbounded_channel().0,
+            &Arc::default(),
+            Arc::default(),
+        )
     }
 
     /// Gives back the leases of an outcome that reached no caller.
@@ -50,8 +61,8 @@ impl Returns {
             return;
         };
         let receipts = leases.iter().map(|lease| lease.receipt);
-        let nack = Verb::Nack { delay_ms: Some(0) };
-        let settle = Settle::all(first.receipt.queue, receipts, nack);
+        let verb = Verb::unseen(self.0.topology.load().version);
+        let settle = Settle::all(first.receipt.queue, receipts, verb);
         let proposal = Proposal::bare(Command::Settle(settle));
         let bytes = proposal.bytes();
         if self.0.load.admit(bytes).is_err() {

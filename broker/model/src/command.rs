@@ -45,7 +45,7 @@ pub use parked::{Discard, RedriveParked, Replanned};
 pub use publish::{Deduplication, Delivery, EventOptions, Once, Park, Publish, Routed, Send};
 pub use redo::{Difference, Redo, StartRedo, StopRedo};
 pub use redrives::{Redrive, StartRedrive, StopRedrive};
-pub use settle::{Receive, Rewind, Settle, Settlement, Verb};
+pub use settle::{Receive, ReceiveAfter, Rewind, Settle, Settlement, Verb};
 
 /// One command. Variants are only ever added at the end: their order is part of the log's format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,6 +106,8 @@ pub enum Command {
     StopRedo(StopRedo),
     /// Advances a redo.
     Redo(Redo),
+    /// Leases entries behind a sequence.
+    ReceiveAfter(ReceiveAfter),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

@@ -6,15 +6,39 @@ use utoipa::ToSchema;
 use crate::event::Event;
 use crate::id::Lane;
 use crate::limit;
+use crate::stamp::{Stamp, Stamped};
 use crate::time::Timestamp;
 
 /// What a queue must know of an event. The event is not read again after it was accepted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "EncodedMarks", into = "EncodedMarks")]
 pub struct Marks {
     /// Its lane, in a queue that has lanes.
     pub lane: Option<Lane>,
     /// When nobody wants it any more.
     pub expires_at: Option<Timestamp>,
+    /// The stamp that its entry gets; without one, the queue chooses.
+    pub stamp: Stamp,
+}
+
+#[derive(Serialize, Deserialize)]
+struct EncodedMarks(Option<Lane>, Stamped<Timestamp>);
+
+impl From<Marks> for EncodedMarks {
+    fn from(marks: Marks) -> Self {
+        Self(marks.lane, Stamped::new(marks.expires_at, marks.stamp))
+    }
+}
+
+impl From<EncodedMarks> for Marks {
+    fn from(EncodedMarks(lane, expires_at): EncodedMarks) -> Self {
+        let (expires_at, stamp) = expires_at.split();
+        Self {
+            lane,
+            expires_at,
+            stamp,
+        }
+    }
 }
 
 impl Marks {
@@ -57,6 +81,7 @@ impl QueueKind {
         Marks {
             lane: self.lane(event, key),
             expires_at: event.expires_at(),
+            stamp: Stamp::None,
         }
     }
 

@@ -17,6 +17,7 @@ use crate::receipt::Receipt;
 use crate::redo::RedoTask;
 use crate::redrive::RedriveTask;
 use crate::refusal::Refusal;
+use crate::stamp::{Stamp, Stamped};
 use crate::time::Timestamp;
 use crate::user::Key;
 
@@ -218,6 +219,7 @@ pub enum Taken {
 
 /// One accepted event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "EncodedAccepted", into = "EncodedAccepted")]
 pub struct Accepted {
     /// Its number in the topic or queue.
     pub sequence: u64,
@@ -225,10 +227,36 @@ pub struct Accepted {
     pub deliveries: u32,
     /// Whether the same event was accepted before. The other fields are then the earlier result.
     pub is_duplicate: bool,
+    /// The stamp of its entry, if it went straight to a queue.
+    pub stamp: Stamp,
+}
+
+/// A `bool` has the bytes of an `Option<()>`.
+#[derive(Serialize, Deserialize)]
+struct EncodedAccepted(u64, u32, Stamped<()>);
+
+impl From<Accepted> for EncodedAccepted {
+    fn from(accepted: Accepted) -> Self {
+        let duplicate = Stamped::new(accepted.is_duplicate.then_some(()), accepted.stamp);
+        Self(accepted.sequence, accepted.deliveries, duplicate)
+    }
+}
+
+impl From<EncodedAccepted> for Accepted {
+    fn from(EncodedAccepted(sequence, deliveries, duplicate): EncodedAccepted) -> Self {
+        let (duplicate, stamp) = duplicate.split();
+        Self {
+            sequence,
+            deliveries,
+            is_duplicate: duplicate.is_some(),
+            stamp,
+        }
+    }
 }
 
 /// One leased entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "EncodedLease", into = "EncodedLease")]
 pub struct Lease {
     /// The right to settle it. Holds sequence and receive count.
     pub receipt: Receipt,
@@ -242,6 +270,46 @@ pub struct Lease {
     pub dead_letter: Option<Box<Letter>>,
     /// The stored event.
     pub payload: PayloadRef,
+    /// Makes the id of the message unique.
+    pub stamp: Stamp,
+}
+
+#[derive(Serialize, Deserialize)]
+struct EncodedLease {
+    receipt: Receipt,
+    enqueued_at: Timestamp,
+    first_received_at: Timestamp,
+    visible_at: Timestamp,
+    dead_letter: Stamped<Box<Letter>>,
+    payload: PayloadRef,
+}
+
+impl From<Lease> for EncodedLease {
+    fn from(lease: Lease) -> Self {
+        Self {
+            receipt: lease.receipt,
+            enqueued_at: lease.enqueued_at,
+            first_received_at: lease.first_received_at,
+            visible_at: lease.visible_at,
+            dead_letter: Stamped::new(lease.dead_letter, lease.stamp),
+            payload: lease.payload,
+        }
+    }
+}
+
+impl From<EncodedLease> for Lease {
+    fn from(lease: EncodedLease) -> Self {
+        let (dead_letter, stamp) = lease.dead_letter.split();
+        Self {
+            receipt: lease.receipt,
+            enqueued_at: lease.enqueued_at,
+            first_received_at: lease.first_received_at,
+            visible_at: lease.visible_at,
+            dead_letter,
+            payload: lease.payload,
+            stamp,
+        }
+    }
 }
 
 /// What came of some receipts.

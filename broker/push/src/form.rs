@@ -125,7 +125,7 @@ fn headers(event: &Event) -> HeaderMap {
 #[cfg(test)]
 mod tests {
     use millrace_model::outcome::Lease;
-    use millrace_model::{PayloadRef, QueueId, Receipt, Timestamp};
+    use millrace_model::{PayloadRef, QueueId, Receipt, Stamp, Timestamp};
     use serde_json::{Value, json};
 
     use super::*;
@@ -149,6 +149,7 @@ mod tests {
                 offset: 0,
                 len: 0,
             },
+            stamp: Stamp::None,
         };
         let event = event.to_string().into();
         Message { lease, event }

@@ -2,7 +2,8 @@
 //!
 //! An endpoint that fails several times in a row is taken to be away: then one message at a time is
 //! tried, and ever more rarely. So a long backlog does not use up the tries of its messages while
-//! nobody is there to take them.
+//! nobody is there to take them. The failures may also be due to a few bad messages, so retries
+//! lengthen only the pause of other retries: an untried message gets its turn soon.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,6 +18,24 @@ const FAILURES_MAX: u32 = 5;
 /// twice as long as the one before.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The pause of untried messages doubles after this many of them have failed. Each only loses its
+/// first attempt, and a run of bad messages is passed sooner.
+const FIRSTS_PER_DOUBLING: u32 = 4;
+
+/// A retry that fails within this time of a success says nothing about the endpoint.
+const SUCCESS_COUNTS_FOR: Duration = Duration::from_secs(1);
+
+/// Which attempt of its messages a request is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Attempt {
+    /// The first, and more may follow.
+    First,
+    /// The first and last.
+    Only,
+    /// Its messages have failed before.
+    Retry,
+}
 
 /// The likely cause of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +60,11 @@ pub(crate) struct Health {
 struct State {
     /// Consecutive failures.
     failures: u32,
+    /// Failures of untried messages since the endpoint is away, weighted by what they cost.
+    first_failures: u32,
+    succeeded_at: Option<Instant>,
     resumes_at: Option<Instant>,
+    retries_resume_at: Option<Instant>,
 }
 
 impl State {
@@ -58,20 +81,37 @@ impl State {
 impl Health {
     /// Notes a successful request. Returns whether the endpoint counted as away before.
     pub(crate) fn succeeded(&self) -> bool {
-        std::mem::take(&mut self.lock().failures) >= FAILURES_MAX
+        let mut state = self.lock();
+        state.succeeded_at = Some(Instant::now());
+        (state.first_failures, state.retries_resume_at) = (0, None);
+        std::mem::take(&mut state.failures) >= FAILURES_MAX
     }
 
     /// Notes that the endpoint refused a request, and how long it asked to wait, if it did. True if
     /// the endpoint counts as away from now on.
-    pub(crate) fn failed(&self, blame: Blame, asked: Option<Duration>) -> bool {
+    pub(crate) fn failed(&self, blame: Blame, attempt: Attempt, asked: Option<Duration>) -> bool {
         let mut state = self.lock();
+        let is_up = state
+            .succeeded_at
+            .is_some_and(|at| at.elapsed() < SUCCESS_COUNTS_FOR);
+        let is_message = blame == Blame::Message || (attempt == Attempt::Retry && is_up);
         // Requests that were under way when a pause began tell nothing new.
-        let counts = blame != Blame::Message && !state.rests();
+        let counts = !is_message && !state.rests();
         state.failures += u32::from(counts);
         let doublings = state.failures.checked_sub(FAILURES_MAX).filter(|_| counts);
-        let pause = doublings.map(|it| match blame {
-            Blame::Endpoint => (PAUSE_MIN * 2_u32.pow(it.min(10))).min(PAUSE_MAX),
+        let doubled = |times: u32| match blame {
+            Blame::Endpoint => (PAUSE_MIN * 2_u32.pow(times.min(10))).min(PAUSE_MAX),
             Blame::Message | Blame::Either => PAUSE_MIN,
+        };
+        let pause = doublings.map(|doublings| {
+            state.retries_resume_at = Some(Instant::now() + doubled(doublings));
+            let pause = doubled(state.first_failures / FIRSTS_PER_DOUBLING);
+            state.first_failures += match attempt {
+                Attempt::First => 1,
+                Attempt::Only => FIRSTS_PER_DOUBLING,
+                Attempt::Retry => 0,
+            };
+            pause
         });
         if let Some(pause) = pause.max(asked) {
             state.rest(pause);
@@ -85,10 +125,27 @@ impl Health {
         self.lock().failures >= FAILURES_MAX
     }
 
-    /// Ready when the next message may be tried.
-    pub(crate) async fn rested(&self) {
+    /// Whether no request may be sent now.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.lock().rests()
+    }
+
+    /// How long retries stay paused; zero if they are not.
+    pub(crate) fn retry_pause(&self) -> Duration {
+        let until = self.lock().retries_resume_at;
+        until.map_or(Duration::ZERO, |it| {
+            it.saturating_duration_since(Instant::now())
+        })
+    }
+
+    /// Ready when an untried message may be tried, or with `for_retries` any message.
+    pub(crate) async fn rested(&self, for_retries: bool) {
         loop {
-            let until = self.lock().resumes_at;
+            let until = {
+                let state = self.lock();
+                let retries = state.retries_resume_at.filter(|_| for_retries);
+                state.resumes_at.max(retries)
+            };
             match until.filter(|until| *until > Instant::now()) {
                 Some(until) => tokio::time::sleep_until(until).await,
                 None => return,
@@ -107,7 +164,7 @@ impl Health {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // Two fields that are written together: whole after a panic elsewhere.
+        // The fields stay consistent after a panic elsewhere.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -120,18 +177,18 @@ mod tests {
     async fn an_endpoint_that_is_away_is_tried_ever_more_rarely() {
         let (health, began) = (Health::default(), Instant::now());
         for _ in 1..FAILURES_MAX {
-            assert!(!health.failed(Blame::Endpoint, None) && !health.is_away());
+            assert!(!health.failed(Blame::Endpoint, Attempt::Only, None) && !health.is_away());
         }
-        assert!(health.failed(Blame::Endpoint, None) && health.is_away());
+        assert!(health.failed(Blame::Endpoint, Attempt::Only, None) && health.is_away());
         // Those that were under way are no reason for a longer pause.
-        (0..100).for_each(|_| assert!(!health.failed(Blame::Endpoint, None)));
-        health.rested().await;
+        (0..100).for_each(|_| assert!(!health.failed(Blame::Endpoint, Attempt::Only, None)));
+        health.rested(true).await;
         assert_eq!(began.elapsed(), PAUSE_MIN);
         let mut tries = 0;
         while began.elapsed() < Duration::from_secs(3_600) {
-            health.rested().await;
+            health.rested(true).await;
             assert!(
-                !health.failed(Blame::Endpoint, None),
+                !health.failed(Blame::Endpoint, Attempt::Only, None),
                 "that it is away is told once"
             );
             tries += 1;
@@ -143,13 +200,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn messages_that_are_refused_do_not_hold_up_the_others() {
         let (health, began) = (Health::default(), Instant::now());
-        (0..100).for_each(|_| assert!(!health.failed(Blame::Message, None)));
-        health.rested().await;
+        (0..100).for_each(|_| assert!(!health.failed(Blame::Message, Attempt::Only, None)));
+        health.rested(true).await;
         assert!(!health.is_away() && began.elapsed().is_zero());
         // An endpoint that answers is asked again soon, however often it fails.
         for _ in 0..100 {
-            health.failed(Blame::Either, None);
-            health.rested().await;
+            health.failed(Blame::Either, Attempt::Only, None);
+            health.rested(true).await;
         }
         assert!(health.is_away());
         assert!(began.elapsed() <= PAUSE_MIN * 100);
@@ -159,11 +216,25 @@ mod tests {
     async fn an_endpoint_can_ask_for_a_pause() {
         let (health, began) = (Health::default(), Instant::now());
         let (asked, ()) = tokio::join!(health.pauses(), async {
-            health.failed(Blame::Endpoint, Some(Duration::from_secs(7)));
+            health.failed(Blame::Endpoint, Attempt::Only, Some(Duration::from_secs(7)));
         });
-        health.failed(Blame::Message, None);
+        health.failed(Blame::Message, Attempt::Only, None);
         health.pauses().await;
-        health.rested().await;
+        health.rested(true).await;
         assert_eq!((asked, began.elapsed().as_secs()), ((), 7));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failing_retries_do_not_lengthen_the_pause_of_untried_messages() {
+        let health = Health::default();
+        for _ in 0..20 {
+            health.rested(true).await;
+            health.failed(Blame::Endpoint, Attempt::Retry, None);
+        }
+        assert_eq!(health.retry_pause(), PAUSE_MAX);
+        let began = Instant::now();
+        health.rested(false).await;
+        assert_eq!(began.elapsed(), PAUSE_MIN);
+        assert!(health.succeeded() && health.retry_pause().is_zero());
     }
 }

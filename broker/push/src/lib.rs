@@ -5,18 +5,20 @@
 //! ordinary consumer: it leases messages, posts each of them, and acks what was answered with 2xx.
 //! So nothing here is lost by a crash, and dead letters, order and delays are those of the queue.
 //!
-//! Each queue has its own task, its own number of requests at one time and its own pauses: an
-//! endpoint that is slow or away delays no other one.
+//! Each queue has its own task, its own number of requests at one time, its own pauses and its
+//! share of the memory: an endpoint that is slow or away delays no other one.
 
 mod answer;
 mod form;
 mod handshake;
 mod health;
+mod id;
 mod mailer;
 mod metrics;
 mod post;
 mod pusher;
 mod queue;
+mod rotation;
 mod settler;
 mod teller;
 

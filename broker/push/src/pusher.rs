@@ -24,6 +24,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How long requests that are under way may take when the node stops.
 const STOP_MAX: Duration = Duration::from_secs(5);
 
+/// Memory beyond [`limit::PUSH_BYTES_IN_FLIGHT_MAX`], for queues that have next to nothing in flight.
+const RESERVED_BYTES: usize = 256 * 1024 * 1024;
+
 /// Pushes the messages of the queues whose group this node leads.
 pub struct Pusher {
     service: Service,
@@ -54,7 +57,7 @@ impl Pusher {
         registry: &mut Registry,
     ) -> Self {
         Self {
-            service: service.apart(limit::PUSH_BYTES_IN_FLIGHT_MAX),
+            service: service.apart(limit::PUSH_BYTES_IN_FLIGHT_MAX + RESERVED_BYTES),
             guard: Guard::new(allowed, "`serve --push-allow`"),
             metrics: Arc::new(Metrics::new(failing, registry)),
             shared: None,

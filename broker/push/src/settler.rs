@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use millrace_model::{Receipt, limit};
-use millrace_service::{Principal, Received, Service, Settling};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use millrace_service::{Principal, Service, Settling};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 /// How long settling is retried, for example while there is no majority. The leases last longer.
@@ -32,20 +32,6 @@ pub(crate) async fn run(service: Service, queue: String, mut done: mpsc::Receive
         let settled = groups.into_iter();
         join_all(settled.map(|(how, receipts)| settle(&service, &queue, receipts, how))).await;
     }
-}
-
-/// Returns messages to their queue unposted. The queue's task waits for `places` before it ends.
-pub(crate) async fn give_back(
-    received: Received,
-    places: OwnedSemaphorePermit,
-    done: mpsc::Sender<Done>,
-) {
-    for message in received.messages {
-        let (receipt, settling) = (message.lease.receipt, Settling::Nack(Some(0)));
-        // The settler outlives all senders.
-        let _ = done.send(Done { receipt, settling }).await;
-    }
-    drop(places);
 }
 
 /// Groups the receipts by how they are settled.

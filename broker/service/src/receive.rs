@@ -1,5 +1,7 @@
 //! Leases messages, waiting for the first if asked to.
 
+mod pushed;
+
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +10,14 @@ use futures::future::Either;
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Receive, Settle, Verb};
 use millrace_model::ledger::Message;
-use millrace_model::{GroupId, Proposal, QueueId, Refusal, Unavailable, limit};
+use millrace_model::{GroupId, Proposal, Refusal, Unavailable, limit};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::access::{Action, Resource};
 use crate::ask::Answered;
 use crate::rates::Limited;
+use crate::room::shares::{Holder, Share};
 use crate::room::{Charge, answer_bytes};
 use crate::{Attempt, Denied, Principal, Service, spans};
 
@@ -45,7 +48,7 @@ pub struct Received {
 struct Leased {
     service: Service,
     group: GroupId,
-    queue: QueueId,
+    holder: Holder,
     messages: Vec<Message>,
 }
 
@@ -54,8 +57,8 @@ impl Drop for Leased {
         // Without a runtime the node has stopped, and the leases end by themselves.
         if let (false, Ok(runtime)) = (self.messages.is_empty(), Handle::try_current()) {
             let messages = std::mem::take(&mut self.messages);
-            let (service, group, queue) = (self.service.clone(), self.group, self.queue);
-            runtime.spawn(async move { service.give_back(group, queue, &messages).await });
+            let (service, group, holder) = (self.service.clone(), self.group, self.holder);
+            runtime.spawn(async move { service.return_leases(group, holder, &messages).await });
         }
     }
 }
@@ -101,7 +104,7 @@ impl Service {
         });
         let leased = leased.await?;
         if !leased.messages.is_empty() {
-            return self.hand_out(leased).await;
+            return Box::pin(self.hand_out(leased, None)).await;
         }
         self.receive_with(nonce, principal, queue, request, left)
             .await
@@ -155,7 +158,8 @@ impl Service {
         if leased.messages.is_empty() {
             return Ok(Received::default());
         }
-        self.hand_out(leased).await
+        // Boxed, to keep the future of a waiting long poll small.
+        Box::pin(self.hand_out(leased, None)).await
     }
 
     /// No `async fn`: that would hold the command as long as a long poll waits.
@@ -189,7 +193,7 @@ impl Service {
         Leased {
             service: self.clone(),
             group: queue.group,
-            queue: queue.id,
+            holder: Holder::of(queue),
             messages,
         }
     }
@@ -218,11 +222,11 @@ impl Service {
 
     /// Reserves memory for the messages and reads their events. If that fails, the messages are
     /// returned to the queue before the error is reported.
-    async fn hand_out(&self, mut leased: Leased) -> Result<Received, Denied> {
-        let filled = self.fill(leased.group, &mut leased.messages).await;
-        let messages = std::mem::take(&mut leased.messages);
-        match filled {
+    /// `share` is the queue's part of that memory, if the caller has taken it already.
+    async fn hand_out(&self, mut leased: Leased, share: Option<Share>) -> Result<Received, Denied> {
+        match self.fill(&mut leased, share).await {
             Ok((charge, bytes)) => {
+                let messages = std::mem::take(&mut leased.messages);
                 self.flow().received(messages.len());
                 spans::link(&messages);
                 Ok(Received {
@@ -232,7 +236,7 @@ impl Service {
                 })
             }
             Err(denied) => {
-                self.give_back(leased.group, leased.queue, &messages).await;
+                self.give_back(leased).await;
                 Err(denied)
             }
         }
@@ -241,23 +245,34 @@ impl Service {
     /// Makes room, and reads the events that did not come along.
     async fn fill(
         &self,
-        group: GroupId,
-        messages: &mut [Message],
+        leased: &mut Leased,
+        share: Option<Share>,
     ) -> Result<(Charge, usize), Denied> {
+        let messages = &mut leased.messages;
         let bytes = answer_bytes(messages.iter().map(|one| one.lease.payload));
-        let charge = self.answers().take(bytes).await?;
+        let charge = match share {
+            Some(share) => self.answers().take(bytes).await?.with(share),
+            None => self.answers().take_for(leased.holder, bytes).await?,
+        };
         if messages.iter().any(|message| message.event.is_empty()) {
-            self.ledger().fill(group, messages).await?;
+            self.ledger().fill(leased.group, messages).await?;
         }
         Ok((charge, bytes))
     }
 
-    /// Ends the leases of messages that cannot be handed out. When that fails, they end by
-    /// themselves.
-    async fn give_back(&self, group: GroupId, queue: QueueId, messages: &[Message]) {
+    /// Returns messages that cannot be handed out, and waits until that is done. If the future is
+    /// dropped, `leased` returns them itself.
+    async fn give_back(&self, mut leased: Leased) {
+        self.return_leases(leased.group, leased.holder, &leased.messages)
+            .await;
+        leased.messages.clear();
+    }
+
+    /// Ends leases that nobody saw. When that fails, they end by themselves.
+    async fn return_leases(&self, group: GroupId, holder: Holder, messages: &[Message]) {
         let receipts = messages.iter().map(|one| one.lease.receipt);
-        let nack = Settle::all(queue, receipts, Verb::Nack { delay_ms: Some(0) });
-        if let Err(denied) = self.commit(group, Proposal::bare(nack)).await {
+        let settle = Settle::all(holder.queue, receipts, Verb::unseen(self.whole().version));
+        if let Err(denied) = self.commit(group, Proposal::bare(settle)).await {
             tracing::debug!(code = denied.code(), "leases could not be given back");
         }
     }

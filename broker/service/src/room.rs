@@ -4,6 +4,8 @@
 //! events are read, and given back when the last byte is in the socket, so a crowd of clients that
 //! ask for much and read nothing costs a fixed amount.
 
+pub(crate) mod shares;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use millrace_model::{PayloadRef, limit};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::Denied;
+use shares::{Holder, Share, Shares};
 
 /// Room is counted in units of so many bytes, since a semaphore counts to 2^32 only.
 const UNIT_BYTES: usize = 1024;
@@ -31,12 +34,14 @@ const ANSWERS_FULL: &str =
 pub struct Room {
     units: Arc<Semaphore>,
     units_max: u32,
+    shares: Arc<Shares>,
 }
 
 /// Room that was taken, given back when it is dropped.
 #[derive(Debug)]
 pub struct Charge {
     _units: OwnedSemaphorePermit,
+    share: Option<Share>,
 }
 
 /// The text of an answer with its room.
@@ -58,7 +63,28 @@ impl Room {
         Self {
             units: Arc::new(Semaphore::new(units_max as usize)),
             units_max,
+            shares: Shares::new(bytes),
         }
+    }
+
+    /// Which queue holds how much.
+    pub(crate) fn shares(&self) -> &Arc<Shares> {
+        &self.shares
+    }
+
+    /// Like [`Room::take`], within the part of the budget that one queue may hold. Responses that
+    /// a socket buffer can take whole are not counted against that part.
+    pub(crate) async fn take_for(&self, holder: Holder, bytes: usize) -> Result<Charge, Denied> {
+        if bytes as u64 <= limit::RECEIVE_ALONG_BYTES_MAX {
+            return self.take(bytes).await;
+        }
+        let taking = async {
+            let share = self.shares.take(holder, bytes).await;
+            Ok(self.take(bytes).await?.with(share))
+        };
+        // Boxed, to keep the future of a long poll small.
+        let taken = Box::pin(tokio::time::timeout(ROOM_WAIT_MAX, taking)).await;
+        taken.unwrap_or(Err(Denied::Overloaded(ANSWERS_FULL)))
     }
 
     /// Fails if no room is free. Called before doing work whose answer would find no room.
@@ -85,7 +111,10 @@ impl Room {
         let taken = tokio::time::timeout(ROOM_WAIT_MAX, units).await;
         let permit = taken.map_err(|_| Denied::Overloaded(ANSWERS_FULL))?;
         let _units = permit.expect("the semaphore is never closed");
-        Ok(Charge { _units })
+        Ok(Charge {
+            _units,
+            share: None,
+        })
     }
 
     /// Takes room that is there.
@@ -96,7 +125,10 @@ impl Room {
         let units = units(bytes).min(self.units_max);
         let taken = Arc::clone(&self.units).try_acquire_many_owned(units);
         let _units = taken.map_err(|_| Denied::Overloaded(ANSWERS_FULL))?;
-        Ok(Charge { _units })
+        Ok(Charge {
+            _units,
+            share: None,
+        })
     }
 }
 
@@ -105,6 +137,12 @@ fn units(bytes: usize) -> u32 {
 }
 
 impl Charge {
+    /// The same charge, which also holds a queue's share until it is dropped.
+    pub(crate) fn with(mut self, share: Share) -> Self {
+        self.share = Some(share);
+        self
+    }
+
     /// `text`, which keeps its room as long as it is in memory.
     pub fn hold(self, text: impl AsRef<[u8]> + Send + 'static) -> Bytes {
         Bytes::from_owner(Held {

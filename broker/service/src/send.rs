@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::Send;
-use millrace_model::{DeduplicationKey, Event, GroupId, KeyScope, Marks, Proposal, QueueKind};
+use millrace_model::{
+    DeduplicationKey, Event, Feature, GroupId, KeyScope, Marks, Proposal, QueueKind, Stamp,
+};
 use tracing::Instrument as _;
 
 use crate::access::{Action, Resource};
@@ -41,6 +43,13 @@ impl Service {
         self.check_stored()?;
         let topology = self.catalog_with(|it| it.queues.contains_key(name)).await?;
         Ok(Arc::clone(catalog::queue(&topology, name)?))
+    }
+
+    /// A random number for the stamps of one command, if the cluster's format has stamps.
+    pub(crate) fn stamp_seed(&self) -> Option<u64> {
+        // 55 bits, so that a stamp is encoded in 8 bytes.
+        let has_stamps = self.whole().has(Feature::UniqueIds);
+        has_stamps.then(|| self.entropy().number() >> 9)
     }
 
     /// Sends events to a queue, past all topics.
@@ -108,7 +117,7 @@ impl Sending<'_> {
             queue: queue.id,
             deduplication: key.map(|key| deduplication(key, key_ms, &fates)),
             events,
-            marks: marks(going, config.kind),
+            marks: marks(going, config.kind, self.service.stamp_seed()),
         };
         let proposal = Proposal { command, payloads };
         let answered = self.service.commit(queue.group, proposal);
@@ -151,8 +160,11 @@ impl Sending<'_> {
 }
 
 /// The marks that the queue needs for each event. Empty if no event has any.
-fn marks(events: &[Event], kind: QueueKind) -> Vec<Marks> {
-    let marks = events.iter().map(|event| kind.marks(event, ""));
+fn marks(events: &[Event], kind: QueueKind, seed: Option<u64>) -> Vec<Marks> {
+    let marks = (0..).zip(events).map(|(at, event)| Marks {
+        stamp: seed.map_or(Stamp::None, |seed| Stamp::Random(seed + at)),
+        ..kind.marks(event, "")
+    });
     let marks: Vec<_> = marks.collect();
     let has_any = marks.iter().any(|marks| *marks != Marks::default());
     if has_any { marks } else { Vec::new() }

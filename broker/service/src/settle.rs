@@ -1,8 +1,8 @@
 //! What consumers do with their leases: ack, nack, extend, reject.
 
-use millrace_model::command::{Settle, Verb};
+use millrace_model::command::{Settle, Settlement, Verb};
 use millrace_model::outcome::Settled;
-use millrace_model::{Proposal, Receipt, Refusal, limit};
+use millrace_model::{Feature, FormatVersion, Proposal, Receipt, Refusal, limit};
 use tokio::time::Instant;
 
 use crate::access::{Action, Resource};
@@ -32,6 +32,17 @@ pub enum Settling {
         /// As with an ack.
         is_late: bool,
     },
+    /// Nobody saw the messages: they are ready again, and the receive does not count.
+    Return,
+    /// An endpoint accepted the messages. It counts even if their leases have ended.
+    Succeed,
+    /// An endpoint did not accept the messages. The queue decides whether they come again.
+    Fail {
+        /// How long they rest if they come again, in seconds.
+        rest_seconds: u64,
+        /// Stored with them if they become dead letters.
+        reason: String,
+    },
 }
 
 impl Settling {
@@ -41,28 +52,28 @@ impl Settling {
     fn is_late(&self) -> bool {
         matches!(
             self,
-            Self::Ack { is_late: true } | Self::Extend { is_late: true, .. }
+            Self::Ack { is_late: true } | Self::Extend { is_late: true, .. } | Self::Succeed
         )
     }
 
     fn action(&self) -> Action {
         match self {
-            Self::Ack { .. } => Action::Ack,
-            Self::Nack(_) => Action::Nack,
-            Self::Reject(_) => Action::Reject,
+            Self::Ack { .. } | Self::Succeed => Action::Ack,
+            Self::Nack(_) | Self::Return => Action::Nack,
+            Self::Reject(_) | Self::Fail { .. } => Action::Reject,
             Self::Extend { .. } => Action::Extend,
         }
     }
 
     fn check(&self) -> Result<(), Denied> {
         match self {
-            Self::Ack { .. } => Ok(()),
+            Self::Ack { .. } | Self::Return | Self::Succeed => Ok(()),
             Self::Nack(seconds) => {
                 let most = limit::DURATION_SECONDS_MAX;
                 Denied::check_range("/delay_seconds", seconds.unwrap_or(0), 0, most)
             }
-            Self::Reject(reason) => {
-                let bytes = reason.as_ref().map_or(0, String::len) as u64;
+            Self::Reject(_) | Self::Fail { .. } => {
+                let bytes = self.reason().map_or(0, String::len) as u64;
                 let most = limit::REJECT_REASON_BYTES_MAX as u64;
                 Denied::check_range("/reason", bytes, 0, most)
             }
@@ -70,7 +81,15 @@ impl Settling {
         }
     }
 
-    fn verb(&self) -> Verb {
+    fn reason(&self) -> Option<&String> {
+        match self {
+            Self::Reject(reason) => reason.as_ref(),
+            Self::Fail { reason, .. } => Some(reason),
+            _ => None,
+        }
+    }
+
+    fn verb(&self, format: FormatVersion) -> Verb {
         match self {
             Self::Ack { .. } => Verb::Ack,
             Self::Nack(seconds) => Verb::Nack {
@@ -79,6 +98,11 @@ impl Settling {
             Self::Reject(_) => Verb::Reject,
             Self::Extend { seconds, .. } => Verb::Extend {
                 visibility_ms: u64::from(*seconds) * 1_000,
+            },
+            Self::Return => Verb::unseen(format),
+            Self::Succeed => Verb::Succeed,
+            Self::Fail { rest_seconds, .. } => Verb::Fail {
+                delay_ms: rest_seconds.saturating_mul(1_000),
             },
         }
     }
@@ -114,6 +138,7 @@ impl Service {
                 None => settled.failed.push((place, Refusal::ReceiptInvalid)),
             }
         }
+        let last_attempts = self.last_attempts(queue, &settling, &open);
         if open.is_empty() {
             // The queue must be there all the same.
             let topology = self
@@ -128,9 +153,26 @@ impl Service {
         match settling {
             Settling::Ack { .. } => self.flow().acked(settled.done),
             Settling::Reject(_) => self.flow().rejected(settled.done),
-            Settling::Nack(_) | Settling::Extend { .. } => {}
+            Settling::Succeed if !self.keeps_transactions(queue) => self.flow().acked(settled.done),
+            _ => self.flow().rejected(last_attempts.min(settled.done)),
         }
         Ok(settled)
+    }
+
+    /// How many failed pushes are expected to become dead letters. For the metrics only.
+    fn last_attempts(&self, queue: &str, settling: &Settling, open: &[(u32, Receipt)]) -> u32 {
+        if !matches!(settling, Settling::Fail { .. }) {
+            return 0;
+        }
+        let queue = self.known_queue(queue);
+        let max = queue.and_then(|it| Some(it.settings.config.dead_letter.as_ref()?.max_receives));
+        let is_last = |receipt: &Receipt| max.is_some_and(|max| receipt.receive_count >= max);
+        open.iter().map(|(_, it)| u32::from(is_last(it))).sum()
+    }
+
+    fn keeps_transactions(&self, queue: &str) -> bool {
+        let queue = self.known_queue(queue);
+        queue.is_some_and(|queue| queue.settings.config.transactions.is_some())
     }
 
     /// Settles receipts. Those whose entries are still moving to another group are retried for up
@@ -179,12 +221,18 @@ impl Service {
         open: &[(u32, Receipt)],
         settling: &Settling,
     ) -> Result<Settled, Denied> {
-        let settled = self.located(queue, |_, queue| async move {
+        let settled = self.located(queue, |topology, queue| async move {
             let receipts = open.iter().map(|(_, receipt)| *receipt);
-            let mut settle = Settle::all(queue.id, receipts, settling.verb());
+            let mut settle = Settle::all(queue.id, receipts, settling.verb(topology.version));
             settle.is_late = settling.is_late();
-            if let Settling::Reject(reason) = settling {
-                settle.reason.clone_from(reason);
+            settle.reason = settling.reason().cloned();
+            if !topology.has(Feature::UncountedReturn) {
+                // Never a reject, which deletes the message if the dead-letter queue has just been
+                // removed. A nack makes a dead letter too, though without the reason.
+                let transactions = queue.settings.config.transactions;
+                for Settlement { receipt, verb } in &mut settle.items {
+                    *verb = verb.resolve(receipt.receive_count, transactions, None);
+                }
             }
             self.commit(queue.group, Proposal::bare(settle)).await
         });

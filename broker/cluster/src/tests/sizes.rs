@@ -157,7 +157,7 @@ async fn leases_that_nobody_took_are_given_back() {
     given_up(&cluster, orders, 1).await;
     let first = receive(&cluster, orders, 10, Duration::from_secs(20)).await;
     assert_eq!(events(&first), [b"one"]);
-    assert_eq!(first[0].lease.receipt.receive_count, 2);
+    assert_eq!(first[0].lease.receipt.receive_count, 1, "nobody saw it");
     // Asleep, and given up in the moment in which something comes.
     for round in 0..20 {
         let node = Arc::clone(&cluster);

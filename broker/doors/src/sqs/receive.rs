@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use millrace_model::event::message::{IGNORED_ID, SEQUENCE};
 use millrace_model::ledger::Message as Leased;
-use millrace_model::{Event, Feature, QueueId, QueueKind, Receipt};
+use millrace_model::{Event, Feature, QueueId, QueueKind, Receipt, Stamp};
 use millrace_service::{Attempt, ReceiveRequest, Received};
 use serde::{Deserialize, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
@@ -76,18 +76,28 @@ fn map<S: Serializer>(pairs: &[(&'static str, String)], to: S) -> Result<S::Ok, 
     to.collect_map(pairs.iter().map(|(name, value)| (name, value)))
 }
 
-/// The id of a message. It is derived from the queue and the sequence number, so a deduplicated
-/// message gets the id of the first one.
-pub(crate) fn message_id(queue: QueueId, sequence: u64) -> String {
+/// The id of a message. It is derived from the queue, the sequence number and the stamp, so a
+/// deduplicated message gets the id of the first one. The stamp of a send needs no `event`.
+pub(crate) fn message_id(queue: QueueId, sequence: u64, stamp: Stamp, event: &[u8]) -> String {
+    let bytes = match stamp {
+        // The dead letter of a message without a stamp keeps the id of that message.
+        Stamp::OldLetter(_) => None,
+        stamp => stamp.id(queue, sequence, event),
+    };
+    let bytes = bytes.unwrap_or_else(|| unstamped_id(queue, sequence));
+    uuid::Builder::from_custom_bytes(bytes)
+        .into_uuid()
+        .to_string()
+}
+
+fn unstamped_id(queue: QueueId, sequence: u64) -> [u8; 16] {
     let mut bytes = [0; 16];
     // A UUID of version 8 overwrites six bits, which lie in the bytes that stay free here.
     bytes[..4].copy_from_slice(&queue.0.to_be_bytes());
     let sequence = sequence.to_be_bytes();
     bytes[4..6].copy_from_slice(&sequence[..2]);
     bytes[10..].copy_from_slice(&sequence[2..]);
-    uuid::Builder::from_custom_bytes(bytes)
-        .into_uuid()
-        .to_string()
+    bytes
 }
 
 /// AWS's extended clients cut a handle at its last hyphen, so handles are hex. While nodes that
@@ -206,7 +216,7 @@ impl Wanted {
             None => (receipt.queue, receipt.sequence),
         };
         Message {
-            message_id: message_id(queue, sequence),
+            message_id: message_id(queue, sequence, leased.lease.stamp, &leased.event),
             receipt_handle: receipt_handle(call, receipt),
             body_digest: digest,
             attributes: self.system(call, leased, &event, &body),
@@ -293,9 +303,10 @@ mod tests {
 
     #[test]
     fn ids_of_messages_are_uuids_of_their_places() {
-        let id = message_id(QueueId(7), 0x0102_0304_0506_0708);
+        let unstamped = |sequence| message_id(QueueId(7), sequence, Stamp::None, b"");
+        let id = unstamped(0x0102_0304_0506_0708);
         assert_eq!(id, "00000007-0102-8000-8000-030405060708");
         assert_eq!(Uuid::parse_str(&id).map(|id| id.get_version_num()), Ok(8));
-        assert_ne!(message_id(QueueId(7), 1), message_id(QueueId(7), 2));
+        assert_ne!(unstamped(1), unstamped(2));
     }
 }

@@ -203,7 +203,7 @@ impl Sent {
     fn with(mut self, queue: &Queue, result: &EventResult) -> Result<Self, (String, Fault)> {
         match &result.result {
             Ok(accepted) => {
-                self.message_id = message_id(queue.id, accepted.sequence);
+                self.message_id = message_id(queue.id, accepted.sequence, accepted.stamp, &[]);
                 let is_fifo = queue.settings.config.kind == QueueKind::Fifo;
                 self.sequence_number = is_fifo.then(|| format!("{:020}", accepted.sequence));
                 Ok(self)

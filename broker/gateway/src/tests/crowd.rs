@@ -66,7 +66,7 @@ async fn a_crowd_that_asks_for_much_and_reads_nothing_takes_a_fixed_amount() {
         ask(&mut stream).await;
         crowd.push(stream);
     }
-    // Two answers of eight mebibytes have room; whoever waits for more is refused in the end.
+    // One queue may take half of the memory, which holds one response of 8 MiB.
     tokio::time::sleep(Duration::from_secs(6)).await;
     let (mut served, mut refused) = (0, 0);
     for stream in &mut crowd {
@@ -84,7 +84,7 @@ async fn a_crowd_that_asks_for_much_and_reads_nothing_takes_a_fixed_amount() {
             }
         }
     }
-    assert_eq!((served, refused), (2, 18));
+    assert_eq!((served, refused), (1, 19));
     // All of them have read by now, and what found no room went back.
     let messages = server.door.receive().await;
     assert_eq!(messages.len(), 8);
@@ -121,7 +121,7 @@ async fn messages_that_find_no_room_go_back_to_their_queue() {
     drop(taken);
     let messages = door.receive().await;
     assert_eq!(messages.len(), 1, "leased no more");
-    assert_eq!(messages[0]["receive_count"], 2);
+    assert_eq!(messages[0]["receive_count"], 1, "nobody saw it");
 }
 
 #[tokio::test]

@@ -67,5 +67,5 @@ async fn messages_of_a_client_that_leaves_before_there_is_room_for_them_go_back(
     tokio::task::yield_now().await;
     let messages = door.receive().await;
     assert_eq!(messages.len(), 1);
-    assert_eq!(messages[0]["receive_count"], 2);
+    assert_eq!(messages[0]["receive_count"], 1, "nobody saw it");
 }

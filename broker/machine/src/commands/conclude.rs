@@ -2,7 +2,9 @@
 
 use millrace_model::command::{Conclude, Concluded};
 use millrace_model::outcome::Accepted;
-use millrace_model::{Fault, Feature, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Tables};
+use millrace_model::{
+    Fault, Feature, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Stamp, Tables,
+};
 
 use super::across::Parted;
 use super::publish::{is_new, place, take_payloads};
@@ -48,6 +50,7 @@ impl Machine<dyn Tables> {
                 sequence,
                 deliveries: 0,
                 is_duplicate: false,
+                stamp: Stamp::None,
             }));
         }
         self.deduplications.remember(

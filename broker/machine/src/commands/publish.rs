@@ -195,10 +195,12 @@ impl Machine<dyn Tables> {
             }
             None => placed.first_entry(),
         };
+        let direct = event.deliveries.first().filter(|_| topic.is_none());
         Ok(Ok(Accepted {
             sequence,
             deliveries: count(event.deliveries.len()),
             is_duplicate: false,
+            stamp: direct.map(|it| it.marks.stamp).unwrap_or_default(),
         }))
     }
 
@@ -317,13 +319,14 @@ impl Machine<dyn Tables> {
         if queue.room() == 0 {
             return Ok(Err(queue.full()));
         }
-        let payload = arrival.payload;
+        let (payload, stamp) = (arrival.payload, arrival.marks.stamp);
         let sequence = queue.append(&mut self.tables, self.state.at, arrival)?;
         self.tables.retain(payload, 1);
         Ok(Ok(Accepted {
             sequence,
             deliveries: 1,
             is_duplicate: false,
+            stamp,
         }))
     }
 }

@@ -6,12 +6,16 @@ use millrace_model::{Fault, Outcome, Tables};
 use crate::machine::Machine;
 
 impl Machine<dyn Tables> {
-    pub(crate) fn receive(&mut self, receive: &Receive) -> Result<Outcome, Fault> {
+    pub(crate) fn receive(
+        &mut self,
+        receive: &Receive,
+        after: Option<u64>,
+    ) -> Result<Outcome, Fault> {
         let Some(queue) = self.queues.touch(receive.queue) else {
             return Ok(self.refuse_queue(receive.queue));
         };
         let at = self.state.at;
-        let leases = queue.receive(&mut self.tables, at, receive)?;
+        let leases = queue.receive(&mut self.tables, at, receive, after)?;
         // A lease of zero length ends at once.
         let over = leases.iter().filter(|lease| lease.visible_at <= at);
         let over = over.map(|lease| lease.receipt.sequence);

@@ -40,7 +40,9 @@ impl Queue {
         let delay_ms = arrival.delay_ms.unwrap_or(self.rules.delay_ms);
         let enqueued_at = arrival.accepted_at.unwrap_or(at);
         assert!(enqueued_at <= at, "nothing is accepted later than now");
+        let stamp = self.stamp(at, &arrival);
         let mut entry = Entry::new(arrival.payload, enqueued_at, arrival.letter);
+        entry.stamp = stamp;
         entry.lane = self.lane(arrival.marks.lane);
         let due = enqueued_at.plus_ms(delay_ms);
         let ttl_ends = self.rules.ttl_ms.map(|ms| due.max(at).plus_ms(ms));

@@ -228,6 +228,7 @@ impl Queue {
         entry.first_received_at = moved.first_received_at;
         entry.lane = moved.marks.lane;
         entry.expires_at = moved.marks.expires_at;
+        entry.stamp = moved.marks.stamp;
         entry.lease = moved
             .lease
             .map(|(nonce, visible_at)| Term { nonce, visible_at });

@@ -1,7 +1,7 @@
 //! One event in one queue.
 
 use millrace_model::letter::Letter;
-use millrace_model::{Fault, Lane, Marks, PayloadRef, Timestamp, row};
+use millrace_model::{Fault, Lane, Marks, PayloadRef, Stamp, Timestamp, row};
 use serde::{Deserialize, Serialize};
 
 /// An entry, as its row has it.
@@ -34,6 +34,9 @@ pub(crate) struct Entry {
     pub(crate) lane: Option<Lane>,
     /// When it expires. It is listed by that time while it is not leased.
     pub(crate) expires_at: Option<Timestamp>,
+    /// Makes the id of its message unique. Not written while unset, so that format 1 can read it.
+    #[serde(skip_serializing_if = "Stamp::is_none")]
+    pub(crate) stamp: Stamp,
 }
 
 /// The nonce and the end of a lease.
@@ -63,6 +66,7 @@ impl Entry {
             is_late: false,
             lane: None,
             expires_at: None,
+            stamp: Stamp::None,
         }
     }
 
@@ -83,6 +87,7 @@ impl Entry {
         Marks {
             lane: self.lane,
             expires_at: self.expires_at,
+            stamp: self.stamp,
         }
     }
 

@@ -12,6 +12,7 @@
 //! Rows tell everything: which entries wait in each lane, which were taken out, and the turns.
 //! Memory has the lanes with held entries alone.
 
+mod after;
 mod audit;
 
 use std::collections::{BTreeMap, BTreeSet};

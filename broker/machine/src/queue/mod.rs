@@ -19,6 +19,7 @@ mod row;
 mod rules;
 mod runs;
 mod settle;
+mod stamp;
 mod window;
 
 use std::collections::BTreeSet;

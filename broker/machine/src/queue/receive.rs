@@ -37,12 +37,13 @@ impl Handful {
 
 impl Queue {
     /// Leases ready entries: at most what was asked for, what one answer may hold, and what one
-    /// queue may have leased.
+    /// queue may have leased. With `after`, only entries behind that sequence.
     pub(crate) fn receive(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         receive: &Receive,
+        after: Option<u64>,
     ) -> Result<Vec<Lease>, Fault> {
         if self.rules.is_temporary {
             self.row.used_at = at;
@@ -63,11 +64,16 @@ impl Queue {
             leases: Vec::new(),
         };
         if self.rules.kind.has_lanes() {
-            self.receive_lanes(tables, &mut handful, term)?;
+            match after {
+                Some(after) => self.receive_lanes_after(tables, &mut handful, (term, after))?,
+                None => self.receive_lanes(tables, &mut handful, term)?,
+            }
             return Ok(handful.leases);
         }
+        // Fresh entries are never skipped: they are taken in order.
+        let from = after.map_or(0, |after| after.saturating_add(1).min(self.row.fresh));
         while handful.room() > 0
-            && let Some((sequence, entry)) = self.next_ready(tables)?
+            && let Some((sequence, entry)) = self.next_ready(tables, from)?
             && handful.fits(&entry)
         {
             self.take(sequence);
@@ -115,6 +121,7 @@ impl Queue {
             visible_at: term.visible_at,
             dead_letter: entry.letter.clone(),
             payload: entry.payload,
+            stamp: entry.stamp,
         }
     }
 
@@ -143,16 +150,17 @@ impl Queue {
         told.collect()
     }
 
-    /// The ready entry of the smallest sequence.
-    pub(super) fn next_ready(
+    /// The ready entry of the smallest sequence, leaving out returned entries before `from`.
+    fn next_ready(
         &mut self,
         tables: &dyn Tables,
+        from: u64,
     ) -> Result<Option<(u64, Entry)>, Fault> {
-        if self.returned.is_empty() {
+        let returned = self.returned.range(from..).next().copied();
+        if returned.is_none() {
             self.fill(tables)?;
         }
         let fresh = self.window.front();
-        let returned = self.returned.first().copied();
         match (returned, fresh) {
             (Some(sequence), Some(fresh)) if fresh.sequence < sequence => {
                 Ok(Some((fresh.sequence, fresh.clone().into())))
@@ -187,7 +195,7 @@ impl Queue {
         if self.rules.kind.has_lanes() {
             return self.take_from_lane(tables);
         }
-        let next = self.next_ready(tables)?;
+        let next = self.next_ready(tables, 0)?;
         if let Some((sequence, _)) = &next {
             self.take(*sequence);
         }

@@ -1,4 +1,4 @@
-//! Ack, nack, extend and reject: what consumers do with their leases.
+//! Ack, nack, extend, reject and return: what consumers do with their leases.
 
 use millrace_model::command::{Settle, Settlement, Verb};
 use millrace_model::letter::{Death, Letter};
@@ -39,7 +39,12 @@ impl Queue {
         settle: &Settle,
     ) -> Result<(Settled, Vec<Dead>), Fault> {
         let (mut settled, mut dead) = (Settled::default(), Vec::new());
-        for (ordinal, item) in (0..).zip(&settle.items) {
+        let receives_max = self.rules.dead_letter.map(|rule| rule.receives_max);
+        let mut acks = false;
+        for (ordinal, &Settlement { receipt, verb }) in (0..).zip(&settle.items) {
+            let verb = verb.resolve(receipt.receive_count, self.rules.transactions, receives_max);
+            let item = &Settlement { receipt, verb };
+            acks |= verb == Verb::Ack;
             let mut held = self.holds(at, &item.receipt);
             if settle.is_late && held == Err(Refusal::ReceiptExpired) {
                 if self.ack_returned(tables, item)? {
@@ -56,7 +61,6 @@ impl Queue {
                 Err(refusal) => settled.failed.push((ordinal, refusal)),
             }
         }
-        let acks = settle.items.iter().any(|item| item.verb == Verb::Ack);
         if acks && settled.done > 0 {
             self.row.totals.ack(settle.items.len() > 1);
         }
@@ -86,8 +90,29 @@ impl Queue {
                 return self.die(tables, at, (sequence, &entry), (Death::Rejected, reason));
             }
             Verb::Reject => self.ack(tables, sequence)?,
+            Verb::Return => self.undo_lease(tables, sequence)?,
+            Verb::Succeed | Verb::Fail { .. } => unreachable!("the verb was resolved"),
         }
         Ok(None)
+    }
+
+    /// Makes a leased entry ready again, with the receive count that it had before.
+    fn undo_lease(&mut self, tables: &mut dyn Tables, sequence: u64) -> Result<(), Fault> {
+        let entry = self.leases.remove(sequence);
+        let mut entry = entry.expect("the receipt was checked against its lease");
+        entry.lease = None;
+        entry.receive_count -= 1;
+        if entry.receive_count == 0 {
+            entry.first_received_at = None;
+        }
+        // Written first: a FIFO lane reads the count to decide whether the entry may go.
+        tables.put(&keys::entry(self.id, sequence), entry.encode());
+        self.list_expiry(tables, sequence, &entry);
+        self.give_back(tables, (sequence, entry.lane))?;
+        match entry.lane {
+            Some(lane) => self.release(tables, lane, sequence),
+            None => Ok(()),
+        }
     }
 
     fn ack(&mut self, tables: &mut dyn Tables, sequence: u64) -> Result<(), Fault> {

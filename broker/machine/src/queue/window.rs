@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use millrace_model::letter::Letter;
-use millrace_model::{PayloadRef, Timestamp};
+use millrace_model::{PayloadRef, Stamp, Timestamp};
 
 use super::entry::Entry;
 
@@ -25,6 +25,7 @@ pub(crate) struct Fresh {
     pub(crate) letter: Option<Box<Letter>>,
     pub(crate) is_late: bool,
     pub(crate) expires_at: Option<Timestamp>,
+    pub(crate) stamp: Stamp,
 }
 
 /// The next fresh entries.
@@ -78,6 +79,7 @@ impl Window {
             letter: entry.letter.clone(),
             is_late: entry.is_late,
             expires_at: entry.expires_at,
+            stamp: entry.stamp,
         });
     }
 
@@ -130,6 +132,7 @@ impl From<Fresh> for Entry {
         Self {
             is_late: fresh.is_late,
             expires_at: fresh.expires_at,
+            stamp: fresh.stamp,
             ..Self::new(fresh.payload, fresh.enqueued_at, fresh.letter)
         }
     }

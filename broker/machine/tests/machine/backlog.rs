@@ -276,7 +276,7 @@ fn a_hundred_thousand_keys_with_one_message_each_leave_nothing_behind() {
     let before = rows(&group);
     let marks = |lane| Marks {
         lane: Some(Lane(lane)),
-        expires_at: None,
+        ..Marks::default()
     };
     for first in (0..KEYS).step_by(1_000) {
         let marks = (first..first + 1_000).map(marks).collect();

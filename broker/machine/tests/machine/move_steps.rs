@@ -46,6 +46,7 @@ pub(crate) fn command() -> impl Strategy<Value = Do> {
         8 => Just(Verb::Ack),
         4 => prop::option::of(lease()).prop_map(|delay_ms| Verb::Nack { delay_ms }),
         1 => Just(Verb::Reject),
+        2 => Just(Verb::Return),
         3 => lease().prop_map(|visibility_ms| Verb::Extend { visibility_ms }),
     ];
     prop_oneof![

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use millrace_model::command::{Concluded, Delivery, EventOptions, Once, Park, Replanned, Routed};
 use millrace_model::decision::{Edited, Verdict};
 use millrace_model::{
-    Decision, DeduplicationKey, Lane, Marks, QueueId, SubscriptionId, Timestamp, TopicId,
+    Decision, DeduplicationKey, Lane, Marks, QueueId, Stamp, SubscriptionId, Timestamp, TopicId,
 };
 
 use crate::words::id;
@@ -20,7 +20,14 @@ pub(crate) fn marked(word: &str) -> (&str, Marks) {
         Some((word, lane)) => (word, Some(Lane(lane.parse().unwrap()))),
         None => (word, None),
     };
-    (word, Marks { lane, expires_at })
+    (
+        word,
+        Marks {
+            lane,
+            expires_at,
+            stamp: Stamp::None,
+        },
+    )
 }
 
 /// Where an event goes: `q1` (a queue), `q1%2` (in a lane), `q1%2+500` (delayed), `q1=other` (in

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use millrace_machine::{Machine, MemoryTables, Receivable};
 use millrace_model::command::{
     Adopt, Carried, CarriedTo, Change, Conclude, Deliver, Delivered, Discard, Elsewhere, Publish,
-    Purge, Receive, Redrive, RedriveParked, Rewind, Send, Settle, Settlement, StartRedrive,
-    StopRedrive, Verb,
+    Purge, Receive, ReceiveAfter, Redrive, RedriveParked, Rewind, Send, Settle, Settlement,
+    StartRedrive, StopRedrive, Verb,
 };
 use millrace_model::query::{EventsWanted, States};
 use millrace_model::topic::Retention;
 use millrace_model::{
     Answer, Batch, Command, FormatVersion, GroupId, Lane, Marks, Outcome, Proposal, Query, QueueId,
-    Receipt, Revision, SubscriptionId, Timestamp, TopicId,
+    Receipt, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -256,7 +256,7 @@ impl Run {
         match command {
             Do::Receive(queue, max, visibility_ms, attempt) => {
                 self.nonce += 1;
-                Command::Receive(Receive {
+                self.receive(Receive {
                     queue: self.queues[&queue],
                     max,
                     visibility_ms,
@@ -305,6 +305,18 @@ impl Run {
         }
     }
 
+    /// Some receives begin behind an entry that was received before.
+    fn receive(&self, receive: Receive) -> Command {
+        let mut own = self.receipts.iter().filter(|it| it.queue == receive.queue);
+        let earlier = own.nth_back(self.nonce as usize % 5);
+        match earlier.filter(|_| self.nonce.is_multiple_of(2)) {
+            Some(&Receipt {
+                sequence: after, ..
+            }) => ReceiveAfter { after, receive }.into(),
+            None => receive.into(),
+        }
+    }
+
     /// The queue of a slot, in whatever group.
     fn queue(&self, slot: u32) -> QueueId {
         let far = slot
@@ -320,6 +332,7 @@ impl Run {
         Marks {
             lane: Some(Lane(any % 3)),
             expires_at: any.is_multiple_of(5).then_some(expires_at),
+            stamp: [Stamp::None, Stamp::Random(any)][any as usize % 2],
         }
     }
 

@@ -108,6 +108,9 @@ fn settlements() -> impl Strategy<Value = Vec<(usize, Verb)>> {
         8 => Just(Verb::Ack),
         6 => prop::option::of(ms()).prop_map(|delay_ms| Verb::Nack { delay_ms }),
         2 => Just(Verb::Reject),
+        4 => Just(Verb::Return),
+        2 => Just(Verb::Succeed),
+        3 => ms().prop_map(|delay_ms| Verb::Fail { delay_ms }),
         3 => ms().prop_map(|visibility_ms| Verb::Extend { visibility_ms }),
     ];
     vec((0..1_000_usize, verb), 1..6)

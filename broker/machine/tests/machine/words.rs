@@ -1,10 +1,11 @@
 //! The words of a script line become a command.
 
+mod leases;
+
 use bytes::Bytes;
 use millrace_model::command::{
     CatalogCommand, Conclude, Deduplication, Delivered, Discard, Elsewhere, Expect, Publish, Purge,
-    Receive, Redrive, RedriveParked, Rewind, Send, Settle, Settlement, StartRedrive, StopRedrive,
-    Verb,
+    Redrive, RedriveParked, Rewind, Send, Settlement, StartRedrive, StopRedrive, Verb,
 };
 use millrace_model::deployment::{Cause, OldState};
 use millrace_model::document::JsonDocument;
@@ -205,6 +206,11 @@ impl<'a> Line<'a> {
                         delay_ms: self.number("delay").or(ms),
                     },
                     "reject" => Verb::Reject,
+                    "return" => Verb::Return,
+                    "succeed" => Verb::Succeed,
+                    "fail" => Verb::Fail {
+                        delay_ms: ms.unwrap_or(0),
+                    },
                     _ => Verb::Extend {
                         visibility_ms: self.number("visibility").or(ms).unwrap_or(0),
                     },
@@ -366,15 +372,6 @@ fn plugin(line: &Line<'_>) -> PluginVersion {
 }
 
 /// What becomes of leases: `ack q1 1#1/7`.
-fn settle(line: &Line<'_>) -> Settle {
-    Settle {
-        queue: QueueId(line.id(0)),
-        items: line.settlements(),
-        reason: line.option("reason").map(str::to_owned),
-        is_late: line.number("late").is_some(),
-    }
-}
-
 /// The end of a transaction: `commit q1 3 text:q2` or `rollback q1 3`.
 fn conclude(line: &Line<'_>, revision: Revision, payloads: &mut Vec<Bytes>) -> Conclude {
     let events = line.words[2..].iter();
@@ -424,13 +421,8 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
             })
         }
         "commit" | "rollback" => Command::Conclude(conclude(line, revision, &mut payloads)),
-        "receive" => Command::Receive(Receive {
-            queue: queue(),
-            max: line.number("max").unwrap_or(1) as u32,
-            visibility_ms: line.number("visibility"),
-            nonce: line.number("nonce").unwrap_or(7),
-        }),
-        "ack" | "nack" | "extend" | "reject" | "settle" => Command::Settle(settle(line)),
+        "receive" => leases::receive(line),
+        "ack" | "nack" | "extend" | "reject" | "settle" => Command::Settle(leases::settle(line)),
         "rewind" => Command::Rewind(Rewind {
             queue: queue(),
             since: Timestamp(line.number("since").unwrap_or(0)),

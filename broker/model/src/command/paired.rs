@@ -2,8 +2,8 @@
 
 use super::{
     Advance, Command, Conclude, Deliver, Delivered, Discard, Migrate, Publish, Purge, Receive,
-    Redo, Redrive, RedriveParked, Replay, Rewind, Send, SetState, Settle, StartRedo, StartRedrive,
-    StopRedo, StopRedrive, TakeOver,
+    ReceiveAfter, Redo, Redrive, RedriveParked, Replay, Rewind, Send, SetState, Settle, StartRedo,
+    StartRedrive, StopRedo, StopRedrive, TakeOver,
 };
 use crate::cursor::Cursor;
 use crate::outcome::{Accepted, Lease, Outcome, ParkedRedriven, Rewound, Settled, Taken};
@@ -46,6 +46,7 @@ paired! {
     Conclude => Accepted(Vec<Result<Accepted, Refusal>>),
     Send => Accepted(Vec<Result<Accepted, Refusal>>),
     Receive => Received(Vec<Lease>),
+    ReceiveAfter => Received(Vec<Lease>),
     Settle => Settled(Settled),
     Purge => Purged(u64),
     Redrive => Redriven(u64),

@@ -4,8 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoding;
 use crate::id::QueueId;
+use crate::limit;
 use crate::receipt::Receipt;
 use crate::time::Timestamp;
+use crate::transaction::Transactions;
+use crate::version::{Feature, FormatVersion};
 
 /// Leases entries of one queue. Proposed only when some can be received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +33,22 @@ impl Receive {
     pub fn is_again(&self) -> bool {
         self.nonce & Self::AGAIN != 0
     }
+}
+
+/// A receive that skips entries which were received before, so that a pusher can get past messages
+/// that keep failing. Needs [`Feature::UncountedReturn`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReceiveAfter {
+    /// The sequence of an entry that was received before. Only later entries are leased, in the
+    /// order of their sequences, whatever their priorities. The order of a FIFO key holds.
+    pub after: u64,
+    /// The queue, and how many entries to lease for how long.
+    pub receive: Receive,
+}
+
+impl ReceiveAfter {
+    /// The most keys or priorities that one command examines: those whose turn is next.
+    pub const LANES_MAX: usize = 256;
 }
 
 /// Ends or extends leases of one queue, each on its own.
@@ -75,6 +94,62 @@ pub enum Verb {
     },
     /// The entry becomes a dead letter, or is deleted if its queue has no dead-letter queue.
     Reject,
+    /// Nobody saw the entry: it is ready again, and the receive does not count. This and the
+    /// following verbs need [`Feature::UncountedReturn`].
+    Return,
+    /// An endpoint accepted the entry: see [`Verb::resolve`].
+    Succeed,
+    /// An endpoint did not accept the entry: see [`Verb::resolve`].
+    Fail {
+        /// How long the entry rests if it stays, in milliseconds.
+        delay_ms: u64,
+    },
+}
+
+impl Verb {
+    /// Gives back a lease that nobody saw. At format 1 the receive counts.
+    #[must_use]
+    pub fn unseen(format: FormatVersion) -> Self {
+        if format.has(Feature::UncountedReturn) {
+            Self::Return
+        } else {
+            Self::Nack { delay_ms: Some(0) }
+        }
+    }
+
+    /// The verb that the result of a push amounts to under a queue's rules. Other verbs stay.
+    ///
+    /// A transaction stays leased after a success, and after its last query, so that the endpoint
+    /// has time to commit or roll back. Otherwise a success is an ack, and a failure is a nack, or
+    /// a reject if `receives_max` makes this the last attempt.
+    #[must_use]
+    pub fn resolve(
+        self,
+        receive_count: u32,
+        transactions: Option<Transactions>,
+        receives_max: Option<u32>,
+    ) -> Self {
+        let await_decision = |rule: Transactions| {
+            let seconds = rule.first_query_seconds.min(limit::VISIBILITY_SECONDS_MAX);
+            Self::Extend {
+                visibility_ms: u64::from(seconds) * 1_000,
+            }
+        };
+        match (self, transactions) {
+            (Self::Succeed, Some(rule)) => await_decision(rule),
+            (Self::Succeed, None) => Self::Ack,
+            (Self::Fail { .. }, Some(rule)) if receive_count >= rule.max_queries => {
+                await_decision(rule)
+            }
+            (Self::Fail { .. }, _) if receives_max.is_some_and(|max| receive_count >= max) => {
+                Self::Reject
+            }
+            (Self::Fail { delay_ms }, _) => Self::Nack {
+                delay_ms: Some(delay_ms),
+            },
+            (verb, _) => verb,
+        }
+    }
 }
 
 /// Brings acked entries of one queue back, as far as it still has them.

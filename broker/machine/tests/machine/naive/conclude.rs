@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use millrace_model::command::{Conclude, Concluded, Delivery};
 use millrace_model::outcome::Accepted;
 use millrace_model::totals::Exit;
-use millrace_model::{Feature, KeyScope, Outcome, PayloadRef, Refusal};
+use millrace_model::{Feature, KeyScope, Outcome, PayloadRef, Refusal, Stamp};
 
 use super::known::ByWhat;
 use super::{Naive, missing};
@@ -59,6 +59,7 @@ impl Naive {
                 sequence,
                 deliveries: 0,
                 is_duplicate: false,
+                stamp: Stamp::None,
             }));
         }
         self.remember((scope, ByWhat::Request), asked, &results);
@@ -83,6 +84,7 @@ impl Naive {
             let plan = (&deliveries[..], &event.parked[..]);
             let next = here.map_or(0, |queue| group.queues[&queue].next);
             group.follow(&BTreeSet::new(), plan, &conclude.elsewhere, places)?;
+            let direct = deliveries.first().filter(|_| topic.is_none());
             let (at, topic) = (
                 group.at,
                 topic.map(|id| group.topics.entry(id).or_default()),
@@ -91,6 +93,7 @@ impl Naive {
                 sequence: topic.map_or(next, |topic| topic.accept(at, places[0])),
                 deliveries: deliveries.len() as u32,
                 is_duplicate: false,
+                stamp: direct.map_or(Stamp::None, |it| it.marks.stamp),
             })
         };
         match topic.map(KeyScope::Topic).or(here.map(KeyScope::Queue)) {

@@ -23,7 +23,7 @@ use millrace_model::query::ParkedEvent;
 use millrace_model::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
     Command, FormatVersion, GroupId, KeyScope, Marks, Outcome, PayloadRef, QueueId, Refusal,
-    Revision, SubscriptionId, Timestamp, TopicId,
+    Revision, Stamp, SubscriptionId, Timestamp, TopicId,
 };
 
 pub(crate) use groups::carried;
@@ -63,7 +63,8 @@ impl Naive {
             Command::Publish(publish) => self.publish(publish, places),
             Command::Send(send) => self.send(send, places),
             Command::Conclude(conclude) => self.conclude(conclude, places),
-            Command::Receive(receive) => self.receive(receive),
+            Command::Receive(receive) => self.receive(receive, None),
+            Command::ReceiveAfter(it) => self.receive(&it.receive, Some(it.after)),
             Command::Rewind(rewind) => self.rewind(rewind),
             Command::Settle(settle) => self.settle(settle),
             Command::Purge(purge) => self.purge(*purge),
@@ -198,6 +199,7 @@ impl Naive {
                     sequence: topic.accept(group.at, own[0]),
                     deliveries: event.deliveries.len() as u32,
                     is_duplicate: false,
+                    stamp: Stamp::None,
                 })
             }));
         }
@@ -281,6 +283,7 @@ impl Naive {
                     sequence,
                     deliveries: 1,
                     is_duplicate: false,
+                    stamp: marks.stamp,
                 })
             }));
         }

@@ -6,7 +6,7 @@ use millrace_model::queue::Overflow;
 use millrace_model::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
     Feature, FormatVersion, Lane, Marks, PayloadRef, QueueConfig, QueueId, QueueKind, Refusal,
-    Timestamp, limit,
+    Stamp, Timestamp, limit,
 };
 
 #[derive(Clone, Debug)]
@@ -34,6 +34,7 @@ pub(super) struct Entry {
     pub(super) late: bool,
     pub(super) lane: Option<Lane>,
     pub(super) expires_at: Option<Timestamp>,
+    pub(super) stamp: Stamp,
 }
 
 /// What was under way for less is not late.
@@ -157,6 +158,14 @@ impl Queue {
             self.oldest.min(at)
         };
         self.latest = at;
+        let is_stamped =
+            self.format.has(Feature::UniqueIds) && !matches!(how, Entrance::Sent { .. });
+        let stamp = match marks.stamp {
+            Stamp::None if is_stamped && letter.is_some() => Stamp::OldLetter(at),
+            Stamp::None if is_stamped => Stamp::Appended(at),
+            Stamp::OldLetter(_) => Stamp::Appended(at),
+            stamp => stamp,
+        };
         self.next += 1;
         self.entries.push(Entry {
             sequence: self.next - 1,
@@ -173,6 +182,7 @@ impl Queue {
             late: false,
             lane,
             expires_at: marks.expires_at.or(ttl_ends),
+            stamp,
         });
         self.review(lane);
         self.next - 1
@@ -263,6 +273,18 @@ impl Queue {
         next
     }
 
+    /// The next entries behind `after`, by sequence. Of a FIFO key only the first one may go.
+    pub(super) fn next_after(&self, most: usize, after: u64) -> Vec<u64> {
+        let may_go = |entry: &&Entry| match entry.lane {
+            Some(lane) if self.config.kind == QueueKind::Fifo => {
+                self.open(lane).first() == Some(&entry.sequence)
+            }
+            _ => matches!(entry.state, State::Ready),
+        };
+        let ready = self.entries.iter().filter(may_go).map(|it| it.sequence);
+        ready.filter(|it| *it > after).take(most).collect()
+    }
+
     /// How many entries wake receivers.
     pub(super) fn receivable(&self) -> usize {
         match self.config.kind {
@@ -325,6 +347,7 @@ impl Entry {
         Marks {
             lane: self.lane,
             expires_at: None,
+            stamp: self.stamp,
         }
     }
 

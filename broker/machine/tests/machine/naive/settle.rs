@@ -27,12 +27,13 @@ impl Entry {
             visible_at: until,
             dead_letter: self.letter.clone().map(Box::new),
             payload: self.payload,
+            stamp: self.stamp,
         }
     }
 }
 
 impl Naive {
-    pub(super) fn receive(&mut self, receive: &Receive) -> Outcome {
+    pub(super) fn receive(&mut self, receive: &Receive, after: Option<u64>) -> Outcome {
         let at = self.at;
         let Some(queue) = self.queues.get_mut(&receive.queue) else {
             return missing(receive.queue);
@@ -52,7 +53,10 @@ impl Naive {
             return Outcome::Received(leases.filter(|lease| at < lease.visible_at).collect());
         }
         let most = receive.max.min(limit::RECEIVE_MESSAGES_MAX) as usize;
-        let next = queue.next(most, receive.nonce);
+        let next = match after {
+            Some(after) => queue.next_after(most, after),
+            None => queue.next(most, receive.nonce),
+        };
         let leases = next.iter().map(|&sequence| {
             let entry = queue.entry(sequence);
             let (is_first, bytes) = (entry.receive_count == 0, entry.payload.len.into());
@@ -80,7 +84,12 @@ impl Naive {
             return missing(id);
         }
         let mut settled = Settled::default();
-        for (ordinal, Settlement { receipt, verb }) in settle.items.iter().enumerate() {
+        let items: Vec<_> = settle
+            .items
+            .iter()
+            .map(|it| self.decided(id, *it))
+            .collect();
+        for (ordinal, Settlement { receipt, verb }) in items.iter().enumerate() {
             let holds = self.queues[&id].entries.iter().any(|entry| {
                 entry.sequence == receipt.sequence
                     && entry.receive_count == receipt.receive_count
@@ -102,13 +111,35 @@ impl Naive {
                 settled.done += 1;
             }
         }
-        let acks = settle.items.iter().any(|item| item.verb == Verb::Ack);
+        let acks = items.iter().any(|item| item.verb == Verb::Ack);
         if acks && settled.done > 0 {
             let queue = self.queues.get_mut(&id).unwrap();
             queue.totals.ack(settle.items.len() > 1);
         }
         self.bury();
         Outcome::Settled(settled)
+    }
+
+    /// What the queue's configuration makes of the result of a push.
+    fn decided(&self, id: QueueId, Settlement { receipt, verb }: Settlement) -> Settlement {
+        let (config, count) = (&self.queues[&id].config, receipt.receive_count);
+        let is_last_query = config
+            .transactions
+            .is_some_and(|it| count >= it.max_queries);
+        let is_last = config.dead_letter.iter().any(|it| count >= it.max_receives);
+        let extend = config.transactions.map(|it| Verb::Extend {
+            visibility_ms: u64::from(it.first_query_seconds) * 1_000,
+        });
+        let verb = match verb {
+            Verb::Succeed => extend.unwrap_or(Verb::Ack),
+            Verb::Fail { .. } if is_last_query => extend.unwrap(),
+            Verb::Fail { .. } if is_last => Verb::Reject,
+            Verb::Fail { delay_ms } => Verb::Nack {
+                delay_ms: Some(delay_ms),
+            },
+            verb => verb,
+        };
+        Settlement { receipt, verb }
     }
 
     /// By a receipt of an earlier lease: an ack, or the extension of a newer lease.
@@ -140,6 +171,14 @@ impl Naive {
                 self.die(id, sequence, Death::Rejected, reason);
             }
             Verb::Ack | Verb::Reject => queue.ack(sequence),
+            Verb::Return => {
+                let entry = queue.entry(sequence);
+                entry.receive_count -= 1;
+                entry.first_received_at =
+                    entry.first_received_at.filter(|_| entry.receive_count > 0);
+                queue.set(sequence, State::Ready);
+            }
+            Verb::Succeed | Verb::Fail { .. } => panic!("{verb:?} was decided before"),
             Verb::Extend { visibility_ms: 0 } => self.end_lease(id, sequence, Some(0)),
             Verb::Nack { delay_ms } => self.end_lease(id, sequence, delay_ms),
             Verb::Extend { visibility_ms } => {

@@ -1,0 +1,66 @@
+//! A receive from lanes that goes by sequence, and skips the entries up to a given one.
+
+use std::collections::BTreeSet;
+
+use millrace_model::command::ReceiveAfter;
+use millrace_model::{Fault, Lane, Tables};
+
+use super::{Queue, Turns};
+use crate::keys;
+use crate::queue::entry::Term;
+use crate::queue::receive::Handful;
+use crate::scan::damaged;
+
+impl Queue {
+    /// Leases entries behind `after`, smallest sequence first. Of a FIFO key, only the first entry
+    /// can be leased. Lanes keep their turns.
+    pub(in crate::queue) fn receive_lanes_after(
+        &mut self,
+        tables: &mut dyn Tables,
+        handful: &mut Handful,
+        (term, after): (Term, u64),
+    ) -> Result<(), Fault> {
+        if self.gap().is_some() {
+            return Ok(());
+        }
+        let mut heads = self.heads_after(tables, after)?;
+        while handful.room() > 0
+            && let Some((sequence, lane)) = heads.pop_first()
+        {
+            let entry = self.read(tables, sequence)?;
+            if !handful.fits(&entry) {
+                break;
+            }
+            tables.remove(&keys::waiting(self.id, lane, sequence));
+            let lease = self.lease(tables, handful.at, sequence, entry, term);
+            handful.leases.push(lease);
+            if let Some(lock) = self.lanes.locks.get_mut(&lane) {
+                lock.waiting_from = sequence + 1;
+            }
+            self.review_lane(tables, lane)?;
+            let next = self.first_waiting(tables, lane, sequence + 1)?;
+            heads.extend(next.map(|next| (next, lane)));
+        }
+        Ok(())
+    }
+
+    /// The first receivable entry behind `after` of each lane whose turn is near.
+    fn heads_after(&self, tables: &dyn Tables, after: u64) -> Result<BTreeSet<(u64, Lane)>, Fault> {
+        let Turns { first, next, .. } = self.row.turns;
+        let from = keys::sequenced(keys::TURN, self.id.0, first);
+        let until = keys::sequenced(keys::TURN, self.id.0, next);
+        let mut heads = BTreeSet::new();
+        for (_, value) in tables.scan(&from, &until, ReceiveAfter::LANES_MAX)? {
+            let lane = value[..].try_into().map_err(|_| damaged("a turn"))?;
+            let lane = Lane(u64::from_be_bytes(lane));
+            let open = self.opened(tables, lane)?;
+            let mut from = open.ok_or_else(|| damaged("an open lane"))?.from;
+            if !self.rules.is_fifo() {
+                from = from.max(after.saturating_add(1));
+            }
+            let head = self.first_waiting(tables, lane, from)?;
+            heads.extend(head.filter(|head| *head > after).map(|head| (head, lane)));
+        }
+        Ok(heads)
+    }
+}

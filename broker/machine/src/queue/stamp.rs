@@ -1,0 +1,21 @@
+//! The stamp of a new entry, which makes the id of its message unique.
+
+use millrace_model::totals::Entrance;
+use millrace_model::{Feature, Stamp, Timestamp};
+
+use super::Queue;
+use super::append::Arrival;
+
+impl Queue {
+    /// The stamp of an entry that is appended at `at`. One that comes from another entry keeps it.
+    pub(super) fn stamp(&self, at: Timestamp, arrival: &Arrival) -> Stamp {
+        // A sender is given the id that its command implies.
+        let is_sent = matches!(arrival.how, Entrance::Sent { .. });
+        match arrival.marks.stamp {
+            Stamp::None if is_sent || !self.rules.format.has(Feature::UniqueIds) => Stamp::None,
+            Stamp::None if arrival.letter.is_some() => Stamp::OldLetter(at),
+            Stamp::None | Stamp::OldLetter(_) => Stamp::Appended(at),
+            stamp => stamp,
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! The commands that begin and end leases.
+
+use millrace_model::command::{Receive, ReceiveAfter, Settle};
+use millrace_model::{Command, QueueId};
+
+use super::Line;
+
+/// `receive q1 max=2 nonce=1`; with `after=3` only entries behind that sequence.
+pub(super) fn receive(line: &Line<'_>) -> Command {
+    let receive = Receive {
+        queue: QueueId(line.id(0)),
+        max: line.number("max").unwrap_or(1) as u32,
+        visibility_ms: line.number("visibility"),
+        nonce: line.number("nonce").unwrap_or(7),
+    };
+    match line.number("after") {
+        Some(after) => ReceiveAfter { after, receive }.into(),
+        None => receive.into(),
+    }
+}
+
+pub(super) fn settle(line: &Line<'_>) -> Settle {
+    Settle {
+        queue: QueueId(line.id(0)),
+        items: line.settlements(),
+        reason: line.option("reason").map(str::to_owned),
+        is_late: line.number("late").is_some(),
+    }
+}

@@ -1,0 +1,281 @@
+//! Posts leased messages, and reports the result of each to the queue.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use http::Method;
+use http::header::{HeaderMap, HeaderValue};
+use millrace_model::ledger::Message;
+use millrace_model::push::PushFormat;
+use millrace_model::{Event, QueueKind, Receipt};
+use millrace_service::{Principal, Settling};
+use millrace_trust::webhook;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::Pushed;
+use crate::answer::{self, Verdict};
+use crate::form::{self, Parcel, batch};
+use crate::health::{Attempt, Blame};
+use crate::id;
+use crate::settler::Done;
+
+/// A message of a queue without `retry_seconds` rests for 1 s after its first try, and twice as
+/// long each time, up to this.
+const REST_SECONDS_MAX: u64 = 512;
+
+/// The pause after an answer 410 Gone, in case the queue could not be paused.
+const GONE_MAX: Duration = Duration::from_secs(60);
+
+/// From this attempt on a message is posted alone instead of in a batch.
+const ALONE_FROM_ATTEMPT: u32 = 3;
+
+impl Pushed {
+    /// Posts the messages of one request. If the endpoint refuses a batch and a message may be the
+    /// reason, each is posted alone.
+    pub(super) async fn post(&self, parcel: Parcel, done: &mpsc::Sender<Done>) {
+        let until = Instant::now() + self.timeout();
+        let (parcel, mut alone) = self.without_suspects(parcel);
+        let mut refusal = None;
+        if let Some(mut parcel) = parcel {
+            let verdict = self.try_once(&parcel).await;
+            let may_be_message =
+                matches!(&verdict, Verdict::Refused { blame, .. } if *blame != Blame::Endpoint);
+            if may_be_message && parcel.messages.len() > 1 {
+                parcel.messages.append(&mut alone);
+                (alone, refusal) = (parcel.messages, Some(verdict));
+            } else {
+                for message in parcel.messages {
+                    self.settle(message.lease.receipt, Some(&verdict), done)
+                        .await;
+                }
+            }
+        }
+        self.post_alone(alone, refusal, until, done).await;
+    }
+
+    /// Takes the messages that keep failing out of a batch, so that they cannot use up the attempts
+    /// of the others. In a FIFO queue all are taken out, to keep their order.
+    fn without_suspects(&self, parcel: Parcel) -> (Option<Parcel>, Vec<Message>) {
+        let is_suspect = |message: &Message| {
+            let tries = message.lease.receipt.receive_count;
+            tries >= ALONE_FROM_ATTEMPT || (tries > 1 && self.is_last(tries))
+        };
+        let splits = parcel.messages.len() > 1 && parcel.messages.iter().any(is_suspect);
+        if !splits || !self.shared.service.has_uncounted_return() {
+            return (Some(parcel), Vec::new());
+        }
+        let messages = parcel.messages.into_iter();
+        let (alone, rest): (Vec<_>, Vec<_>) =
+            messages.partition(|message| self.is_fifo() || is_suspect(message));
+        ((!rest.is_empty()).then(|| batch(rest)), alone)
+    }
+
+    /// Posts each message in a request of its own, until `until` or a pause. The others, and those
+    /// behind a failed one with their FIFO key, are returned uncounted. At format 1 they cannot be,
+    /// and fail with the `refusal` of their batch.
+    async fn post_alone(
+        &self,
+        messages: Vec<Message>,
+        refusal: Option<Verdict>,
+        until: Instant,
+        done: &mpsc::Sender<Done>,
+    ) {
+        let is_repeat = refusal.is_some();
+        let fallback = refusal.filter(|_| !self.shared.service.has_uncounted_return());
+        let mut held_keys = BTreeSet::new();
+        for (at, message) in messages.into_iter().enumerate() {
+            let (receipt, key) = (message.lease.receipt, self.order_key(&message));
+            let is_held = key.as_ref().is_some_and(|key| held_keys.contains(key));
+            // The lease is long enough for the first in any case.
+            let may_go = !is_held && (at == 0 || Instant::now() < until);
+            if may_go && is_repeat && self.may_post() {
+                let mut pace = self.pace.lock().await;
+                pace.ready().await;
+                pace.spend(1);
+            }
+            let mut verdict = None;
+            if may_go && self.may_post() {
+                verdict = Some(self.try_once(&batch(vec![message])).await);
+            }
+            // At format 1 the messages behind a dead letter have used up their attempts with it,
+            // so this is their only chance to be posted alone.
+            let frees_key = fallback.is_some() && self.is_last(receipt.receive_count);
+            if verdict != Some(Verdict::Taken) && !frees_key {
+                held_keys.extend(key);
+            }
+            let verdict = verdict.as_ref().or(fallback.as_ref());
+            self.settle(receipt, verdict, done).await;
+        }
+    }
+
+    /// The key whose messages are posted in order; none if the queue keeps no order. Events without
+    /// a key have that of their subscription, which a message does not name: they share one key.
+    fn order_key(&self, message: &Message) -> Option<String> {
+        if !self.is_fifo() {
+            return None;
+        }
+        let event = Event::from_json(message.event.clone()).ok()?;
+        Some(event.partition_key().unwrap_or_default().into_owned())
+    }
+
+    pub(super) fn is_fifo(&self) -> bool {
+        self.queue.settings.config.kind == QueueKind::Fifo
+    }
+
+    /// Whether this is probably a message's last attempt. Only the state machine knows for sure.
+    fn is_last(&self, tries: u32) -> bool {
+        let rule = self.queue.settings.config.dead_letter.as_ref();
+        rule.is_some_and(|rule| tries >= rule.max_receives)
+    }
+
+    async fn try_once(&self, parcel: &Parcel) -> Verdict {
+        let body = match self.keys.get().and_then(|keys| keys.notary.as_ref()) {
+            Some(notary) => form::signed(parcel, Arc::clone(notary)).await,
+            None => parcel.body.clone(),
+        };
+        let mut headers = parcel.headers.clone();
+        self.sign(&mut headers, &parcel.messages, &body);
+        let (timeout, began) = (self.timeout(), Instant::now());
+        let poster = &self.shared.poster;
+        let answer = poster.send(Method::POST, &self.url, headers, body, timeout);
+        let verdict = match answer.await {
+            Ok(answer) => answer::read(answer).await,
+            Err(reason) => Verdict::Silent(reason),
+        };
+        let (attempt, took) = (self.attempt(&parcel.messages), began.elapsed());
+        self.shared.metrics.count(&verdict, took);
+        self.rotation()
+            .posted(attempt == Attempt::Retry, verdict == Verdict::Taken, took);
+        self.note(&verdict, attempt).await;
+        verdict
+    }
+
+    fn attempt(&self, messages: &[Message]) -> Attempt {
+        if messages.iter().all(|it| it.lease.receipt.receive_count > 1) {
+            Attempt::Retry
+        } else if self.is_last(1) {
+            Attempt::Only
+        } else {
+            Attempt::First
+        }
+    }
+
+    /// Adds the headers that identify the message, and the signature if the queue has keys.
+    fn sign(&self, headers: &mut HeaderMap, messages: &[Message], body: &[u8]) {
+        let Some(first) = messages.first() else {
+            return;
+        };
+        let id = match self.push.format {
+            PushFormat::Batch => id::of_batch(messages),
+            _ => id::of_message(first),
+        };
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+        let now = now.unwrap_or_default().as_secs();
+        let mut add = |name: &'static str, value: String| {
+            let value = HeaderValue::try_from(value);
+            headers.insert(name, value.expect("letters, digits and marks"));
+        };
+        let keys = self.keys.get().map(|keys| &keys.webhook);
+        if let Some(keys) = keys.filter(|keys| !keys.is_empty()) {
+            let signature = webhook::signature(keys, &id, now, body);
+            add("webhook-signature", signature);
+        }
+        add("webhook-id", id);
+        add("webhook-timestamp", now.to_string());
+        add("millrace-queue", self.queue.name.to_string());
+        add(
+            "millrace-attempt",
+            first.lease.receipt.receive_count.to_string(),
+        );
+    }
+
+    /// Updates the health of the endpoint, and pauses the queue after 410 Gone.
+    async fn note(&self, verdict: &Verdict, attempt: Attempt) {
+        let queue = &self.queue.name;
+        match verdict {
+            Verdict::Taken if self.health.succeeded() => {
+                self.shared.metrics.note_away(self.queue.id, false);
+                tracing::info!(%queue, "the endpoint takes messages again");
+            }
+            Verdict::Taken => {}
+            Verdict::Refused {
+                blame,
+                reason,
+                retry_after,
+            } => self.failed((*blame, attempt), reason, *retry_after),
+            Verdict::Silent(reason) => self.failed((Blame::Endpoint, attempt), reason, None),
+            Verdict::Gone => {
+                // The task of a paused queue ends a moment later: nothing may go out until then.
+                self.health.failed(Blame::Endpoint, attempt, Some(GONE_MAX));
+                let service = &self.shared.service;
+                match service.pause_push(Principal::BROKER, &self.queue).await {
+                    Ok(()) => tracing::warn!(%queue, "paused: the endpoint answered 410 Gone"),
+                    Err(denied) => tracing::debug!(%queue, code = denied.code(), "not paused"),
+                }
+            }
+        }
+    }
+
+    /// Hands a message to the settler. Without a verdict it was not posted.
+    pub(super) async fn settle(
+        &self,
+        receipt: Receipt,
+        verdict: Option<&Verdict>,
+        done: &mpsc::Sender<Done>,
+    ) {
+        let fail = |reason: &String, asked: Option<Duration>| {
+            let asked = asked.map_or(0, |asked| asked.as_secs());
+            Settling::Fail {
+                rest_seconds: self.rest_seconds(receipt.receive_count).max(asked),
+                reason: reason.clone(),
+            }
+        };
+        let settling = match verdict {
+            None => {
+                self.rotation().returned(receipt);
+                Settling::Return
+            }
+            Some(Verdict::Taken) => Settling::Succeed,
+            Some(Verdict::Gone) => Settling::Nack(Some(0)),
+            Some(Verdict::Silent(reason)) => fail(reason, None),
+            Some(Verdict::Refused {
+                reason,
+                retry_after,
+                ..
+            }) => fail(reason, *retry_after),
+        };
+        // The settler outlives all senders.
+        let _ = done.send(Done { receipt, settling }).await;
+    }
+
+    /// How long a message rests after `tries` failed attempts.
+    fn rest_seconds(&self, tries: u32) -> u64 {
+        let rests = &self.queue.settings.config.retry_seconds;
+        let own = rests.get(tries as usize - 1).or(rests.last()).copied();
+        own.unwrap_or_else(|| backoff_seconds(tries, self.shared.service.entropy().number()))
+    }
+}
+
+/// The backoff in seconds after `tries` tries, with 20% jitter, so that messages that failed
+/// together do not come back together.
+fn backoff_seconds(tries: u32, random: u64) -> u64 {
+    let rest = 1_u64.checked_shl(tries.saturating_sub(1));
+    let rest = rest.map_or(REST_SECONDS_MAX, |rest| rest.clamp(1, REST_SECONDS_MAX));
+    rest * (80 + random % 41) / 100 + u64::from(rest < 3)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_rest_twice_as_long_each_time() {
+        let about = |tries| (backoff_seconds(tries, 0), backoff_seconds(tries, 40));
+        assert_eq!(about(1), (1, 2));
+        assert_eq!(about(5), (12, 19));
+        assert_eq!(about(10), (409, 614));
+        assert_eq!(about(u32::MAX), about(10));
+    }
+}

@@ -1,0 +1,192 @@
+//! Divides a memory budget among queues, so that slow readers of one cannot exhaust it.
+//!
+//! A queue may take more only while it holds less than what is left for the others. With `n` slow
+//! queues each ends up with about one part in `n + 1`, and one part stays free.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use millrace_model::catalog::Queue;
+use millrace_model::{Account, QueueId, limit};
+use tokio::sync::Notify;
+
+/// The most that queues compete for. The rest of a larger budget is reserved for queues that hold
+/// nothing, or less than [`SMALL_BYTES`].
+const CONTENDED_BYTES: usize = limit::PUSH_BYTES_IN_FLIGHT_MAX;
+
+/// A queue may hold this much however much the others hold.
+const SMALL_BYTES: usize = 256 * 1024;
+
+/// An account may hold this many times what is free: four fifths of the budget at most.
+const ACCOUNT_TIMES_FREE: usize = 4;
+
+/// The queue that memory is charged to, with its account.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Holder {
+    pub(crate) queue: QueueId,
+    account: Account,
+}
+
+impl Holder {
+    pub(crate) fn of(queue: &Queue) -> Self {
+        Self {
+            queue: queue.id,
+            account: Account::split(queue.name.as_str()).0.unwrap_or_default(),
+        }
+    }
+}
+
+/// A budget, and who holds how much of it.
+#[derive(Debug)]
+pub(crate) struct Shares {
+    total: usize,
+    held: Mutex<Held>,
+    released: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Held {
+    all: usize,
+    by_queue: BTreeMap<QueueId, usize>,
+    by_account: BTreeMap<Account, usize>,
+}
+
+/// Bytes of a budget, released on drop.
+#[derive(Debug)]
+pub(crate) struct Share {
+    shares: Arc<Shares>,
+    holder: Holder,
+    bytes: usize,
+}
+
+impl Shares {
+    pub(crate) fn new(total: usize) -> Arc<Self> {
+        Arc::new(Self {
+            total,
+            held: Mutex::default(),
+            released: Notify::new(),
+        })
+    }
+
+    /// An empty share.
+    pub(crate) fn open(self: &Arc<Self>, holder: Holder) -> Share {
+        Share {
+            shares: Arc::clone(self),
+            holder,
+            bytes: 0,
+        }
+    }
+
+    /// Waits until the holder may take `bytes`, and takes them.
+    pub(crate) async fn take(self: &Arc<Self>, holder: Holder, bytes: usize) -> Share {
+        let mut share = self.open(holder);
+        loop {
+            // Created before the check, so that no release is missed.
+            let released = self.released.notified();
+            if share.try_grow(bytes) {
+                return share;
+            }
+            released.await;
+        }
+    }
+
+    fn admits(&self, held: &Held, holder: Holder, bytes: usize) -> bool {
+        let of_queue = held.by_queue.get(&holder.queue).unwrap_or(&0) + bytes;
+        let of_account = held.by_account.get(&holder.account).unwrap_or(&0) + bytes;
+        let free_of = |budget: usize| budget.saturating_sub(held.all + bytes);
+        let queue_fits = of_queue <= bytes.max(SMALL_BYTES)
+            || of_queue <= free_of(self.total.min(CONTENDED_BYTES));
+        held.all == 0 || (queue_fits && of_account <= ACCOUNT_TIMES_FREE * free_of(self.total))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Held> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Share {
+    /// Takes `bytes` more if the holder may.
+    pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
+        let mut held = self.shares.lock();
+        let admits = self.shares.admits(&held, self.holder, bytes);
+        if admits {
+            held.add(self.holder, bytes);
+            self.bytes += bytes;
+        }
+        admits
+    }
+
+    /// Takes `bytes` more, even beyond the holder's part.
+    pub(crate) fn grow(&mut self, bytes: usize) {
+        self.shares.lock().add(self.holder, bytes);
+        self.bytes += bytes;
+    }
+}
+
+impl Held {
+    fn add(&mut self, holder: Holder, bytes: usize) {
+        if bytes > 0 {
+            self.all += bytes;
+            *self.by_queue.entry(holder.queue).or_default() += bytes;
+            *self.by_account.entry(holder.account).or_default() += bytes;
+        }
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        if self.bytes == 0 {
+            return;
+        }
+        let mut held = self.shares.lock();
+        held.all -= self.bytes;
+        subtract(&mut held.by_queue, &self.holder.queue, self.bytes);
+        subtract(&mut held.by_account, &self.holder.account, self.bytes);
+        drop(held);
+        self.shares.released.notify_waiters();
+    }
+}
+
+fn subtract<K: Ord>(sums: &mut BTreeMap<K, usize>, key: &K, bytes: usize) {
+    match sums.get_mut(key) {
+        Some(sum) if *sum > bytes => *sum -= bytes,
+        _ => drop(sums.remove(key)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1024 * 1024;
+
+    fn holder(queue: u32, account: &str) -> Holder {
+        Holder {
+            queue: QueueId(queue),
+            account: account.parse().expect("an account"),
+        }
+    }
+
+    /// Takes all that the holder can get.
+    fn greedy(shares: &Arc<Shares>, holder: Holder) -> Share {
+        let mut share = shares.open(holder);
+        while share.try_grow(MIB) {}
+        share
+    }
+
+    #[test]
+    fn greedy_queues_and_accounts_leave_memory_for_others() {
+        let shares = Shares::new(384 * MIB);
+        let take = |queue| greedy(&shares, holder(queue, "100000000001"));
+        let mut slow: Vec<_> = (0..150).map(take).collect();
+        assert_eq!(slow[0].bytes, 64 * MIB);
+        assert!(slow.iter().all(|share| share.bytes >= MIB));
+        slow.extend((150..1_000).map(take));
+        assert!(shares.lock().all <= 384 * MIB * 4 / 5);
+        let other = greedy(&shares, holder(1_000, "100000000002"));
+        assert_eq!(other.bytes, MIB);
+        drop((slow, other));
+        let held = shares.lock();
+        assert!(held.all == 0 && held.by_queue.is_empty() && held.by_account.is_empty());
+    }
+}
