@@ -1,1 +1,26 @@
 //! Data passes through the broker and its commands unchanged.
+
+mod advice;
+mod event_data;
+mod logs;
+mod protocols;
+mod storage;
+
+use millrace_tests::{Broker, Client};
+
+/// A running broker with these flags beside its addresses.
+fn broker_with(flags: &[&str]) -> Broker {
+    let addresses = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
+    let mut broker = Broker::idle(&[&addresses[..], flags].concat());
+    broker.restart();
+    broker
+}
+
+/// Posts JSON as text, which a `Value` could not hold unchanged.
+#[track_caller]
+fn post_text(client: &Client, path: &str, json: &str) {
+    let headers = [("content-type", "application/json")];
+    client
+        .send("POST", path, &headers, json.as_bytes())
+        .expect(200);
+}

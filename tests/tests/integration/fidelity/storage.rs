@@ -1,0 +1,142 @@
+//! Files are private, and a full btrfs does not stop consumers.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use millrace_tests::{Broker, LoopDisk, millrace};
+use serde_json::json;
+
+use crate::scene::{drain, queue, receive, send, settle};
+
+/// Runs the rest of a command line with the umask that most shells have.
+const USUAL_UMASK: [&str; 4] = ["sh", "-c", "umask 022 && exec \"$@\"", "sh"];
+
+const BTRFS_MEBIBYTES: u32 = 600;
+const EVENTS: u32 = 30;
+
+#[track_caller]
+fn succeeds(command: &mut Command) {
+    let output = command.output().expect("it runs");
+    assert!(output.status.success(), "{command:?}: {output:?}");
+}
+
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).expect("it exists").permissions().mode() & 0o777
+}
+
+#[track_caller]
+fn assert_private(path: &Path) {
+    let private = if path.is_dir() { 0o700 } else { 0o600 };
+    assert_eq!(mode(path), private, "{}", path.display());
+    for entry in fs::read_dir(path).into_iter().flatten() {
+        assert_private(&entry.expect("an entry").path());
+    }
+}
+
+#[test]
+fn data_backups_and_restored_data_are_private() {
+    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    broker.run_in(USUAL_UMASK.map(str::to_owned).into());
+    broker.restart();
+    queue(&broker.client(), "q");
+    send(&broker.client(), "q", &json!("private"));
+    let folder = tempfile::tempdir().expect("a directory");
+    for line in ["backup --to backup", "restore backup --data restored"] {
+        let mut command = Command::new(USUAL_UMASK[0]);
+        command
+            .args(&USUAL_UMASK[1..])
+            .arg(millrace())
+            .args(line.split(' '));
+        succeeds(
+            command
+                .current_dir(&folder)
+                .env("MILLRACE_SERVER", broker.url()),
+        );
+    }
+    assert!(broker.stop().success());
+    assert!(!broker.log().contains("chmod"), "{}", broker.log());
+    assert_private(broker.data());
+    assert_private(&folder.path().join("backup"));
+    assert_private(&folder.path().join("restored"));
+}
+
+#[test]
+fn a_public_data_directory_keeps_working_with_a_warning() {
+    let mut broker = Broker::start();
+    queue(&broker.client(), "q");
+    send(&broker.client(), "q", &json!(1));
+    assert!(broker.stop().success());
+    for directory in [broker.data(), &broker.data().join("log")] {
+        fs::set_permissions(directory, Permissions::from_mode(0o755)).expect("ours");
+    }
+    broker.restart();
+    assert!(broker.log().contains("chmod 700"), "{}", broker.log());
+    assert_eq!(mode(broker.data()), 0o755);
+    assert_eq!(drain(&broker.client(), "q"), [json!(1)]);
+}
+
+/// Fills the disk, and then consumes the events of `q` one at a time.
+fn consume_on_a_full_disk(broker: &Broker, disk: &LoopDisk) {
+    // btrfs returns reserved space at each sync, so one round does not fill it.
+    for size in ["bs=1M", "bs=4k", "bs=4k"] {
+        let ballast = format!("of={}", disk.path().join(size).display());
+        let mut fill = Command::new("dd");
+        fill.args([
+            "if=/dev/zero",
+            size,
+            &ballast,
+            "oflag=append",
+            "conv=notrunc",
+        ]);
+        assert!(!fill.output().expect("dd runs").status.success());
+        succeeds(Command::new("sync").arg("-f").arg(disk.path()));
+    }
+    let client = broker.client();
+    for number in 0..EVENTS {
+        let received = receive(&client, "q", 1);
+        assert_eq!(received[0]["event"]["data"], number);
+        settle(&client, "q", "ack", &received, json!({})).expect(200);
+    }
+}
+
+fn send_events(broker: &Broker) {
+    let client = broker.client();
+    queue(&client, "q");
+    for number in 0..EVENTS {
+        send(&client, "q", &json!(number));
+    }
+}
+
+#[test]
+fn receives_and_acks_go_on_when_btrfs_is_full() {
+    let disk = LoopDisk::make_btrfs(BTRFS_MEBIBYTES);
+    let broker = Broker::start_in(&disk.path().join("data"));
+    send_events(&broker);
+    consume_on_a_full_disk(&broker, &disk);
+    let log = broker.log();
+    assert!(
+        !log.contains("frees a spare"),
+        "overwrites needed space: {log}"
+    );
+}
+
+#[test]
+fn receives_and_acks_go_on_when_the_log_is_copied_on_write() {
+    let disk = LoopDisk::make_btrfs(BTRFS_MEBIBYTES);
+    let mut broker = Broker::start();
+    send_events(&broker);
+    assert!(broker.stop().success());
+    // Copies lack the attribute that disables copy-on-write.
+    let data = disk.path().join("data");
+    succeeds(
+        Command::new("cp")
+            .args(["-r", "--sparse=never"])
+            .args([broker.data(), &data]),
+    );
+    broker.keep_data_in(data);
+    broker.restart();
+    consume_on_a_full_disk(&broker, &disk);
+    assert!(broker.log().contains("frees a spare"), "{}", broker.log());
+}
