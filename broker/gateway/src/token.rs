@@ -86,8 +86,8 @@ pub(crate) fn asker(
         }
         return Ok(Asker::Known(Who::Anybody));
     };
-    if tokens.as_ref().is_some_and(|tokens| tokens.has(&token)) {
-        return Ok(Asker::Known(Who::Operator));
+    if let Some(number) = tokens.as_ref().and_then(|tokens| tokens.find(&token)) {
+        return Ok(Asker::Known(Who::Operator(number)));
     }
     if let Some(providers) = &gateway.config().providers {
         let known = providers.known(&token);

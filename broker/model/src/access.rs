@@ -8,6 +8,7 @@ mod resource_policy;
 mod shipped;
 #[cfg(test)]
 mod tests;
+mod void;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -369,7 +370,12 @@ impl<'a> Deed<'a> {
     pub fn parse(action: &str, thing: &'a str) -> Result<Self, String> {
         let (kind, name) = pattern::thing(thing)?;
         let action = action.parse::<ActionPattern>()?.single(kind)?;
-        Ok(Self::of(action, kind, name.into()))
+        let name = match name.rsplit_once(':') {
+            // The last number is the collaborator's home, not the owner of the entry.
+            Some((home, user)) if kind == Kind::Collaborator => format!("{home}.{user}").into(),
+            _ => name.into(),
+        };
+        Ok(Self::of(action, kind, name))
     }
 }
 
@@ -396,6 +402,11 @@ impl Deed<'_> {
 
 impl fmt::Display for Deed<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} on {}", self.action_text(), self.thing_text())
+        let mut thing = self.thing_text();
+        if self.kind == Kind::Collaborator {
+            // The catalog has a dot where the API has a colon.
+            thing = thing.replacen('.', ":", 1);
+        }
+        write!(f, "{} on {thing}", self.action_text())
     }
 }

@@ -1,21 +1,20 @@
 //! Who asks, and what they may do.
 
 mod authority;
+mod delivery;
+mod revocation;
 mod signer;
 
-use std::future::{Future, pending};
+use std::future::Future;
+use std::iter::once;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
 
-use millrace_model::access::{
-    Asker, Deed, Kind, PolicyConfig, allows, decide, decide_across, shipped,
-};
+use millrace_model::access::{Asker, Deed, PolicyConfig, allows, decide, decide_across, shipped};
 use millrace_model::catalog::{Collaborator, User};
 use millrace_model::id::KeyId;
-use millrace_model::subscription::DestinationRef;
 use millrace_model::user::{CollaboratorConfig, Key};
-use millrace_model::{Account, BoxFuture, Name, Refusal, Topology, digest};
+use millrace_model::{Account, BoxFuture, Name, Topology, digest};
 
 pub(crate) use millrace_model::access::{Action, Resource};
 
@@ -36,6 +35,8 @@ pub struct Principal {
     pub from: Option<IpAddr>,
     /// The action of another protocol that the request asked for, as in `sqs:CreateQueue`.
     pub via: Option<&'static str>,
+    /// See [`Principal::with_broker_rights`].
+    has_broker_rights: bool,
 }
 
 /// Who asks.
@@ -43,8 +44,8 @@ pub struct Principal {
 pub enum Who {
     /// Whoever reaches a node that wants no token: may do everything.
     Anybody,
-    /// Whoever has a token of the node's own file: may do everything.
-    Operator,
+    /// Whoever has the token with this number in the node's own file: may do everything.
+    Operator(u64),
     /// Whoever has this key of a user.
     Key(KeyId),
     /// Whoever has proved without a key who it is.
@@ -64,7 +65,11 @@ impl Who {
 
     /// Whether the credentials can be revoked while a request waits.
     pub(crate) fn is_revocable(self) -> bool {
-        self.is_user()
+        self.is_user() || self.is_operator()
+    }
+
+    pub(crate) fn is_operator(self) -> bool {
+        matches!(self, Self::Operator(_))
     }
 }
 
@@ -75,8 +80,31 @@ impl Principal {
     /// Who asks from an address, in the native protocol.
     #[must_use]
     pub const fn new(who: Who, from: Option<IpAddr>) -> Self {
-        let via = None;
-        Self { who, from, via }
+        Self {
+            who,
+            from,
+            via: None,
+            has_broker_rights: false,
+        }
+    }
+
+    /// The same caller, for a step that was authorized in another way, such as by the token of a
+    /// link. Policies do not apply to the step, and the audit log records it under the caller.
+    #[must_use]
+    pub fn with_broker_rights(self) -> Self {
+        Self {
+            has_broker_rights: true,
+            ..self
+        }
+    }
+
+    /// Whose rights apply.
+    fn acting(self) -> Who {
+        if self.has_broker_rights {
+            Who::Broker
+        } else {
+            self.who
+        }
     }
 
     /// The same one, who asks for an action of another protocol.
@@ -192,15 +220,16 @@ impl Service {
         action: Action,
         resource: Resource<'a>,
     ) -> Option<BoxFuture<'a, Result<(), Denied>>> {
-        if principal.who == Who::Nobody {
+        let who = principal.acting();
+        if who == Who::Nobody || self.is_revoked_operator(who) {
             return Some(Box::pin(async { Err(unknown()) }));
         }
-        if !principal.who.is_user() {
+        if !who.is_user() {
             return None;
         }
         let deed = Deed::new(action, resource).from(principal.from);
         let deed = deed.within(self.account());
-        if self.may(principal.who, &deed) && self.authority().is_current() {
+        if self.may(who, &deed) && self.authority().is_current() {
             return None;
         }
         Some(Box::pin(self.authorize_again(principal, deed)))
@@ -212,6 +241,29 @@ impl Service {
         if self.may(principal.who, &deed) {
             return Ok(());
         }
+        Err(self.forbidden(principal, &deed))
+    }
+
+    /// Refuses only what a statement explicitly denies to `principal`. For the side effects of a
+    /// request that was authorized before, which need no allow of their own.
+    ///
+    /// # Errors
+    /// `forbidden`.
+    pub fn check_not_denied(
+        &self,
+        principal: Principal,
+        action: Action,
+        resource: Resource<'_>,
+    ) -> Result<(), Denied> {
+        let deed = Deed::new(action, resource).from(principal.from);
+        let (who, deed) = (principal.acting(), deed.within(self.account()));
+        if !who.is_user() || self.may_with(who, &deed, There::Invites) {
+            return Ok(());
+        }
+        Err(self.forbidden(principal, &deed))
+    }
+
+    fn forbidden(&self, principal: Principal, deed: &Deed<'_>) -> Denied {
         let me = self.me(principal);
         let deed = deed.read_by(self.home(principal));
         let detail = match (me.user, me.subject) {
@@ -219,93 +271,19 @@ impl Service {
             (_, Some(subject)) => format!("{} may not do this: it needs {deed}", subject.name),
             _ => "the key was deleted".to_owned(),
         };
-        Err(Denied::problem("", "forbidden", detail))
+        Denied::problem("", "forbidden", detail)
     }
 
     /// Whether `principal` may see something, as far as this node knows: for the parts of an answer
     /// that was authorized before.
     pub(crate) fn may_get(&self, principal: Principal, resource: Resource<'_>) -> bool {
-        let deed = Deed::new(Action::Get, resource).from(principal.from);
-        self.may(principal.who, &deed.within(self.account()))
+        self.may_do(principal, Deed::new(Action::Get, resource))
     }
 
-    /// Authorizes sending events to a queue or topic.
-    ///
-    /// # Errors
-    /// As [`Service::authorize`].
-    pub(crate) async fn authorize_for(
-        &self,
-        principal: Principal,
-        to: DestinationRef<'_>,
-    ) -> Result<(), Denied> {
-        let (action, resource) = sending(to);
-        self.authorize(principal, action, resource).await
-    }
-
-    /// The same for a place that a subscription of `topic` leads to. Its own policy may let the
-    /// topic in, whoever makes the subscription.
-    ///
-    /// # Errors
-    /// As [`Service::authorize`].
-    pub async fn authorize_delivery(
-        &self,
-        principal: Principal,
-        topic: &str,
-        to: DestinationRef<'_>,
-    ) -> Result<(), Denied> {
-        let (action, resource) = sending(to);
-        let deed = Deed::new(action, resource).within(self.account());
-        if deed.owner != self.account() {
-            let deed = deed.from(principal.from);
-            return self.authorize_abroad(principal, topic, deed).await;
-        }
-        let denied = match self.authorize_for(principal, to).await {
-            Err(denied) if denied.code() == "forbidden" => denied,
-            done => return done,
-        };
-        // The catalog is current: `authorize` refreshed it before it refused.
-        let topology = self.whole();
-        let own = topology.policy_for(&deed);
-        match decide(Asker::Topic(self.account(), topic), [], own, &deed) {
-            true => Ok(()),
-            false => Err(denied),
-        }
-    }
-
-    /// The same for a queue of another account. Whoever makes the subscription must be allowed at
-    /// home to send there. The queue must let in the topic: its owner has no say over who changes
-    /// the subscription later.
-    async fn authorize_abroad(
-        &self,
-        principal: Principal,
-        topic: &str,
-        deed: Deed<'_>,
-    ) -> Result<(), Denied> {
-        self.renew_authority().await?;
-        let whole = self.whole();
-        let home = deed.read_by(self.account());
-        if deed.kind != Kind::Queue {
-            let thing = home.thing_text();
-            let detail =
-                format!("{thing} is of another account: name a queue there, or a topic here");
-            return Err(Refusal::OtherAccount(detail).into());
-        }
-        if !self.may_with(principal.who, &deed, There::Agrees) {
-            let detail = format!("this needs {home}");
-            return Err(Denied::problem("", "forbidden", detail));
-        }
-        let topic = Name::new(&self.account().full(topic));
-        let queue = whole.queues.get(&*deed.owner.full(&deed.name));
-        let lets_in = topic.is_ok_and(|topic| queue.is_some_and(|it| it.takes_from(&topic)));
-        if lets_in {
-            return Ok(());
-        }
-        let (account, thing) = (self.account(), home.thing_text());
-        let detail = format!(
-            "{thing} does not let the topic in: its policy must allow queue:send to \
-             topic/{account}:TOPIC"
-        );
-        Err(Denied::problem("", "forbidden", detail))
+    /// The same for any action.
+    pub(crate) fn may_do(&self, principal: Principal, deed: Deed<'_>) -> bool {
+        let deed = deed.from(principal.from).within(self.account());
+        self.may(principal.acting(), &deed)
     }
 
     fn may(&self, who: Who, deed: &Deed<'_>) -> bool {
@@ -320,44 +298,9 @@ impl Service {
                 key.is_some_and(|key| may(&topology, key, deed, there))
             }
             Who::Login(login) => self.may_login(&topology, login, deed, there),
-            Who::Anybody | Who::Operator | Who::Broker => true,
+            Who::Anybody | Who::Operator(_) | Who::Broker => true,
             Who::Nobody => false,
         }
-    }
-
-    /// Ready when the key or the login of `principal` expires.
-    async fn expired(&self, principal: Principal) {
-        let end = match principal.who {
-            Who::Login(login) => self.login(login).map(|login| login.ends_at),
-            _ => self.me(principal).key.and_then(|key| key.config.expires_at),
-        };
-        match end {
-            Some(end) => {
-                let left_ms = end.0.saturating_sub(self.clock().now().0);
-                tokio::time::sleep(Duration::from_millis(left_ms)).await;
-            }
-            None => pending().await,
-        }
-    }
-
-    /// Ready when `principal` may not receive from `queue` any more, or this node cannot tell.
-    pub(crate) async fn withdrawn(&self, principal: Principal, queue: &str) {
-        let mut changes = self.authority().changes();
-        let receives = || self.authorize(principal, Action::Receive, Resource::Queue(queue));
-        tokio::select! {
-            () = self.expired(principal) => {}
-            () = async {
-                while changes.changed().await.is_ok() && receives().await.is_ok() {}
-            } => {}
-        }
-    }
-}
-
-/// The action and the resource that sending to a destination needs.
-fn sending(to: DestinationRef<'_>) -> (Action, Resource<'_>) {
-    match to {
-        DestinationRef::Queue(name) => (Action::Send, Resource::Queue(name.as_str())),
-        DestinationRef::Topic(name) => (Action::Publish, Resource::Topic(name.as_str())),
     }
 }
 
@@ -381,13 +324,23 @@ pub(crate) enum There {
     IsAsked,
     /// That account is assumed to agree.
     Agrees,
+    /// Every account is assumed to allow it, so only an explicit deny refuses.
+    Invites,
+}
+
+impl There {
+    /// The policy that is assumed beside the real ones.
+    fn assumed<'p>(self) -> Option<&'p PolicyConfig> {
+        (self == Self::Invites).then(|| &shipped()[ALL.as_str()])
+    }
 }
 
 /// Whether the user of a key may do something with it: a restriction takes away, and never gives.
 pub(crate) fn may(topology: &Topology, key: &Key, deed: &Deed<'_>, there: There) -> bool {
     let home = key.user.account().unwrap_or_default();
     let restriction = &key.config.restriction;
-    let is_allowed = |it: &PolicyConfig| allows([it], &deed.read_by(home));
+    let is_allowed =
+        |it: &PolicyConfig| allows(once(it).chain(there.assumed()), &deed.read_by(home));
     if !restriction.as_ref().is_none_or(is_allowed) {
         return false;
     }
@@ -434,7 +387,8 @@ pub(crate) fn may_by<'a>(
     there: There,
 ) -> bool {
     let named = |name: &Name| policy(topology, name.as_str());
-    let (policies, own) = (policies.filter_map(named), topology.policy_for(deed));
+    let policies = policies.filter_map(named).chain(there.assumed());
+    let own = topology.policy_for(deed);
     if asker.account() == deed.owner {
         return decide(asker, policies, own, deed);
     }
@@ -460,7 +414,8 @@ pub(crate) fn may_by<'a>(
     let here = entry
         .into_iter()
         .flat_map(|entry| topology.policies_of(entry));
-    decide_across(asker, policies, here.filter_map(named), own, deed)
+    let here = here.filter_map(named).chain(there.assumed());
+    decide_across(asker, policies, here, own, deed)
 }
 
 /// What an account says of a user of another one.

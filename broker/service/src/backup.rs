@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::Fault;
+use millrace_model::Unavailable;
 use millrace_model::ledger::Pieces;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -13,6 +13,8 @@ use crate::{Denied, Principal, Service};
 
 /// A backup on its way. Dropping it ends it.
 pub struct Backup {
+    service: Service,
+    principal: Principal,
     pieces: Box<dyn Pieces>,
     _turn: OwnedSemaphorePermit,
 }
@@ -21,9 +23,15 @@ impl Backup {
     /// The next piece; `None` behind the last one.
     ///
     /// # Errors
-    /// What went wrong: the backup is not complete, and nothing follows.
-    pub async fn next(&mut self) -> Option<Result<Bytes, Fault>> {
-        self.pieces.next().await
+    /// A storage fault, or the caller has lost the right: the backup is not complete, and nothing
+    /// follows.
+    pub async fn next(&mut self) -> Option<Result<Bytes, Denied>> {
+        let piece = self.pieces.next().await?;
+        let allowed = self
+            .service
+            .authorize(self.principal, Action::Backup, Resource::Cluster)
+            .await;
+        Some(allowed.and_then(|()| piece.map_err(|fault| Unavailable::Fault(fault).into())))
     }
 }
 
@@ -49,6 +57,8 @@ impl Service {
         self.note(principal, Action::Backup, Resource::Cluster)
             .await?;
         Ok(Backup {
+            service: self.clone(),
+            principal,
             pieces: self.ledger().backup().await?,
             _turn: turn,
         })

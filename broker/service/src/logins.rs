@@ -10,6 +10,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
 use millrace_model::access::{Asker, Deed};
 use millrace_model::{Name, Timestamp, Topology};
+use tokio::sync::watch;
 
 use crate::access::{There, enabled, may_by, may_user};
 use crate::{Denied, Service, Who};
@@ -51,7 +52,14 @@ pub struct LoginId(u64);
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
     count: AtomicU64,
-    all: RwLock<HashMap<LoginId, Arc<Login>>>,
+    all: RwLock<HashMap<LoginId, Entry>>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    login: Arc<Login>,
+    /// Closed when the entry is removed, which wakes the requests that wait under this login.
+    alive: watch::Sender<()>,
 }
 
 /// A login, which counts as long as this lives.
@@ -83,10 +91,16 @@ impl fmt::Debug for LoggedIn {
 impl Logins {
     fn get(&self, id: LoginId) -> Option<Arc<Login>> {
         let all = self.all.read().unwrap_or_else(PoisonError::into_inner);
-        all.get(&id).cloned()
+        all.get(&id).map(|entry| Arc::clone(&entry.login))
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, HashMap<LoginId, Arc<Login>>> {
+    /// A channel that closes when the login ends; `None` if it has ended.
+    pub(crate) fn watch(&self, id: LoginId) -> Option<watch::Receiver<()>> {
+        let all = self.all.read().unwrap_or_else(PoisonError::into_inner);
+        all.get(&id).map(|entry| entry.alive.subscribe())
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, HashMap<LoginId, Entry>> {
         // An entry is added or removed as a whole.
         self.all.write().unwrap_or_else(PoisonError::into_inner)
     }
@@ -98,15 +112,15 @@ impl Service {
     pub fn log_in(&self, login: Login) -> LoggedIn {
         let logins = Arc::clone(self.logins());
         let id = LoginId(logins.count.fetch_add(1, Ordering::Relaxed));
-        logins.write().insert(id, Arc::new(login));
+        let (login, alive) = (Arc::new(login), watch::Sender::new(()));
+        logins.write().insert(id, Entry { login, alive });
         LoggedIn { id, logins }
     }
 
     /// Ends the logins whose certificates count no more. Whoever waits for messages gets none.
     pub fn end_logins(&self, is_revoked: impl Fn(&str) -> bool) {
         let counts = |login: &Login| !login.certificate.as_deref().is_some_and(&is_revoked);
-        self.logins().write().retain(|_, login| counts(login));
-        self.authority().tell_of_changes();
+        self.logins().write().retain(|_, it| counts(&it.login));
     }
 
     /// The principal of a login, if this node knows that the login is valid.

@@ -61,8 +61,8 @@ impl Service {
         request: LogRequest<'_>,
         left: impl Future<Output = ()>,
     ) -> Result<PluginLines, Denied> {
-        self.authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
-            .await?;
+        let plugin = Resource::Plugin(name.as_str());
+        self.authorize(principal, Action::Get, plugin).await?;
         // While the catalog has no leader, logs are wanted more than ever.
         if self.ledger().topology().plugin(name, version).is_none() {
             self.plugin_version(principal, name, version).await?;
@@ -86,13 +86,20 @@ impl Service {
         }
         let _place = self.followers().try_acquire();
         let _place = _place.map_err(|_| Unavailable::Overloaded)?;
-        tokio::select! {
-            lines = self.follow(query.clone()) => return Ok(lines),
-            () = self.stopped() => {}
+        let followed = tokio::select! {
+            lines = self.follow(query.clone()) => Some(lines),
+            () = self.stopped() => None,
             // The client may have closed its half of the connection only, and still read.
-            () = left => {}
-        }
-        Ok(self.plugin_lines(query).await)
+            () = left => None,
+        };
+        let lines = match followed {
+            Some(lines) => lines,
+            None => self.plugin_lines(query).await,
+        };
+        // The rights may have ended during the wait.
+        self.authorize(principal, Action::Get, plugin).await?;
+        self.authorize(principal, Action::Get, resource).await?;
+        Ok(lines)
     }
 
     /// Asks again and again until there is a line, or it took long enough.

@@ -56,6 +56,13 @@ impl Service {
         self.may_put_policy(principal, &of).await?;
         Denied::check(config.problems(&of))?;
         let present = policy(&*self.fresh().await?, &of)?;
+        // A document of AWS may deny users whose names cannot exist here.
+        let is_new = present
+            .as_ref()
+            .is_none_or(|it| it.settings.config != config);
+        if is_new && config.document.is_none() {
+            Denied::check(config.void_denies(&of, self.account()))?;
+        }
         let expect = precondition.expect(present.map(|it| it.settings.version))?;
         let takes_away = config.denies();
         let command = CatalogCommand::PutResourcePolicy { of, config, expect };

@@ -53,7 +53,7 @@ impl Service {
         action: Action,
         resource: Resource<'_>,
     ) -> Result<(), Denied> {
-        if principal.who != Who::Operator && !principal.who.is_user() {
+        if !principal.who.is_operator() && !principal.who.is_user() {
             return Ok(());
         }
         self.check_there(resource).await?;
@@ -93,7 +93,7 @@ impl Service {
             user: me.user.map(|user| user.name.full(me.account)),
             key: me.key.map(|key| key.id),
             subject: me.subject.map(|subject| subject.name.clone()),
-            is_operator: principal.who == Who::Operator,
+            is_operator: principal.who.is_operator(),
             from: principal.from,
             via: principal.via.map(str::to_owned),
         }

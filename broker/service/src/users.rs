@@ -66,7 +66,7 @@ impl Service {
                 me.key = topology.keys.get(&id).cloned();
                 me.key.as_ref().map(|key| key.user.clone())
             }
-            Who::Anybody | Who::Operator | Who::Broker | Who::Nobody => None,
+            Who::Anybody | Who::Operator(_) | Who::Broker | Who::Nobody => None,
         };
         me.user = user.and_then(|name| topology.users.get(&name).cloned());
         me
@@ -199,9 +199,10 @@ impl Service {
         self.authorize_rights(principal, Action::CreateKey, Resource::User(user.as_str()))
             .await?;
         check_end(&config, self.clock().now())?;
-        let restriction = config.restriction.as_ref().map(PolicyConfig::problems);
-        let problems = restriction.unwrap_or_default();
-        Denied::check(problem::below("/restriction", problems))?;
+        if let Some(restriction) = &config.restriction {
+            Denied::check(problem::below("/restriction", restriction.problems()))?;
+            Denied::check(problem::below("/restriction", restriction.void_denies()))?;
+        }
         let secret = match config.access {
             Some(salt) => self.shared_secrets().make(salt)?,
             None => self.entropy().secret(),
@@ -284,8 +285,12 @@ impl Service {
             .await?;
         check_own(&name)?;
         Denied::check(config.problems())?;
-        let present = version(&self.fresh().await?.policies, &name);
-        let expect = precondition.expect(present)?;
+        let topology = self.fresh().await?;
+        let stored = topology.policies.get(&name);
+        if stored.is_none_or(|it| it.settings.config != config) {
+            Denied::check(config.void_denies())?;
+        }
+        let expect = precondition.expect(version(&topology.policies, &name))?;
         let denies = config.statements.iter().any(|it| it.effect == Effect::Deny);
         let command = CatalogCommand::PutPolicy {
             name,

@@ -16,7 +16,35 @@ const TOKEN_BYTES_MIN: usize = 16;
 /// are kept.
 pub struct Tokens {
     file: PathBuf,
-    digests: RwLock<Vec<Digest>>,
+    current: RwLock<Numbered>,
+}
+
+/// The digests of the tokens, each with a number that no other token gets in this process.
+#[derive(Default)]
+struct Numbered {
+    digests: Vec<(u64, Digest)>,
+    last: u64,
+}
+
+impl Numbered {
+    fn find(&self, own: &Digest) -> Option<u64> {
+        let equal = |it: &Digest| verify_slices_are_equal(it.as_ref(), own.as_ref()).is_ok();
+        // Compares all digests, also after a match.
+        let found = self.digests.iter().filter(|(_, it)| equal(it));
+        found.map(|(number, _)| *number).min()
+    }
+
+    /// Replaces the tokens, and returns the numbers of those that were removed.
+    fn replace(&mut self, digests: Vec<Digest>) -> Vec<u64> {
+        let mut numbered = Vec::with_capacity(digests.len());
+        for digest in digests {
+            self.last += 1;
+            numbered.push((self.find(&digest).unwrap_or(self.last), digest));
+        }
+        let before = std::mem::replace(&mut self.digests, numbered);
+        let removed = before.iter().filter(|(_, it)| self.find(it).is_none());
+        removed.map(|(number, _)| *number).collect()
+    }
 }
 
 impl Tokens {
@@ -25,27 +53,30 @@ impl Tokens {
     /// # Errors
     /// What is wrong with the file, in words.
     pub fn load(file: &Path) -> Result<Self, String> {
+        let mut current = Numbered::default();
+        current.replace(read(file)?);
         Ok(Self {
-            digests: RwLock::new(read(file)?),
+            current: RwLock::new(current),
             file: file.to_owned(),
         })
     }
 
-    /// Whether this is one of the tokens. How long that takes tells nothing about them.
+    /// The number of a token, if it is one of the file. It keeps the number until it is removed.
+    /// How long the search takes reveals nothing about the tokens.
     #[must_use]
-    pub fn has(&self, token: &[u8]) -> bool {
+    pub fn find(&self, token: &[u8]) -> Option<u64> {
         let own = digest(&SHA256, token);
-        let digests = self.digests.read().unwrap_or_else(PoisonError::into_inner);
-        let equal = |it: &Digest| verify_slices_are_equal(it.as_ref(), own.as_ref()).is_ok();
-        digests.iter().filter(|it| equal(it)).count() > 0
+        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        current.find(&own)
     }
 
     /// Reads the file again whenever it changes. An invalid file changes nothing. `told` gets the
-    /// result of each reload. Never ends.
-    pub async fn follow(self: Arc<Self>, told: impl Fn(Result<(), String>)) {
+    /// result of each reload: the numbers of the removed tokens. Never ends.
+    pub async fn follow(self: Arc<Self>, told: impl Fn(Result<Vec<u64>, String>)) {
         follow(&[&self.file], || {
             told(read(&self.file).map(|digests| {
-                *self.digests.write().unwrap_or_else(PoisonError::into_inner) = digests;
+                let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+                current.replace(digests)
             }));
         })
         .await;
@@ -97,8 +128,9 @@ mod tests {
         };
         let tokens =
             load("# for the shop\n 0123456789abcdef \nfedcba9876543210\n").expect("two tokens");
-        assert!(tokens.has(b"0123456789abcdef") && tokens.has(b"fedcba9876543210"));
-        assert!(!tokens.has(b"") && !tokens.has(b"0123456789abcde"));
+        let has = |token: &str| tokens.find(token.as_bytes()).is_some();
+        assert!(has("0123456789abcdef") && has("fedcba9876543210"));
+        assert!(!has("") && !has("0123456789abcde"));
         for wrong in [
             "secret",
             "\n",

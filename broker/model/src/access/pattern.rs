@@ -29,6 +29,12 @@ impl ActionPattern {
         self.kind.is_none_or(|it| kinds.contains(&it))
     }
 
+    /// The actions of resources of `kind` that it names.
+    pub(super) fn actions_of(self, kind: Kind) -> impl Iterator<Item = Action> {
+        let all = kind.actions().iter().copied();
+        all.filter(move |it| self.is_of(&[kind]) && self.action.is_none_or(|own| own == *it))
+    }
+
     /// The action, if it is a single one of things of `kind`.
     pub(super) fn single(self, kind: Kind) -> Result<Action, String> {
         let action = self.action.filter(|_| self.kind == Some(kind));
@@ -110,6 +116,9 @@ pub struct ResourcePattern {
     kind: Option<Kind>,
     account: Option<Account>,
     name: Wildcard,
+    /// The second reading of `collaborator/NUMBER:NAME`: the number is the account that the
+    /// collaborator comes from, and the entry belongs to the account that has the policy.
+    guest: Option<Box<Wildcard>>,
 }
 
 /// Equality is reflexive: the text decides all other fields.
@@ -130,7 +139,21 @@ impl ResourcePattern {
         (owner, name): (Account, &str),
         reader: Account,
     ) -> bool {
-        self.is_of(kind, owner, reader) && self.name.matches(name)
+        self.wildcards(kind, owner, reader)
+            .any(|it| it.matches(name))
+    }
+
+    /// The patterns for names of this kind and account, in a policy of `reader`.
+    fn wildcards(
+        &self,
+        kind: Kind,
+        owner: Account,
+        reader: Account,
+    ) -> impl Iterator<Item = &Wildcard> {
+        let name = self.is_of(kind, owner, reader).then_some(&self.name);
+        let guest = self.guest.as_deref();
+        let guest = guest.filter(|_| kind == Kind::Collaborator && owner == reader);
+        name.into_iter().chain(guest)
     }
 
     /// Whether it can name things of this kind and account. `*` alone is everything everywhere.
@@ -144,6 +167,11 @@ impl ResourcePattern {
         self.kind
     }
 
+    /// The text after the kind.
+    pub(super) fn name_text(&self) -> &str {
+        self.text.split_once('/').map_or("", |(_, name)| name)
+    }
+
     /// Whether the pattern names the thing. If the deed has a wildcard, as for a list or an alarm:
     /// whether the pattern may match any of its things.
     #[must_use]
@@ -153,7 +181,8 @@ impl ResourcePattern {
         else {
             return self.matches(deed);
         };
-        self.is_of(deed.kind, deed.owner, deed.reader) && self.name.may_have_ends(begin, end)
+        self.wildcards(deed.kind, deed.owner, deed.reader)
+            .any(|it| it.may_have_ends(begin, end))
     }
 
     /// Whether one of the actions can be done with such things.
@@ -173,13 +202,23 @@ impl FromStr for ResourcePattern {
             "*" => (None, "*"),
             _ => thing(text).map(|(kind, name)| (Some(kind), name))?,
         };
-        let (account, name) = Account::split(name);
-        let name = Wildcard::parse(name).map_err(|why| format!("{text:?} {why}"))?;
+        let is_collaborator = kind == Some(Kind::Collaborator);
+        let parse = |name: &str| {
+            // The catalog has a dot between a collaborator's account and name.
+            let stored = is_collaborator.then(|| name.replace(':', "."));
+            let parsed = Wildcard::parse(stored.as_deref().unwrap_or(name));
+            parsed.map_err(|why| format!("{text:?} {why}"))
+        };
+        let (account, short) = Account::split(name);
+        let guest = (is_collaborator && account.is_some()).then(|| parse(name));
+        let guest = guest.transpose()?.map(Box::new);
+        let name = parse(short)?;
         Ok(Self {
             text: text.into(),
             kind,
             account,
             name,
+            guest,
         })
     }
 }

@@ -209,8 +209,16 @@ impl ResourceStatement {
     fn is_about(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
         let mut actions = self.actions.iter();
         actions.any(|it| it.matches(deed))
-            && asker.is_one_of(&self.principals, deed.owner)
+            && (asker.is_one_of(&self.principals, deed.owner) || self.bans_account(asker, deed))
             && is_near(&self.from, deed)
+    }
+
+    /// A deny for an account also covers its topics. An allow does not: a topic must be named.
+    fn bans_account(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+        let mut principals = self.principals.iter();
+        self.effect == Effect::Deny
+            && matches!(asker, Asker::Topic(..))
+            && principals.any(|it| is_account(it, asker.account(), deed.owner))
     }
 }
 

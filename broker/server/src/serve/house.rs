@@ -137,7 +137,7 @@ fn follow_proofs(
         follow,
     );
     if let Some(tokens) = tokens {
-        tasks.keep("tokens", tokens, |it| it.follow(tokens::tell));
+        tasks.keep("tokens", (tokens, service.clone()), tokens::follow);
     }
     if let Some(providers) = providers {
         tasks.keep("providers", providers, |it| {

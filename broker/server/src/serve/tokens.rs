@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::anyhow;
 use millrace_cli::failure::Usage;
 use millrace_gateway::Providers;
+use millrace_service::Service;
 use millrace_trust::{PluginKeys, Tokens};
 
 use crate::config::Config;
@@ -69,10 +70,14 @@ pub(super) fn tell_providers(read: Result<(), String>) {
     }
 }
 
-/// Tells what came of a changed file with tokens.
-pub(super) fn tell(read: Result<(), String>) {
-    match read {
-        Ok(()) => tracing::info!("other tokens are good from now on"),
+/// Reloads the tokens when their file changes, and ends the requests of removed ones. Never ends.
+pub(super) async fn follow((tokens, service): (Arc<Tokens>, Service)) {
+    let reloaded = |read: Result<Vec<u64>, String>| match read {
+        Ok(removed) => {
+            service.revoke_operator_tokens(&removed);
+            tracing::info!("other tokens are good from now on");
+        }
         Err(why) => tracing::warn!(why, "the new tokens cannot be used, and the old ones stay"),
-    }
+    };
+    tokens.follow(reloaded).await;
 }

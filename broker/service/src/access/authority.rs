@@ -5,6 +5,7 @@
 //! copy for [`LEASE`] from then on. A request that withdraws rights is answered only after all
 //! these leases have ended: no node lets anybody in by the old rights after that answer.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -35,6 +36,8 @@ pub(crate) struct Authority {
     is_used: AtomicBool,
     /// Told of whatever may have withdrawn rights.
     changes: watch::Sender<()>,
+    /// The numbers of the operator tokens that were removed from their file.
+    revoked_operators: watch::Sender<BTreeSet<u64>>,
 }
 
 impl Default for Authority {
@@ -45,6 +48,7 @@ impl Default for Authority {
             asked: Mutex::new(None),
             is_used: AtomicBool::new(false),
             changes: watch::Sender::new(()),
+            revoked_operators: watch::Sender::new(BTreeSet::new()),
         }
     }
 }
@@ -74,6 +78,10 @@ impl Authority {
     /// Tells of changes that may have withdrawn rights.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
+    }
+
+    pub(super) fn revoked_operators(&self) -> &watch::Sender<BTreeSet<u64>> {
+        &self.revoked_operators
     }
 
     fn millis(&self, at: Instant) -> u64 {

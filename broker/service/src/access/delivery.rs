@@ -1,0 +1,109 @@
+//! The right to send to a queue or topic, directly or through a subscription.
+
+use millrace_model::access::{Action, Asker, Deed, Kind, Resource, decide};
+use millrace_model::subscription::DestinationRef;
+use millrace_model::{Name, Refusal};
+
+use super::{Principal, There};
+use crate::{Denied, Service};
+
+impl Service {
+    /// Authorizes sending events to a queue or topic.
+    ///
+    /// # Errors
+    /// As [`Service::authorize`].
+    pub(crate) async fn authorize_for(
+        &self,
+        principal: Principal,
+        to: DestinationRef<'_>,
+    ) -> Result<(), Denied> {
+        let (action, resource) = sending(to);
+        self.authorize(principal, action, resource).await
+    }
+
+    /// The same for a destination of a subscription of `topic`. The destination's policy may let
+    /// the topic in. That replaces a missing allow, but never overrides a deny.
+    ///
+    /// # Errors
+    /// As [`Service::authorize`].
+    pub async fn authorize_delivery(
+        &self,
+        principal: Principal,
+        topic: &str,
+        to: DestinationRef<'_>,
+    ) -> Result<(), Denied> {
+        let (action, resource) = sending(to);
+        let deed = Deed::new(action, resource).within(self.account());
+        if deed.owner == self.account() {
+            self.authorize_at_home(principal, topic, to, deed).await?;
+        } else {
+            let deed = deed.from(principal.from);
+            self.authorize_abroad(principal, topic, deed).await?;
+        }
+        self.check_not_denied(principal, action, resource)
+    }
+
+    async fn authorize_at_home(
+        &self,
+        principal: Principal,
+        topic: &str,
+        to: DestinationRef<'_>,
+        deed: Deed<'_>,
+    ) -> Result<(), Denied> {
+        let denied = match self.authorize_for(principal, to).await {
+            Err(denied) if denied.code() == "forbidden" => denied,
+            done => return done,
+        };
+        // The catalog is current: `authorize` refreshed it before it refused.
+        let topology = self.whole();
+        let own = topology.policy_for(&deed);
+        if decide(Asker::Topic(self.account(), topic), [], own, &deed) {
+            return Ok(());
+        }
+        Err(denied)
+    }
+
+    /// The same for a queue of another account. Whoever makes the subscription must be allowed at
+    /// home to send there. The queue must let in the topic: its owner has no say over who changes
+    /// the subscription later.
+    async fn authorize_abroad(
+        &self,
+        principal: Principal,
+        topic: &str,
+        deed: Deed<'_>,
+    ) -> Result<(), Denied> {
+        self.renew_authority().await?;
+        let whole = self.whole();
+        let home = deed.read_by(self.account());
+        if deed.kind != Kind::Queue {
+            let thing = home.thing_text();
+            let detail =
+                format!("{thing} is of another account: name a queue there, or a topic here");
+            return Err(Refusal::OtherAccount(detail).into());
+        }
+        if !self.may_with(principal.acting(), &deed, There::Agrees) {
+            let detail = format!("this needs {home}");
+            return Err(Denied::problem("", "forbidden", detail));
+        }
+        let topic = Name::new(&self.account().full(topic));
+        let queue = whole.queues.get(&*deed.owner.full(&deed.name));
+        let lets_in = topic.is_ok_and(|topic| queue.is_some_and(|it| it.takes_from(&topic)));
+        if lets_in {
+            return Ok(());
+        }
+        let (account, thing) = (self.account(), home.thing_text());
+        let detail = format!(
+            "{thing} does not let the topic in: its policy must allow queue:send to \
+             topic/{account}:TOPIC, and must not deny it to the account"
+        );
+        Err(Denied::problem("", "forbidden", detail))
+    }
+}
+
+/// The action and the resource that sending to a destination needs.
+fn sending(to: DestinationRef<'_>) -> (Action, Resource<'_>) {
+    match to {
+        DestinationRef::Queue(name) => (Action::Send, Resource::Queue(name.as_str())),
+        DestinationRef::Topic(name) => (Action::Publish, Resource::Topic(name.as_str())),
+    }
+}

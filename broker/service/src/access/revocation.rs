@@ -1,0 +1,72 @@
+//! Ends requests that wait when their caller loses the credentials or the right.
+
+use std::future::pending;
+use std::time::Duration;
+
+use millrace_model::access::{Action, Resource};
+
+use super::{Principal, Who};
+use crate::Service;
+
+impl Service {
+    /// Ends the running requests of operator tokens that were removed from their file.
+    pub fn revoke_operator_tokens(&self, numbers: &[u64]) {
+        let revoked = self.authority().revoked_operators();
+        revoked.send_modify(|revoked| revoked.extend(numbers));
+    }
+
+    pub(super) fn is_revoked_operator(&self, who: Who) -> bool {
+        let revoked = self.authority().revoked_operators();
+        matches!(who, Who::Operator(number) if revoked.borrow().contains(&number))
+    }
+
+    /// Ready when `principal` may not receive from `queue` any more, or this node cannot tell.
+    /// Credentials that have ended before are left to `authorize`, which reports the reason.
+    pub(crate) async fn withdrawn(&self, principal: Principal, queue: &str) {
+        if let Who::Operator(number) = principal.who {
+            let mut revoked = self.authority().revoked_operators().subscribe();
+            if self.is_revoked_operator(principal.who) {
+                return pending().await;
+            }
+            // The sender lives as long as the service, which this borrows.
+            let _ = revoked.wait_for(|it| it.contains(&number)).await;
+            return;
+        }
+        let mut changes = self.authority().changes();
+        let receives = || self.authorize(principal, Action::Receive, Resource::Queue(queue));
+        tokio::select! {
+            () = self.expired(principal) => {}
+            () = self.logged_out(principal.who) => {}
+            () = async {
+                while changes.changed().await.is_ok() && receives().await.is_ok() {}
+            } => {}
+        }
+    }
+
+    /// Ready when the key or the login of `principal` expires.
+    async fn expired(&self, principal: Principal) {
+        let end = match principal.who {
+            Who::Login(login) => self.login(login).map(|login| login.ends_at),
+            _ => self.me(principal).key.and_then(|key| key.config.expires_at),
+        };
+        match end {
+            Some(end) => {
+                let left_ms = end.0.saturating_sub(self.clock().now().0);
+                tokio::time::sleep(Duration::from_millis(left_ms)).await;
+            }
+            None => pending().await,
+        }
+    }
+
+    /// Ready when the login is gone, as after its identity provider was removed.
+    async fn logged_out(&self, who: Who) {
+        let Who::Login(login) = who else {
+            return pending().await;
+        };
+        let Some(mut alive) = self.logins().watch(login) else {
+            return pending().await;
+        };
+        // Nothing is ever sent: the channel closes with the login.
+        let _ = alive.changed().await;
+    }
+}
