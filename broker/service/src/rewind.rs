@@ -1,7 +1,7 @@
 //! Brings acked messages of a queue back.
 
 use millrace_model::command::Rewind;
-use millrace_model::{Proposal, Timestamp};
+use millrace_model::{Proposal, Refusal, Timestamp};
 
 use crate::access::{Action, Resource};
 use crate::{Denied, Principal, Service};
@@ -20,8 +20,8 @@ impl Service {
     /// has. They come behind what waits, with new sequences.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, `rewind_off`, `queue_moving`, or what keeps the queue's
-    /// group from answering: then some are back.
+    /// `queue_not_found`, `invalid_name`, `rewind_off`, `queue_moving`, `account_full`,
+    /// `queue_full`, or what keeps the queue's group from answering: then some are back.
     pub async fn rewind(
         &self,
         principal: Principal,
@@ -38,6 +38,7 @@ impl Service {
         };
         let (mut rewound, mut until) = (0, None);
         loop {
+            self.check_stored()?;
             let step = self.located(queue, |_, queue| async move {
                 if queue.settings.config.rewind_seconds == 0 {
                     let detail = "the queue keeps no acked messages: set its `rewind_seconds`";
@@ -56,6 +57,10 @@ impl Service {
             let Some((next, end)) = step.next else {
                 return Ok(rewound);
             };
+            // Only a full queue keeps a step from advancing.
+            if next == from {
+                return Err(Refusal::QueueFull(queue.to_owned()).into());
+            }
             (from, until) = (next, Some(end));
         }
     }

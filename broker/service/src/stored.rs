@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use millrace_model::Account;
 use millrace_model::board::Thing;
+use millrace_model::cursor::Obstacle;
 use millrace_model::metric::{Figures, QueueFigures, TopicFigures};
+use millrace_model::{Account, Name};
 use tokio::time::Instant;
 
 use crate::{Denied, Service};
@@ -17,9 +18,21 @@ use crate::{Denied, Service};
 /// How long a count is good.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
 
+/// The code of the refusal.
+const FULL: &str = "account_full";
+
 /// When the bytes of accounts were counted last, and how many there were.
 #[derive(Debug, Default)]
-pub(crate) struct Stored(Mutex<BTreeMap<Account, (Instant, u64)>>);
+pub(crate) struct Stored(Mutex<BTreeMap<Account, (Instant, Usage)>>);
+
+/// The bytes that an account stores.
+#[derive(Clone, Copy, Debug)]
+struct Usage {
+    /// In the messages of its queues.
+    queued: u64,
+    /// In these, and in the events that its topics keep.
+    total: u64,
+}
 
 impl Service {
     /// Refuses events for an account that holds as many bytes as it may.
@@ -27,28 +40,51 @@ impl Service {
     /// # Errors
     /// `account_full`.
     pub(crate) fn check_stored(&self) -> Result<(), Denied> {
-        let (whole, account) = (self.whole(), self.account());
-        let config = whole.account(account);
-        let Some(most) = config.and_then(|it| it.limits.stored_bytes) else {
+        self.check_stored_in(self.account())
+    }
+
+    /// The same for any account: the broker's own jobs run in none.
+    pub(crate) fn check_stored_in(&self, account: Account) -> Result<(), Denied> {
+        let Some((Usage { total, .. }, most)) = self.usage_and_limit(account) else {
             return Ok(());
         };
+        if total < most {
+            return Ok(());
+        }
+        let detail = format!(
+            "the queues and topics of account {account} hold {total} bytes, and may hold {most}"
+        );
+        Err(Denied::problem("", FULL, detail))
+    }
+
+    /// Why a job must wait before it delivers more events of the topic with this full name.
+    ///
+    /// Only queues count for the first delivery of an event, since their consumers can drain them.
+    /// If the events that the topic keeps counted too, they could block their own delivery.
+    pub(crate) fn storage_obstacle(&self, topic: &Name, is_replay: bool) -> Option<Obstacle> {
+        let account = topic.account()?;
+        let (usage, most) = self.usage_and_limit(account)?;
+        let held = if is_replay { usage.total } else { usage.queued };
+        (held >= most).then(|| Obstacle {
+            code: FULL.to_owned(),
+            detail: format!("account {account} has reached its limit of {most} stored bytes"),
+            plugin: None,
+        })
+    }
+
+    /// `None` for an account without a limit.
+    fn usage_and_limit(&self, account: Account) -> Option<(Usage, u64)> {
+        let most = self.whole().account(account)?.limits.stored_bytes?;
         let counts = &self.stored().0;
         // A count is added or removed as a whole.
         let mut counts = counts.lock().unwrap_or_else(PoisonError::into_inner);
         counts.retain(|_, (at, _)| at.elapsed() < COUNT_EVERY);
-        let count = || (Instant::now(), self.stored_bytes());
-        let (_, held) = *counts.entry(account).or_insert_with(count);
-        if held < most {
-            return Ok(());
-        }
-        let detail = format!(
-            "the queues and topics of account {account} hold {held} bytes, and may hold {most}"
-        );
-        Err(Denied::problem("", "account_full", detail))
+        let count = || (Instant::now(), self.within(account).stored_bytes());
+        let (_, usage) = *counts.entry(account).or_insert_with(count);
+        Some((usage, most))
     }
 
-    /// The bytes of all messages in queues of the account, and of all events that its topics keep.
-    fn stored_bytes(&self) -> u64 {
+    fn stored_bytes(&self) -> Usage {
         let topology = self.ledger().topology();
         let queues = topology.queues.values();
         let queues = queues.filter_map(|it| self.present::<QueueFigures>(Thing::Queue(it.id)));
@@ -57,7 +93,8 @@ impl Service {
             topics.filter_map(|it| self.present::<TopicFigures>(Thing::Topic(it.topic.id)));
         let queued: u64 = queues.map(|it| it.state.bytes).sum();
         let kept: u64 = topics.map(|it| it.state.retained_bytes).sum();
-        queued + kept
+        let total = queued + kept;
+        Usage { queued, total }
     }
 
     fn present<F: Figures>(&self, thing: Thing) -> Option<F> {

@@ -3,6 +3,8 @@
 //! A transaction is one message of its queue, which holds all of its events. So it is delayed,
 //! received and moved like any other message; only its end is special.
 
+mod limits;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -263,6 +265,7 @@ impl Service {
             }
             all.push(ready);
         }
+        self.admit_commit(topology, held.messages.iter().map(|it| &it.to))?;
         Ok(all)
     }
 

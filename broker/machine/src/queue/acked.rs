@@ -3,7 +3,7 @@
 use millrace_model::command::Rewind;
 use millrace_model::outcome::Rewound;
 use millrace_model::totals::Entrance;
-use millrace_model::{Fault, Marks, PayloadRef, Tables, Timestamp, limit, row as form};
+use millrace_model::{Fault, Feature, Marks, PayloadRef, Tables, Timestamp, limit, row as form};
 use serde::{Deserialize, Serialize};
 
 use super::Queue;
@@ -128,7 +128,8 @@ impl Queue {
     }
 
     /// Appends acked entries to the queue again, in their order. They keep their original time of
-    /// acceptance. Examines a bounded number of them, and returns where to continue.
+    /// acceptance. Examines a bounded number of them, stops when the queue is full, and returns
+    /// where to continue.
     pub(crate) fn rewind(
         &mut self,
         tables: &mut dyn Tables,
@@ -143,11 +144,15 @@ impl Queue {
             _ => self.acked(tables, from, until.max(from), most)?,
         };
         let last = rows.last().filter(|_| rows.len() == most);
-        let next = last.map(|(sequence, _)| (sequence + 1, until));
+        let mut next = last.map(|(sequence, _)| (sequence + 1, until));
         let mut moved = 0;
         for (sequence, entry) in rows {
             if entry.enqueued_at < rewind.since {
                 continue;
+            }
+            if self.room() == 0 && self.rules.format.has(Feature::BoundedRewind) {
+                next = Some((sequence, until));
+                break;
             }
             self.take_acked(tables, sequence);
             let arrival = Arrival {

@@ -221,6 +221,11 @@ impl Service {
             settled: Vec::new(),
             obstacle: None,
         };
+        let is_full = self.storage_obstacle(&here.route.topic.name, true);
+        if let Some(obstacle) = is_full.filter(|_| !task.is_dry) {
+            step.obstacle = Some(obstacle);
+            return Ok(step);
+        }
         let until = Instant::now() + STEP_MAX;
         while step.goes_on(task) && Instant::now() < until {
             match self.plan_page(here, &mut step).await {

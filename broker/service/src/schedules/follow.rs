@@ -110,6 +110,8 @@ impl Service {
         event: Event,
         options: Options,
     ) -> Result<(), Denied> {
+        let (Destination::Topic(name) | Destination::Queue(name)) = to;
+        self.check_stored_in(name.account().unwrap_or_default())?;
         let (who, events) = (Principal::BROKER, vec![Ok(Incoming::new(event))]);
         let published = match to {
             Destination::Topic(name) => {

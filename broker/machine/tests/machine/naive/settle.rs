@@ -3,9 +3,10 @@
 use millrace_model::command::{Receive, Rewind, Settle, Settlement, Verb};
 use millrace_model::letter::{Death, Letter};
 use millrace_model::outcome::{Lease, Rewound, Settled};
+use millrace_model::queue::Overflow;
 use millrace_model::totals::{Entrance, Exit};
 use millrace_model::transaction::OnSilence;
-use millrace_model::{Outcome, QueueId, QueueKind, Receipt, Refusal, Timestamp, limit};
+use millrace_model::{Feature, Outcome, QueueId, QueueKind, Receipt, Refusal, Timestamp, limit};
 
 use super::queue::{Entry, State};
 use super::{Naive, missing};
@@ -198,17 +199,28 @@ impl Naive {
         let comes =
             |entry: &Entry| entry.sequence >= rewind.from && entry.enqueued_at >= rewind.since;
         let all = std::mem::take(&mut queue.acked).into_iter();
-        let (back, stay): (Vec<_>, Vec<_>) = all.partition(comes);
-        // The oldest may be another one by now.
-        (queue.acked, queue.acked_oldest) = (stay, Timestamp(0));
-        for entry in &back {
-            let how = (Some(0), entry.marks(), Entrance::Rewound);
-            queue.append_carried(entry.enqueued_at, at, entry.payload, how);
+        let (mut moved, mut next, until) = (0, None, queue.next);
+        for entry in all {
+            let most = queue
+                .config
+                .max_entries
+                .filter(|_| queue.config.overflow == Overflow::Refuse);
+            let is_full = most.is_some_and(|most| queue.entries.len() as u64 >= most)
+                || queue.has_all_bytes();
+            if !comes(&entry) {
+                queue.acked.push(entry);
+            } else if is_full && queue.format.has(Feature::BoundedRewind) {
+                next.get_or_insert((entry.sequence, until));
+                queue.acked.push(entry);
+            } else {
+                let how = (Some(0), entry.marks(), Entrance::Rewound);
+                queue.append_carried(entry.enqueued_at, at, entry.payload, how);
+                moved += 1;
+            }
         }
-        Outcome::Rewound(Rewound {
-            moved: back.len() as u64,
-            next: None,
-        })
+        // The oldest may be another one by now.
+        queue.acked_oldest = Timestamp(0);
+        Outcome::Rewound(Rewound { moved, next })
     }
 
     /// No acked entry of a queue can come back any more.
