@@ -1,6 +1,7 @@
 //! [`Notification`]: events in the form in which SNS delivers them.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -54,6 +55,50 @@ pub struct Notification {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub dead_letter: Option<Name>,
+}
+
+/// The text whose stamp is the token in the link that ends a subscription.
+#[must_use]
+pub fn unsubscribe_text(topic: &str, subscription: &str) -> String {
+    format!("unsubscribe\n{topic}\n{subscription}")
+}
+
+/// The token in the link that confirms a subscription. It has only hex digits, as in AWS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConfirmToken<'a> {
+    /// The name of the subscription, a UUID, without its hyphens.
+    pub id: &'a str,
+    /// When the token expires.
+    pub until: Timestamp,
+    /// The stamp of [`ConfirmToken::text`].
+    pub stamp: &'a str,
+}
+
+impl<'a> ConfirmToken<'a> {
+    const ID_DIGITS: usize = 32;
+    const TIME_DIGITS: usize = 16;
+
+    /// Splits a token into its parts; `None` if it is malformed.
+    #[must_use]
+    pub fn parse(token: &'a str) -> Option<Self> {
+        let (id, rest) = token.split_at_checked(Self::ID_DIGITS)?;
+        let (until, stamp) = rest.split_at_checked(Self::TIME_DIGITS)?;
+        let until = Timestamp(u64::from_str_radix(until, 16).ok()?);
+        let is_hex = token.bytes().all(|it| it.is_ascii_hexdigit());
+        (is_hex && !stamp.is_empty()).then_some(Self { id, until, stamp })
+    }
+
+    /// The text that is stamped.
+    #[must_use]
+    pub fn text(topic: &str, subscription: &str, until: Timestamp) -> String {
+        format!("confirm\n{topic}\n{subscription}\n{}", until.0)
+    }
+}
+
+impl fmt::Display for ConfirmToken<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{:016x}{}", self.id, self.until.0, self.stamp)
+    }
 }
 
 fn sqs() -> String {

@@ -31,13 +31,21 @@ pub(crate) struct Parcel {
     pub(crate) body: Bytes,
 }
 
+/// Whether the broker made a stamp, the second argument, for a text.
+pub(crate) type IsStamped<'a> = &'a dyn Fn(&str, &str) -> bool;
+
 /// Puts messages of a queue into requests.
-pub(crate) fn parcels(messages: Vec<Message>, push: &Push, queue: &str) -> Vec<Parcel> {
+pub(crate) fn parcels(
+    messages: Vec<Message>,
+    push: &Push,
+    queue: &str,
+    is_stamped: IsStamped<'_>,
+) -> Vec<Parcel> {
     let all = messages.into_iter();
     match push.format {
         PushFormat::Cmq => all.map(|it| cmq::whole(it, queue)).collect(),
         PushFormat::CmqSimplified => all.map(cmq::simplified).collect(),
-        PushFormat::Sns => all.map(|it| sns::parcel(it, push)).collect(),
+        PushFormat::Sns => all.map(|it| sns::parcel(it, push, is_stamped)).collect(),
         PushFormat::Binary => all.map(binary).collect(),
         PushFormat::Structured => all.map(structured).collect(),
         PushFormat::Batch if all.len() == 0 => Vec::new(),
@@ -130,6 +138,10 @@ mod tests {
 
     use super::*;
 
+    fn unstamped(messages: Vec<Message>, push: &Push, queue: &str) -> Vec<Parcel> {
+        parcels(messages, push, queue, &|_, _| false)
+    }
+
     /// A message with an event.
     pub(super) fn message(event: &Value) -> Message {
         let receipt = Receipt {
@@ -176,7 +188,7 @@ mod tests {
     #[test]
     fn a_binary_request_has_the_data_alone_as_its_body() {
         let event = event(&json!({"data": {"a": 1}, "subject": "Euro € 50%", "number": 7}));
-        let parcels = parcels(vec![message(&event)], &push("binary"), "q");
+        let parcels = unstamped(vec![message(&event)], &push("binary"), "q");
         let parcel = &parcels[0];
         assert_eq!(parcel.body, r#"{"a":1}"#);
         assert_eq!(header(parcel, "content-type"), "application/json");
@@ -190,12 +202,12 @@ mod tests {
         let more = json!({"data": "a\"b", "datacontenttype": "text/plain", "tags": "x,y"});
         let event = event(&more);
         let messages = || vec![message(&event)];
-        let whole = parcels(messages(), &push("cmq"), "orders.hook");
+        let whole = unstamped(messages(), &push("cmq"), "orders.hook");
         let body: Value = serde_json::from_slice(&whole[0].body).expect("JSON");
         let expected = json!({"TopicOwner": 0, "topicName": "orders", "subscriptionName": "hook",
             "msgId": "1", "msgBody": "a\"b", "publishTime": 0});
         assert_eq!(body, expected);
-        let simplified = parcels(messages(), &push("cmq-simplified"), "orders.hook");
+        let simplified = unstamped(messages(), &push("cmq-simplified"), "orders.hook");
         assert_eq!(simplified[0].body, "a\"b");
         for parcel in [&whole[0], &simplified[0]] {
             assert_eq!(header(parcel, "content-type"), "text/plain");
@@ -207,7 +219,7 @@ mod tests {
     #[test]
     fn endpoints_of_cmq_get_the_name_of_the_topic_without_its_account() {
         let messages = vec![message(&event(&json!({"data": 1})))];
-        let whole = parcels(messages, &push("cmq"), "123456789012:orders.hook");
+        let whole = unstamped(messages, &push("cmq"), "123456789012:orders.hook");
         let body: Value = serde_json::from_slice(&whole[0].body).expect("JSON");
         assert_eq!(body["topicName"], "orders");
         assert_eq!(body["subscriptionName"], "hook");
@@ -220,14 +232,14 @@ mod tests {
             event(&json!({"data_base64": "AAE="})),
         ];
         let messages = || events.iter().map(message).collect();
-        let single = parcels(messages(), &push("structured"), "q");
+        let single = unstamped(messages(), &push("structured"), "q");
         assert_eq!(single[1].body, events[1].to_string());
-        let batch = parcels(messages(), &push("batch"), "q");
+        let batch = unstamped(messages(), &push("batch"), "q");
         assert_eq!((batch.len(), batch[0].messages.len()), (1, 2));
         let body: Value = serde_json::from_slice(&batch[0].body).expect("JSON");
         assert_eq!(body, json!(events));
-        assert!(parcels(Vec::new(), &push("batch"), "q").is_empty());
-        let binary = parcels(messages(), &push("binary"), "q");
+        assert!(unstamped(Vec::new(), &push("batch"), "q").is_empty());
+        let binary = unstamped(messages(), &push("binary"), "q");
         assert_eq!(binary[1].body, [0, 1][..]);
     }
 }

@@ -278,7 +278,10 @@ impl Pushed {
     ) {
         let charge = Arc::new(received.charge);
         let queue = self.queue.name.as_str();
-        for parcel in parcels(received.messages, &self.push, queue) {
+        let account = self.queue.name.account().unwrap_or_default();
+        let service = &self.shared.service;
+        let is_stamped = |text: &str, stamp: &str| service.is_stamped(&account.full(text), stamp);
+        for parcel in parcels(received.messages, &self.push, queue, &is_stamped) {
             let place = places.split(1);
             let (pushed, charge, done) = (Arc::clone(self), Arc::clone(&charge), done.clone());
             tokio::spawn(async move {

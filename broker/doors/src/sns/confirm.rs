@@ -1,6 +1,7 @@
 //! `ConfirmSubscription` and `Unsubscribe`, which can also be called by following a link.
 
 use millrace_model::Name;
+use millrace_model::notification::unsubscribe_text;
 use millrace_service::{Precondition, Principal, Who};
 use serde::Deserialize;
 use serde_json::json;
@@ -33,7 +34,8 @@ pub(super) async fn confirm(call: &Call) -> Result<Output, Fault> {
     let guards = attributes::optional_flag("AuthenticateOnUnsubscribe", guards)?;
     let arn = call.subscription_arn(topic.as_str(), name.as_str());
     let names = (topic, name);
-    let confirmed = subscriptions::edit(call, Principal::BROKER, &names, |_, config| {
+    let principal = call.principal.with_broker_rights();
+    let confirmed = subscriptions::edit(call, principal, &names, |_, config| {
         if let Some(notification) = &mut config.notification {
             notification.pending = false;
         }
@@ -88,11 +90,12 @@ async fn end(call: &Call, principal: Principal, names: &(Name, Name)) -> Result<
 /// becomes pending, and the endpoint gets a link that restores it.
 async fn by_link(call: &Call, names: &(Name, Name), token: &str) -> Result<(), Fault> {
     let (topic, name) = names;
-    let text = settings::unsubscribing(topic.as_str(), name);
+    let text = unsubscribe_text(topic.as_str(), name.as_str());
     if !call.service().is_stamped(&text, token) {
         return Err(fault::parameter("Token"));
     }
-    let (found, subscription) = subscriptions::find(call, Principal::BROKER, topic, name).await?;
+    let principal = call.principal.with_broker_rights();
+    let (found, subscription) = subscriptions::find(call, principal, topic, name).await?;
     let config = &subscription.settings.config;
     if settings::is_guarded(config) {
         let message = "the subscription was confirmed with AuthenticateOnUnsubscribe: only a \
@@ -100,12 +103,12 @@ async fn by_link(call: &Call, names: &(Name, Name), token: &str) -> Result<(), F
         return Err(fault::denied(message));
     }
     if !endpoint::has_own_queue(call, &found, &subscription) {
-        return end(call, Principal::BROKER, names).await;
+        return end(call, principal, names).await;
     }
     if config.is_pending() {
         return Ok(());
     }
-    let suspended = subscriptions::edit(call, Principal::BROKER, names, |_, config| {
+    let suspended = subscriptions::edit(call, principal, names, |_, config| {
         if let Some(notification) = &mut config.notification {
             notification.pending = true;
         }

@@ -7,8 +7,10 @@
 use std::sync::Arc;
 
 use millrace_gateway::rfc3339;
+use millrace_model::access::{Action, Resource};
 use millrace_model::catalog::{Queue, Subscription, Topic};
 use millrace_model::event::message::NOTIFICATION;
+use millrace_model::notification::ConfirmToken;
 use millrace_model::push::{Push, PushFormat, SigningKey};
 use millrace_model::queue::DeadLetter;
 use millrace_model::{Data, Event, Name, QueueConfig, SubscriptionConfig};
@@ -28,12 +30,6 @@ const QUEUE: &str = "sns-";
 
 /// How long an endpoint may take to confirm, in milliseconds: two days.
 const CONFIRM_MS: u64 = 2 * 86_400_000;
-
-/// Digits of a time in a token.
-const TIME_DIGITS: usize = 16;
-
-/// Digits of the id of a subscription in a token.
-const ID_DIGITS: usize = 32;
 
 /// What the path of a certificate begins with; the id of the subscription follows.
 const CERTIFICATE: &str = "/SimpleNotificationService-";
@@ -228,8 +224,14 @@ async fn remove_queue(call: &Call, topic: &Name, queue: &Queue) -> Result<(), Fa
     if !is_of(queue, topic) {
         return Ok(());
     }
-    let name = queue.name.clone();
-    let deleted = call.service().delete_used_queue(Principal::BROKER, name);
+    // The right to end the subscription covers its queue, unless that is explicitly denied.
+    let (service, resource) = (call.service(), Resource::Queue(queue.name.as_str()));
+    let denial = service.check_not_denied(call.principal, Action::Delete, resource);
+    if denial.is_err() {
+        return Ok(());
+    }
+    let principal = call.principal.with_broker_rights();
+    let deleted = service.delete_used_queue(principal, queue.name.clone());
     match deleted.await {
         Err(denied) if denied.code() != "queue_not_found" => Err(denied.into()),
         _ => Ok(()),
@@ -333,18 +335,13 @@ fn event(
     }
 }
 
-/// A token that names the subscription to confirm and its own expiry time. It has only hex digits,
-/// like the tokens of AWS.
+/// A token that names the subscription to confirm and its own expiry time.
 fn token(call: &Call, topic: &str, name: &Name) -> Result<String, Fault> {
     let service = call.service();
-    let until = service.clock().now().plus_ms(CONFIRM_MS).0;
-    let stamp = service.stamp(&confirming(topic, name, until))?;
-    let id = name.as_str().replace('-', "");
-    Ok(format!("{id}{until:016x}{stamp}"))
-}
-
-fn confirming(topic: &str, name: &Name, until: u64) -> String {
-    format!("confirm\n{topic}\n{name}\n{until}")
+    let until = service.clock().now().plus_ms(CONFIRM_MS);
+    let stamp = &service.stamp(&ConfirmToken::text(topic, name.as_str(), until))?;
+    let id = &name.as_str().replace('-', "");
+    Ok(ConfirmToken { id, until, stamp }.to_string())
 }
 
 /// The subscription of a topic that a token confirms.
@@ -352,20 +349,14 @@ fn confirming(topic: &str, name: &Name, until: u64) -> String {
 /// # Errors
 /// `InvalidParameter` when the token is malformed, is for another topic, or has expired.
 pub(super) fn confirmed(call: &Call, topic: &str, token: &str) -> Result<Name, Fault> {
-    let is_token =
-        token.len() > ID_DIGITS + TIME_DIGITS && token.bytes().all(|it| it.is_ascii_hexdigit());
-    if !is_token {
-        return Err(fault::plain("Invalid token"));
-    }
+    let token = ConfirmToken::parse(token).ok_or_else(|| fault::plain("Invalid token"))?;
+    let ConfirmToken { id, until, stamp } = token;
     let wrong = || fault::parameter("Token");
-    let (id, rest) = token.split_at(ID_DIGITS);
-    let (until, stamp) = rest.split_at(TIME_DIGITS);
     let id = Uuid::parse_str(id).map_err(|_| wrong())?;
-    let until = u64::from_str_radix(until, 16).map_err(|_| wrong())?;
     let name = Name::new(&id.to_string()).map_err(|_| wrong())?;
     let service = call.service();
-    let is_good = until >= service.clock().now().0
-        && service.is_stamped(&confirming(topic, &name, until), stamp);
+    let is_good = until >= service.clock().now()
+        && service.is_stamped(&ConfirmToken::text(topic, name.as_str(), until), stamp);
     match is_good {
         true => Ok(name),
         false => Err(wrong()),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::cursor::Run;
+use millrace_model::notification::unsubscribe_text;
 use millrace_model::subscription::{Destinations, OnFailure};
 use millrace_model::{Labels, Name, Notification, SubscriptionConfig};
 
@@ -77,7 +78,9 @@ fn notification(call: &Call, topic: &Topic, name: &Name, protocol: &str) -> Noti
     let base = &call.asked.base_url;
     let link = format!("{base}/?Action=Unsubscribe&SubscriptionArn={arn}");
     // Where the nodes share no secret, only a signed request ends the subscription.
-    let stamp = call.service().stamp(&unsubscribing(topic_name, name));
+    let stamp = call
+        .service()
+        .stamp(&unsubscribe_text(topic_name, name.as_str()));
     let link = match stamp {
         Ok(stamp) => format!("{link}&Token={stamp}"),
         Err(_) => link,
@@ -94,11 +97,6 @@ fn notification(call: &Call, topic: &Topic, name: &Name, protocol: &str) -> Noti
         loose: false,
         dead_letter: None,
     }
-}
-
-/// The text that is signed for the link that ends a subscription.
-pub(super) fn unsubscribing(topic: &str, name: &Name) -> String {
-    format!("unsubscribe\n{topic}\n{name}")
 }
 
 /// Sets attributes of a subscription.

@@ -48,7 +48,8 @@ pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
         matches: vec![Tag::Version(queue.settings.version)],
         matches_none: Vec::new(),
     };
-    let put = service.put_queue(Principal::BROKER, queue.name.clone(), config, &unchanged);
+    let principal = call.principal.with_broker_rights();
+    let put = service.put_queue(principal, queue.name.clone(), config, &unchanged);
     match put.await {
         // Most likely another purge.
         Err(denied) if denied.code() == "precondition_failed" => Err(refused()),

@@ -8,12 +8,13 @@ use millrace_model::Event;
 use millrace_model::document;
 use millrace_model::event::message::NOTIFICATION;
 use millrace_model::ledger::Message;
+use millrace_model::notification::{ConfirmToken, unsubscribe_text};
 use millrace_model::push::Push;
 use millrace_trust::{NOTARY_VERSION, Notary};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::Parcel;
+use super::{IsStamped, Parcel};
 
 /// The `User-Agent` of SNS. Some endpoints check it.
 const AGENT: &str = "Amazon Simple Notification Service Agent";
@@ -31,28 +32,58 @@ const RAW: &str = "x-amz-sns-rawdelivery";
 /// with the subscription's ARN.
 const CONFIRMATION: &str = "SubscriptionConfirmation";
 
-/// The kind of a notification.
+/// The message type that offers an endpoint to restore a subscription that a link has ended.
+const UNSUBSCRIBED: &str = "UnsubscribeConfirmation";
+
+/// The type of a notification, and the tokens that show who made it.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Notification {
     r#type: String,
+    token: Option<String>,
+    #[serde(rename = "UnsubscribeURL")]
+    unsubscribe_url: Option<String>,
 }
 
-/// A request with one event.
-pub(super) fn parcel(message: Message, push: &Push) -> Parcel {
+impl Notification {
+    /// Whether the broker made the notification. Any publisher can set the type of an event, but
+    /// the tokens of a subscription are known only to its consumers.
+    fn is_genuine(&self, push: &Push, is_stamped: IsStamped<'_>) -> bool {
+        let mut arn = push.subscription_arn.as_deref().unwrap_or("").rsplit(':');
+        let (name, topic) = (arn.next().unwrap_or(""), arn.next().unwrap_or(""));
+        match self.r#type.as_str() {
+            // Nothing is signed here, and a subscription of the native API has no token.
+            PLAIN if push.signing_key.is_none() => true,
+            PLAIN => {
+                let link = self.unsubscribe_url.as_deref();
+                let token = link.and_then(|link| link.split_once("&Token="));
+                token.is_some_and(|(_, stamp)| is_stamped(&unsubscribe_text(topic, name), stamp))
+            }
+            CONFIRMATION | UNSUBSCRIBED => {
+                let token = self.token.as_deref().and_then(ConfirmToken::parse);
+                token.is_some_and(|it| {
+                    is_stamped(&ConfirmToken::text(topic, name, it.until), it.stamp)
+                })
+            }
+            _ => false,
+        }
+    }
+}
+
+/// A request with one event. Whatever the broker did not wrap itself is posted raw and unsigned.
+pub(super) fn parcel(message: Message, push: &Push, is_stamped: IsStamped<'_>) -> Parcel {
     let event = Event::from_json(message.event.clone()).unwrap_or_default();
     let body = event.data.bytes();
-    let wrapped = (event.kind == NOTIFICATION).then(|| kind(&body)).flatten();
+    let wrapped = (event.kind == NOTIFICATION).then(|| serde_json::from_slice(&body).ok());
+    let wrapped = wrapped
+        .flatten()
+        .filter(|it: &Notification| it.is_genuine(push, is_stamped));
+    let wrapped = wrapped.map(|it| it.r#type);
     Parcel {
         headers: headers(&event.id, wrapped.as_deref(), push),
         messages: vec![message],
         body,
     }
-}
-
-fn kind(body: &Bytes) -> Option<String> {
-    let notification = serde_json::from_slice::<Notification>(body).ok()?;
-    Some(notification.r#type)
 }
 
 /// The headers of a request. `wrapped` is the type of the notification; `None` for a raw event.
@@ -139,7 +170,7 @@ mod tests {
             content_type: content_type.map(str::to_owned),
             ..push("sns")
         };
-        let parcel = parcel(message(event), &push);
+        let parcel = parcel(message(event), &push, &|_, _| true);
         let header = |(name, value): (&http::HeaderName, &HeaderValue)| {
             format!("{name}: {}", value.to_str().expect("text"))
         };
@@ -174,7 +205,7 @@ mod tests {
             raw,
             ("{\"n\":1}".into(), expected.map(str::to_owned).into())
         );
-        let confirmation = json!({"Type": "SubscriptionConfirmation"});
+        let confirmation = json!({"Type": "SubscriptionConfirmation", "Token": "0".repeat(112)});
         let (_, asked) = posted(&event(NOTIFICATION, confirmation), Some("text/csv"));
         let expected = [
             "content-type: text/plain; charset=UTF-8",
