@@ -121,7 +121,7 @@ async fn publish(visit: &mut Visit, principal: Principal, topic: &str) -> Result
     // Held until the events are stored.
     let mut permit = service.admit()?;
     let published = service.publish(&topic, events, options, false, &mut permit);
-    let published = published.await?;
+    let published = service.redact_published(principal, &topic, published.await?);
     let mut results = published.events().map(|(_, event)| &event.result);
     match results.find_map(|result| result.as_ref().err()) {
         Some(denied) => Err(denied.clone()),

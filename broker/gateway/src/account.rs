@@ -5,7 +5,7 @@ use millrace_model::account::Account;
 use millrace_model::user::AccountConfig;
 use millrace_service::Denied;
 
-use crate::call::Call;
+use crate::call::{Call, bad_name};
 use crate::problem::Failure;
 use crate::response::Response;
 use crate::view::{ADDED, View};
@@ -41,10 +41,13 @@ impl Call {
     /// handler.
     ///
     /// # Errors
-    /// `invalid_account`, `rate_limited`, `quota_exceeded`.
+    /// `invalid_name`, `invalid_account`, `rate_limited`, `quota_exceeded`.
     pub(crate) fn enter(&mut self) -> Result<(), Failure> {
         let asked = asked(&self.head.headers)?;
         let named = self.params.take_account(self.head.uri.path());
+        if let Some(param) = named.and_then(|_| self.params.with_account(self.head.uri.path())) {
+            return Err(bad_name(param, "a name has at most one account in front"));
+        }
         if named.is_some() && asked.is_some() && named != asked {
             let detail = "the path names another account than the header: leave one of them out";
             return Err(invalid(detail).into());

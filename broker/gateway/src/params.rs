@@ -59,6 +59,12 @@ impl Params {
         }
     }
 
+    /// The name of the first part, if its text begins with an account.
+    pub(crate) fn with_account(&self, path: &str) -> Option<&'static str> {
+        let (name, text) = self.iter(path).next()?;
+        Account::split(text).0.map(|_| name)
+    }
+
     /// All parameters.
     pub(crate) fn iter<'a>(
         &'a self,

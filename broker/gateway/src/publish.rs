@@ -19,5 +19,6 @@ pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
     let intake = intake::read(&mut call, &place).await?;
     let (events, options) = (intake.events, intake.options);
     let published = service.publish(&topic, events, options, explain, &mut call.permit);
-    respond(&published.await?, intake.is_batch, answer::of_topic)
+    let published = service.redact_published(call.principal, &topic, published.await?);
+    respond(&published, intake.is_batch, answer::of_topic)
 }

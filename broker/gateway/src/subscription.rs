@@ -21,7 +21,7 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let (service, topic) = (call.service(), call.param("topic"));
     let found = service.subscriptions(call.principal, topic, query.span());
     let page = page::by_name(
-        &counted(&call, &query, topic, found.await?).await?,
+        &counted(&call, &query, Some(topic), found.await?).await?,
         query.limit(),
         |((_, subscription), _)| &subscription.name,
         |((_, subscription), parked)| {
@@ -38,7 +38,7 @@ pub(crate) async fn list_all(call: Call) -> Result<Response, Failure> {
         .service()
         .all_subscriptions(call.principal, query.span());
     let page = page::by_name(
-        &counted(&call, &query, "*", found.await?).await?,
+        &counted(&call, &query, None, found.await?).await?,
         query.limit(),
         |((route, subscription), _)| format!("{}/{}", route.topic.name, subscription.name),
         |((route, subscription), parked)| {
@@ -53,13 +53,14 @@ pub(crate) async fn list_all(call: Call) -> Result<Response, Failure> {
 async fn counted(
     call: &Call,
     query: &Query,
-    topic: &str,
+    topic: Option<&str>,
     found: Vec<Subscribed>,
 ) -> Result<Vec<(Subscribed, Option<ParkedCount>)>, Failure> {
     let mut parked = Vec::new();
     if query.flag("usage") {
         let shown = &found[..found.len().min(query.limit() as usize)];
-        let counts = call.service().parked_usage(call.principal, topic, shown);
+        let (service, prefix) = (call.service(), query.span().prefix);
+        let counts = service.parked_usage(call.principal, topic, prefix, shown);
         parked = counts.await?;
     }
     parked.resize(found.len(), None);

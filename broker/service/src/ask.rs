@@ -83,6 +83,7 @@ impl Service {
         command: CatalogCommand,
         payloads: Vec<Bytes>,
     ) -> Result<Put<T>, Denied> {
+        self.check_spelling(&command)?;
         let command = self.by(principal, command);
         let proposal = Proposal { command, payloads };
         let (thing, is_new) = self
@@ -97,9 +98,31 @@ impl Service {
         principal: Principal,
         command: CatalogCommand,
     ) -> Result<(), Denied> {
+        self.check_spelling(&command)?;
+        let target = command.deed().map(|deed| deed.thing_text());
         let proposal = Proposal::bare(self.by(principal, command));
         let read = |outcome| matches!(outcome, Outcome::Deleted).then_some(());
-        Ok(self.commit_any(GroupId::CATALOG, proposal, read).await??)
+        match self.commit_any(GroupId::CATALOG, proposal, read).await? {
+            Err(Refusal::InUse(reason)) => {
+                let reason = self.redact_names(principal, &reason, target.as_deref());
+                Err(Refusal::InUse(reason).into())
+            }
+            deleted => Ok(deleted?),
+        }
+    }
+
+    /// Refuses a command whose target has the number of the own account in front. The account's
+    /// view has only the short name, so every check that looked the target up has missed it.
+    fn check_spelling(&self, command: &CatalogCommand) -> Result<(), Denied> {
+        let Some(deed) = command.deed() else {
+            return Ok(());
+        };
+        let (account, _) = millrace_model::Account::split(&deed.name);
+        if account != Some(self.account()) {
+            return Ok(());
+        }
+        let detail = "write the name without the number of its account";
+        Err(Denied::problem(deed.kind.word(), "invalid_name", detail))
     }
 }
 

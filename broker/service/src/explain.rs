@@ -71,7 +71,8 @@ impl Service {
         };
         teller.tell(decisions).await?;
         teller.tell_lines(&event.items).await;
-        let subscriptions = teller.told;
+        let mut subscriptions = teller.told;
+        self.redact_decisions(principal, name, &mut subscriptions);
         let told = subscriptions.iter().map(Told::bytes).sum::<usize>();
         // All of it at once: an answer that waits for more room must not keep what it has.
         drop(event.charge);

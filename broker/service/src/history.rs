@@ -168,7 +168,12 @@ impl Service {
     /// What a name like `queue:orders` or `queues` stands for, for whoever may see it.
     async fn subject(&self, principal: Principal, object: &str) -> Result<Subject, Denied> {
         let thing = self.thing(principal, object).await?;
-        if self.account().is_default() || !matches!(thing, Thing::Queues | Thing::Topics) {
+        // The broker's own sums count all accounts.
+        let sees_all = || {
+            self.account().is_default()
+                && (self.whole().accounts.is_empty() || self.may_get(principal, Resource::Cluster))
+        };
+        if !matches!(thing, Thing::Queues | Thing::Topics) || sees_all() {
             return Ok(Subject::one(thing));
         }
         let topology = self.ledger().topology();

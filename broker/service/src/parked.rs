@@ -223,7 +223,9 @@ impl Service {
             return Err(Denied::problem("", "parked_event_not_found", detail));
         };
         let event = Event::from_json(stored.clone()).ok();
-        let Some((plugin, event)) = parked.plugin.clone().zip(event) else {
+        let plugin = parked.plugin.clone();
+        let plugin = plugin.filter(|it| self.may_read_log(principal, list.resource(), it));
+        let Some((plugin, event)) = plugin.zip(event) else {
             return Ok((found, Vec::new()));
         };
         let query = LogQuery {
@@ -317,6 +319,7 @@ impl Service {
     ) -> Result<ParkedRedrive, Denied> {
         self.authorize(principal, Action::Redrive, list.resource())
             .await?;
+        self.check_stored()?;
         self.note(principal, Action::Redrive, list.resource())
             .await?;
         let most = limit::REDRIVE_MESSAGES_MAX;

@@ -131,11 +131,8 @@ impl Service {
         }
         Denied::check(config.problems())?;
         let topology = self.fresh().await?;
-        if has_other_dead_letter(&topology, &name, &config) {
-            // As with a push.
-            let queue = Resource::Queue(name.as_str());
-            self.authorize(principal, Action::Receive, queue).await?;
-        }
+        self.authorize_queue_effects(principal, &topology, &name, &config)
+            .await?;
         let expect = precondition.expect(version(&topology, &name))?;
         let command = CatalogCommand::PutQueue {
             group: GroupId::DATA,
@@ -182,14 +179,6 @@ pub(crate) fn counters(answer: Answer) -> Option<QueueCounters> {
         Answer::Counters(counters) => Some(counters),
         _ => None,
     }
-}
-
-/// Whether the dead letters of a queue that is there are to go to another queue than before.
-fn has_other_dead_letter(topology: &Topology, name: &Name, config: &QueueConfig) -> bool {
-    let present = topology.queues.get(name);
-    let queue = |config: &QueueConfig| config.dead_letter.as_ref().map(|it| it.queue.clone());
-    let wanted = queue(config);
-    wanted.is_some() && present.is_some_and(|it| queue(&it.settings.config) != wanted)
 }
 
 fn version(topology: &Topology, name: &Name) -> Option<Revision> {

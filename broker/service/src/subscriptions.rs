@@ -137,6 +137,8 @@ impl Service {
         Denied::check(config.problems())?;
         let topology = self.fresh().await?;
         let route = catalog::topic(&topology, topic.as_str())?;
+        self.authorize_subscription_effects(principal, route, name, config)
+            .await?;
         let expect = precondition.expect(version(&topology, topic, name))?;
         for (_, binding) in config.plugins() {
             self.check_plugin(&topology, binding, Some(&config.to))

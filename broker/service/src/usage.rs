@@ -90,18 +90,23 @@ impl Service {
     }
 
     /// Counts the parked events of `subscriptions`, each up to [`limit::PAGE_ITEMS_MAX`], which a
-    /// list of those of `topic`, or of all with `*`, has found.
+    /// list with `prefix` has found: of those of `topic`, or else of those of all topics.
     ///
     /// # Errors
     /// As [`Service::queue_usage`].
     pub async fn parked_usage(
         &self,
         principal: Principal,
-        topic: &str,
+        topic: Option<&str>,
+        prefix: &str,
         subscriptions: &[Subscribed],
     ) -> Result<Vec<Option<u64>>, Denied> {
-        self.authorize(principal, Action::Get, Resource::Subscription(topic, "*"))
-            .await?;
+        let names = format!("{prefix}*");
+        let resource = match topic {
+            Some(topic) => Resource::Subscription(topic, &names),
+            None => Resource::Subscription(&names, "*"),
+        };
+        self.authorize(principal, Action::Get, resource).await?;
         let count = |(route, subscription): Subscribed| async move {
             let question = Query::Parked {
                 subscription: subscription.id,
@@ -127,7 +132,8 @@ impl Service {
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<Subscribed>, Denied> {
-        self.authorize(principal, Action::List, Resource::Subscription("*", ""))
+        let topics = format!("{}*", span.prefix);
+        self.authorize(principal, Action::List, Resource::Subscription(&topics, ""))
             .await?;
         Ok(subscribed(&*self.fresh().await?, span))
     }

@@ -37,6 +37,7 @@ async fn described(call: &Call, name: &str) -> Result<Value, Fault> {
     } = service.counted_queue(call.principal, name).await?;
     let mut shown = attributes::of(call, &queue, &counters);
     let sources = service.dead_letter_sources(call.principal, name).await?;
+    let sources = service.visible_queues(call.principal, sources);
     shown["deadLetterSource"] = sources.iter().map(|name| source(call, name)).collect();
     Ok(shown)
 }
@@ -51,12 +52,10 @@ fn source(call: &Call, name: &Name) -> Value {
 pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
     let name = call.parameters.required("deadLetterQueueName")?;
     let sources = call.service().dead_letter_sources(call.principal, name);
-    let page = Page::of(
-        call,
-        ("sourceQueueName", PAGE_MAX),
-        sources.await?,
-        Name::as_str,
-    )?;
+    let sources = call
+        .service()
+        .visible_queues(call.principal, sources.await?);
+    let page = Page::of(call, ("sourceQueueName", PAGE_MAX), sources, Name::as_str)?;
     Ok(page.told("queueSet", |name| source(call, name)))
 }
 

@@ -36,7 +36,7 @@ async fn published(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault>
     // Held until the messages are stored.
     let mut permit = service.admit()?;
     let published = service.publish(&topic, events, Options::default(), false, &mut permit);
-    let published = published.await?;
+    let published = service.redact_published(call.principal, &topic, published.await?);
     let ids = ids(published.events())?;
     let is_kept = |event: &EventResult| {
         let deliveries = event.result.as_ref().map_or(0, |it| it.deliveries);

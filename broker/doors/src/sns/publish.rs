@@ -164,7 +164,7 @@ async fn send(
     // Held until the events are stored.
     let mut permit = service.admit()?;
     let done = service.publish(topic, events.collect(), options, false, &mut permit);
-    let done = done.await?;
+    let done = service.redact_published(call.principal, topic, done.await?);
     let mut results = Vec::new();
     for ((_, result), own) in done.events().zip(own) {
         results.push(told(call, topic, result, own).await);

@@ -327,6 +327,7 @@ pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
         .dead_letter_sources(call.principal, name)
         .await;
     let sources = sources.map_err(unnamed)?;
+    let sources = call.service().visible_queues(call.principal, sources);
     let after = after(request.next_token.as_deref())?;
     let mut sources = sources
         .into_iter()

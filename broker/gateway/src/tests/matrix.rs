@@ -1,5 +1,7 @@
 //! Every route, asked by everybody: nobody, whoever has a wrong token, users with each policy that
 //! every broker has, and restricted keys. What has to come follows from [`NEEDED`] and the policies.
+//!
+//! `tests/tests/integration/effects/matrix.rs` continues this from routes to their effects.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -54,7 +56,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("get_backtest", &["subscription:get subscription/orders/all", "topic:peek topic/orders"]),
     ("start_backtest", &["subscription:get subscription/orders/all", "topic:peek topic/orders", "plugin:use plugin/p"]),
     ("stop_backtest", &["subscription:get subscription/orders/all", "topic:peek topic/orders"]),
-    ("redo", &["subscription:redrive subscription/orders/all", "subscription:put subscription/orders/all", "plugin:use plugin/p"]),
+    ("redo", &["subscription:redrive subscription/orders/all", "topic:peek topic/orders", "subscription:put subscription/orders/all", "plugin:use plugin/p"]),
     ("get_redo", &["subscription:get subscription/orders/all"]),
     ("stop_redo", &["subscription:redrive subscription/orders/all"]),
     ("list_queues", &["queue:list queue/*"]),
@@ -145,9 +147,9 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("put_account", &["account:put account/123456789012"]),
     ("delete_account", &["account:delete account/123456789012"]),
     ("list_collaborators", &["collaborator:list collaborator/*"]),
-    ("get_collaborator", &["collaborator:get collaborator/123456789012.ann"]),
-    ("put_collaborator", &["collaborator:put collaborator/123456789012.ann"]),
-    ("delete_collaborator", &["collaborator:delete collaborator/123456789012.ann"]),
+    ("get_collaborator", &["collaborator:get collaborator/123456789012:ann"]),
+    ("put_collaborator", &["collaborator:put collaborator/123456789012:ann"]),
+    ("delete_collaborator", &["collaborator:delete collaborator/123456789012:ann"]),
     ("list_policies", &["policy:list policy/*"]),
     ("get_policy", &["policy:get policy/own"]),
     ("put_policy", &["policy:put policy/own"]),

@@ -44,7 +44,7 @@ impl Service {
     /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`,
     /// `impure_plugin`, `wrong_world`, `missing_field` when nobody says which plugin decides,
     /// `event_not_kept` when the topic does not keep the first event, `out_of_range`,
-    /// `redo_running`, or what keeps the topic's group from answering.
+    /// `redo_running`, `account_full`, or what keeps the topic's group from answering.
     pub async fn start_redo(
         &self,
         principal: Principal,
@@ -53,6 +53,8 @@ impl Service {
     ) -> Result<Redone, Denied> {
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Redrive, resource).await?;
+        self.authorize(principal, Action::Peek, Resource::Topic(topic))
+            .await?;
         if let Some(with) = &order.with {
             // What it says is delivered, as after a deployment.
             self.authorize(principal, Action::Put, resource).await?;
@@ -66,6 +68,10 @@ impl Service {
         if order.with.is_some() {
             self.authorize_destinations(principal, topic, &found.settings.config)
                 .await?;
+        }
+        if !order.is_dry {
+            self.check_redo_effects(principal, found)?;
+            self.check_stored()?;
         }
         let plugin = self.redo_plugin(principal, &topology, (route, found), order.with);
         let plugin = plugin.await.map_err(in_with)?;
