@@ -1,1 +1,16 @@
-//! Rights follow effects: no sequence of allowed calls achieves a denied action.
+//! Rights follow effects: a denied action cannot be reached through other calls, through settings
+//! that act later, or through what a response reveals.
+
+mod caller;
+mod converted;
+mod matrix;
+mod policies;
+mod responses;
+mod revocation;
+mod sns;
+mod storage;
+
+use std::time::Duration;
+
+/// How long a test waits for something that the broker does by itself.
+const SOON: Duration = Duration::from_secs(30);
