@@ -4,7 +4,20 @@ CFLAGS = -O2 -Wall -Wextra
 SOURCES = plugin.c
 COMPONENT = plugin.wasm
 
-SDK := $(dir $(lastword $(MAKEFILE_LIST)))src
+SDK_ROOT := $(dir $(lastword $(MAKEFILE_LIST)))
+SDK := $(SDK_ROOT)src
+
+# CJSON is the folder with cJSON.c and cJSON.h. Without it, the first build downloads this version.
+CJSON_VERSION ?= 1.7.15
+CJSON_DOWNLOAD := $(SDK_ROOT).cache/cjson-$(CJSON_VERSION)
+# An SDK that was copied over that of Millrace 0.1.0 still has cJSON among its own files.
+CJSON ?= $(if $(wildcard $(SDK)/cJSON.c),$(SDK),$(CJSON_DOWNLOAD))
+ifneq ($(CJSON),$(CJSON_DOWNLOAD))
+ifneq ($(words $(wildcard $(CJSON)/cJSON.[ch])),2)
+$(error CJSON is "$(CJSON)", which lacks cJSON.c or cJSON.h: name a folder with the source of cJSON, or unset CJSON to have it downloaded)
+endif
+endif
+
 # The linker of components comes with Rust.
 TOOLS = $(shell rustc --print sysroot)/lib/rustlib/$(shell rustc --print host-tuple)/bin
 ifeq ($(wildcard $(TOOLS)/wasm-component-ld),)
@@ -14,7 +27,10 @@ endif
 # Both kinds that remember do so in the same way.
 STATE = $(if $(filter migrating,$(KIND)),$(SDK)/stateful/state.c)
 
-$(COMPONENT): $(SOURCES) $(wildcard $(SDK)/*.[ch] $(SDK)/$(KIND)/*) $(STATE)
+$(COMPONENT): $(SOURCES) $(wildcard $(SDK)/*.[ch] $(SDK)/$(KIND)/*) $(STATE) $(CJSON)/cJSON.c
 	PATH="$$PATH:$(TOOLS):$(TOOLS)/gcc-ld" \
 	$(CC) --target=wasm32-wasi -mexec-model=reactor -fuse-ld=$(TOOLS)/wasm-component-ld -Wl,--strip-debug \
-	  $(CFLAGS) -DMR_$(KIND) -I$(SDK) -I$(SDK)/$(KIND) $(filter %.c %.o,$^) -o $@
+	  $(CFLAGS) -DMR_$(KIND) -I$(SDK) -I$(SDK)/$(KIND) -I$(CJSON) $(filter %.c %.o,$^) -o $@
+
+$(CJSON_DOWNLOAD)/cJSON.c:
+	sh $(SDK_ROOT)fetch-cjson $(CJSON_VERSION) $(CJSON_DOWNLOAD)

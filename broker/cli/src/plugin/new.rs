@@ -35,7 +35,7 @@ pub(super) struct NewArgs {
 }
 
 /// The tools of languages that bring none along, as Debian has them.
-const C_TOOLS: &str = "sudo apt install clang make wasi-libc libclang-rt-dev-wasm32";
+const C_TOOLS: &str = "sudo apt install clang make dpkg-dev wasi-libc libclang-rt-dev-wasm32";
 
 /// An environment, since Debian's Python installs no packages outside of one.
 const PYTHON_TOOLS: &str =
