@@ -21,6 +21,7 @@ mod catalog;
 mod commands;
 mod cursors;
 mod deduplication;
+mod gaps;
 mod inbox;
 mod keys;
 mod machine;

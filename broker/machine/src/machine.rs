@@ -18,6 +18,7 @@ use crate::outbox::Outboxes;
 use crate::parked::ParkedLists;
 use crate::queue::Receivable;
 use crate::queues::{Changed, Queues};
+use crate::recall::StateGaps;
 use crate::redos::Redos;
 use crate::redrives::Redrives;
 use crate::state::State;
@@ -54,6 +55,7 @@ pub struct Machine<T: Tables + ?Sized> {
     pub(crate) redrives: Redrives,
     pub(crate) redos: Redos,
     pub(crate) cursors: Cursors,
+    pub(crate) state_gaps: StateGaps,
     /// Last, so that the rules see all tables as `dyn Tables`.
     pub(crate) tables: T,
 }
@@ -96,6 +98,7 @@ impl<T: Tables + 'static> Machine<T> {
             inboxes: Inboxes::open(&tables)?,
             redrives: Redrives::open(&tables)?,
             redos: Redos::open(&tables)?,
+            state_gaps: StateGaps::default(),
             moves,
             cursors,
             state,
@@ -204,6 +207,7 @@ impl Machine<dyn Tables> {
         self.inboxes = Inboxes::open(&self.tables)?;
         self.redrives = Redrives::open(&self.tables)?;
         self.redos = Redos::open(&self.tables)?;
+        self.state_gaps = StateGaps::default();
         Ok(())
     }
 

@@ -135,7 +135,7 @@ impl Machine<dyn Tables> {
             true => migration.map_or(0, |it| it.size.space),
             false => cursor.state.space,
         };
-        let found = recall::find(&self.tables, space, wanted)?;
+        let found = recall::find(&self.tables, &self.state_gaps, space, wanted)?;
         Ok(Answer::State(found))
     }
 

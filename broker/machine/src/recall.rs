@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use millrace_model::state::{Entry, Size, Value, Wanted, Write};
 use millrace_model::{Fault, Tables, Timestamp, limit, row};
 
+use crate::gaps::Gaps;
 use crate::keys;
-use crate::scan::{damaged, each_row};
+use crate::scan::{self, damaged, each_row};
 
 /// Most expired values that one change removes, plus two for each key that it writes.
 const EXPIRED_MAX: usize = 64;
@@ -19,6 +20,14 @@ const STEP: usize = 64;
 /// Bytes of values after which a list ends.
 const LIST_BYTES_MAX: usize = 4 * 1024 * 1024;
 
+/// Where the states of a group have no rows. All writes of these rows are in this file.
+#[derive(Debug, Default)]
+pub(crate) struct StateGaps {
+    values: Gaps,
+    /// Apart from `values`, so that the scans of one plugin do not evict the expiry gap of another.
+    expiries: Gaps,
+}
+
 fn decode(row: &[u8]) -> Result<Value, Fault> {
     row::decode("a value of a plugin", row)
 }
@@ -26,17 +35,25 @@ fn decode(row: &[u8]) -> Result<Value, Fault> {
 /// Writes or removes keys of a space, and updates `size`.
 pub(crate) fn write(
     tables: &mut dyn Tables,
+    gaps: &mut StateGaps,
     size: &mut Size,
     writes: &[Write],
 ) -> Result<(), Fault> {
     for Write { key, value } in writes {
         forget(tables, size, key)?;
-        let Some(value) = value else { continue };
+        let place = keys::value(size.space, key);
+        let Some(value) = value else {
+            gaps.values.removed(&place);
+            continue;
+        };
         size.keys += 1;
         size.bytes += (key.len() + value.bytes.len()) as u64;
-        tables.put(&keys::value(size.space, key), row::encode(value));
+        tables.put(&place, row::encode(value));
+        gaps.values.written(&place);
         if let Some(at) = value.expires_at {
-            tables.put(&keys::value_expires(size.space, at, key), Vec::new());
+            let expiry = keys::value_expires(size.space, at, key);
+            tables.put(&expiry, Vec::new());
+            gaps.expiries.written(&expiry);
         }
     }
     Ok(())
@@ -67,14 +84,17 @@ fn forget(tables: &mut dyn Tables, size: &mut Size, key: &str) -> Result<(), Fau
 /// The more keys were `changed`, the more values may go.
 pub(crate) fn expire(
     tables: &mut dyn Tables,
+    gaps: &mut StateGaps,
     size: &mut Size,
     (at, changed): (Timestamp, usize),
 ) -> Result<(), Fault> {
     let from = keys::value_expires(size.space, Timestamp(0), "");
     let until = keys::value_expires(size.space, at.plus_ms(1), "");
-    for (row, _) in tables.scan(&from, &until, EXPIRED_MAX + 2 * changed)? {
+    let most = EXPIRED_MAX + 2 * changed;
+    for (row, _) in gaps.expiries.scan(tables, (&from, &until), most)? {
         let key = keys::expiring_key(&row).ok_or_else(|| damaged("a value that expires"))?;
         forget(tables, size, key)?;
+        gaps.values.removed(&keys::value(size.space, key));
     }
     Ok(())
 }
@@ -91,7 +111,12 @@ fn cut(after: &str) -> &str {
 }
 
 /// Keys of a space with their values.
-pub(crate) fn find(tables: &dyn Tables, space: u32, wanted: &Wanted) -> Result<Vec<Entry>, Fault> {
+pub(crate) fn find(
+    tables: &dyn Tables,
+    gaps: &StateGaps,
+    space: u32,
+    wanted: &Wanted,
+) -> Result<Vec<Entry>, Fault> {
     match wanted {
         Wanted::Keys(names) => {
             let mut found = Vec::new();
@@ -108,30 +133,37 @@ pub(crate) fn find(tables: &dyn Tables, space: u32, wanted: &Wanted) -> Result<V
             prefix,
             after,
             limit,
-        } => list(tables, space, (prefix, after.as_deref().map(cut)), *limit),
+        } => list(
+            tables,
+            gaps,
+            space,
+            (prefix, after.as_deref().map(cut)),
+            *limit,
+        ),
     }
 }
 
 /// Keys that begin with a prefix, behind `after`.
 fn list(
     tables: &dyn Tables,
+    gaps: &StateGaps,
     space: u32,
     (prefix, after): (&str, Option<&str>),
     limit: u32,
 ) -> Result<Vec<Entry>, Fault> {
     let most = limit.min(limit::PAGE_ITEMS_MAX) as usize;
-    // No key is between this one and the same with a zero behind it.
-    let behind = |key: &str| [&keys::value(space, key)[..], &[0]].concat();
+    let behind = |key: &str| scan::after(&keys::value(space, key));
     let after = after.filter(|after| *after >= prefix);
     let mut from = after.map_or_else(|| keys::value(space, prefix), behind);
-    let until = keys::value(space + 1, "");
+    // No text has this byte, so the range ends behind the last key with the prefix.
+    let until = [&keys::value(space, prefix)[..], &[u8::MAX]].concat();
     let (mut found, mut bytes) = (Vec::new(), 0);
     loop {
         let step = STEP.min(most - found.len());
-        let rows = tables.scan(&from, &until, step)?;
+        let rows = gaps.values.scan(tables, (&from, &until), step)?;
         for (key, row) in &rows {
             let key = keys::value_key(key).ok_or_else(|| damaged("a value of a plugin"))?;
-            if !key.starts_with(prefix) || bytes >= LIST_BYTES_MAX {
+            if bytes >= LIST_BYTES_MAX {
                 return Ok(found);
             }
             bytes += row.len();
@@ -145,9 +177,14 @@ fn list(
 }
 
 /// Removes up to `budget` values of an abandoned space, and returns how many.
-pub(crate) fn sweep(tables: &mut dyn Tables, space: u32, budget: usize) -> Result<usize, Fault> {
+pub(crate) fn sweep(
+    tables: &mut dyn Tables,
+    gaps: &StateGaps,
+    space: u32,
+    budget: usize,
+) -> Result<usize, Fault> {
     let (from, until) = (keys::value(space, ""), keys::value(space + 1, ""));
-    let rows = tables.scan(&from, &until, budget)?;
+    let rows = gaps.values.scan(tables, (&from, &until), budget)?;
     for (key, row) in &rows {
         let name = keys::value_key(key).ok_or_else(|| damaged("a value of a plugin"))?;
         if let Some(at) = decode(row)?.expires_at {
@@ -198,8 +235,9 @@ mod tests {
             Write { key, value }
         });
         let (mut tables, mut size) = (MemoryTables::default(), Size::default());
-        write(&mut tables, &mut size, &writes).expect("rows");
-        let entries = find(&tables, size.space, wanted).expect("rows");
+        let mut gaps = StateGaps::default();
+        write(&mut tables, &mut gaps, &mut size, &writes).expect("rows");
+        let entries = find(&tables, &gaps, size.space, wanted).expect("rows");
         entries.into_iter().map(|(key, _)| key).collect()
     }
 

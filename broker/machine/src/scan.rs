@@ -47,7 +47,7 @@ fn walk(
 }
 
 /// The first key behind `key`.
-fn after(key: &[u8]) -> Vec<u8> {
+pub(crate) fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::keys;
 use crate::parked::Parked;
 use crate::queue::{AckedEntry, Entry, Open};
-use crate::recall;
+use crate::recall::{self, StateGaps};
 use crate::scan::{damaged, each_row};
 use crate::topics::{Kept, ROW_WORK_MAX};
 
@@ -104,12 +104,17 @@ impl Sweeps {
     }
 
     /// Removes dead rows, at most `budget` of them.
-    pub(crate) fn run(&mut self, tables: &mut dyn Tables, budget: usize) -> Result<usize, Fault> {
+    pub(crate) fn run(
+        &mut self,
+        tables: &mut dyn Tables,
+        gaps: &StateGaps,
+        budget: usize,
+    ) -> Result<usize, Fault> {
         let mut work = 0;
         while work < budget
             && let Some((&id, sweep)) = self.sweeps.iter_mut().next()
         {
-            let removed = sweep.step(tables, id, budget - work)?;
+            let removed = sweep.step(tables, gaps, id, budget - work)?;
             if sweep.next == sweep.until {
                 self.sweeps.remove(&id);
                 tables.remove(&keys::sweep(id.0, id.1));
@@ -152,12 +157,13 @@ impl Sweep {
     fn step(
         &mut self,
         tables: &mut dyn Tables,
+        gaps: &StateGaps,
         (kind, id): (u8, u32),
         budget: usize,
     ) -> Result<usize, Fault> {
         if kind == keys::VALUE {
             let most = budget.div_ceil(VALUE_WORK);
-            let removed = recall::sweep(tables, id, most)?;
+            let removed = recall::sweep(tables, gaps, id, most)?;
             if removed < most {
                 self.next = self.until;
             }

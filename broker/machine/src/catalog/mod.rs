@@ -52,6 +52,8 @@ use crate::state::State;
 #[derive(Debug)]
 pub(crate) struct Catalog {
     topology: Arc<Topology>,
+    /// No news is older. Only a hint, which keeps scans off the tombstones of forgotten news.
+    news_from: Revision,
 }
 
 /// What a change of the catalog works on.
@@ -59,6 +61,7 @@ struct Changing<'a> {
     tables: &'a mut dyn Tables,
     state: &'a mut State,
     topology: &'a mut Arc<Topology>,
+    news_from: &'a mut Revision,
     /// News of this revision so far.
     news: u32,
     /// Who asked for the change; `None` when the broker makes it by itself.
@@ -85,6 +88,7 @@ impl Catalog {
             tables,
             state,
             topology: &mut self.topology,
+            news_from: &mut self.news_from,
             news: 0,
             actor: None,
         };

@@ -55,7 +55,9 @@ impl Changing<'_> {
     pub(super) fn forget(&mut self, upto: Revision) -> Result<Outcome, Fault> {
         let mut old = Vec::new();
         let until = keys::news(Revision(upto.0.saturating_add(1)), 0);
-        each_row(self.tables, &keys::all(keys::NEWS).0, &until, |key, _| {
+        let from = keys::news(*self.news_from, 0);
+        *self.news_from = upto.min(self.state.revision).max(*self.news_from);
+        each_row(self.tables, &from, &until, |key, _| {
             old.push(key.to_vec());
             Ok(())
         })?;

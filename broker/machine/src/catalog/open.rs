@@ -45,6 +45,7 @@ impl Catalog {
         };
         Ok(Self {
             topology: Arc::new(topology),
+            news_from: Revision(0),
         })
     }
 }

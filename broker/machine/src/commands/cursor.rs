@@ -121,8 +121,9 @@ impl Machine<dyn Tables> {
         }
         let wanted = EventsWanted::From(sequence);
         let found = self.topics.page(&self.tables, topic, wanted, 1)?.events;
+        let gaps = &mut self.state_gaps;
         match found.first() {
-            Some(event) => recall::expire(&mut self.tables, state, (event.accepted_at, 0)),
+            Some(event) => recall::expire(&mut self.tables, gaps, state, (event.accepted_at, 0)),
             None => Ok(()),
         }
     }

@@ -22,8 +22,9 @@ impl Machine<dyn Tables> {
             self.state.space += 1;
             size.space = self.state.space;
         }
-        recall::write(&mut self.tables, size, writes)?;
-        recall::expire(&mut self.tables, size, (at, writes.len()))
+        let gaps = &mut self.state_gaps;
+        recall::write(&mut self.tables, gaps, size, writes)?;
+        recall::expire(&mut self.tables, gaps, size, (at, writes.len()))
     }
 
     /// Forgets everything that a plugin remembers. Ticks remove the rows.

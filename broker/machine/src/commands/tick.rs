@@ -27,7 +27,7 @@ impl Machine<dyn Tables> {
             .deduplications
             .expire(&mut self.tables, &mut self.state, WINDOWS_SHARE)?;
         left -= self.topics.expire_due(&mut self.tables, at, TOPICS_SHARE)?;
-        left -= self.sweeps.run(&mut self.tables, left)?;
+        left -= self.sweeps.run(&mut self.tables, &self.state_gaps, left)?;
         left -= self.step_redrives(left)?;
         left -= self.expire_queues(left)?;
         left -= self.topics.expire_due(&mut self.tables, at, left)?;

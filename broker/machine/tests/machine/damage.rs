@@ -91,7 +91,8 @@ fn a_row_that_is_lost_is_found() {
             }
             let mut damaged = tables.clone();
             damaged.remove(key);
-            let found = std::panic::catch_unwind(|| is_found(group.id, damaged));
+            let id = group.id;
+            let found = std::panic::catch_unwind(|| is_found(id, damaged));
             assert!(found.unwrap_or(true), "{key:?} was lost");
         }
     }

@@ -24,5 +24,6 @@ mod script;
 mod scripts;
 mod show;
 mod steps;
+mod tombstones;
 mod words;
 mod world;
