@@ -12,6 +12,15 @@ use crate::time::Timestamp;
 #[error("the state of the subscription has changed meanwhile")]
 pub struct Moved;
 
+/// The result of one step of a scan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scanned {
+    /// Keys with their values, in order. Empty only at the end.
+    Entries(Vec<Entry>),
+    /// Only expired and deleted values were found up to this key: the scan continues after it.
+    Skipped(String),
+}
+
 /// The state of one subscription while its plugin handles events, one after the other: each sees
 /// what those before it have changed.
 pub trait Memory: Debug + Send + Sync + 'static {
@@ -34,7 +43,7 @@ pub trait Memory: Debug + Send + Sync + 'static {
     /// [`Moved`].
     fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, Moved>>;
 
-    /// Up to `limit` keys with a prefix after `after`, in order. Empty only at the end.
+    /// Up to `limit` keys with a prefix after `after`, in order. Does a bounded amount of work.
     ///
     /// # Errors
     /// [`Moved`].
@@ -43,7 +52,7 @@ pub trait Memory: Debug + Send + Sync + 'static {
         prefix: String,
         after: Option<String>,
         limit: u32,
-    ) -> BoxFuture<'_, Result<Vec<Entry>, Moved>>;
+    ) -> BoxFuture<'_, Result<Scanned, Moved>>;
 
     /// Changes a key; the inner error says why not.
     ///

@@ -3,7 +3,7 @@
 mod stateful;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use millrace_model::PluginVersion;
@@ -15,6 +15,7 @@ use millrace_model::time::Timestamp;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::account::Account;
+use crate::batching::Batching;
 use crate::configured::Configured;
 use crate::contract::{Problem, Setup};
 use crate::failure::{CallError, Failure};
@@ -60,6 +61,8 @@ pub(crate) struct Binding {
     is_impure: AtomicBool,
     /// Whether the plugin is impure because it keeps state between events.
     remembers: AtomicBool,
+    /// Events in a call with which a run begins.
+    batch_events: AtomicUsize,
     /// Runs so far.
     runs: AtomicU64,
     /// The fuel account of the subscription.
@@ -104,6 +107,7 @@ impl Binding {
             stats,
             is_impure: AtomicBool::new(false),
             remembers: AtomicBool::new(false),
+            batch_events: AtomicUsize::new(limits.batch_events_max),
             runs: AtomicU64::new(0),
             account: account.unwrap_or_else(|| Arc::new(Account::new(None))),
             shared: Arc::clone(shared),
@@ -115,7 +119,7 @@ impl Binding {
     }
 
     /// Runs the plugin on all events, in calls of bounded size: one verdict for each event. When a
-    /// call fails as a whole, its halves are run again, so that one bad event fails alone. A
+    /// call fails as a whole, it is run again in parts, so that one bad event fails alone. A
     /// verdict that does not fit into `room` becomes [`Decision::NoRoom`].
     ///
     /// # Errors
@@ -163,46 +167,48 @@ impl Binding {
             Some(idle) => idle,
             None => self.fresh().await?,
         };
-        let mut calls = self.calls(events, instance.wants_body());
-        let mut isolation = Isolation::new(self.shared.sandbox.limits.isolation_time_max);
-        while let Some(call) = calls.pop() {
+        let mut batching = Batching::new(&self.shared.sandbox.limits, &self.batch_events);
+        while verdicts.len() < events.len() {
+            let rest = &events[verdicts.len()..];
+            let count = if self.is_impure() {
+                1
+            } else {
+                batching.count(rest, instance.wants_body())
+            };
             let was_fresh = instance.is_fresh();
-            let result = self.call(&mut instance, call, accepted_at).await?;
+            let result = self
+                .call(&mut instance, &rest[..count], accepted_at)
+                .await?;
             if instance.drew_unseeded() {
                 self.is_impure.store(true, Ordering::Relaxed);
-                calls.push(call);
-                calls = calls.iter().flat_map(|it| it.chunks(1).rev()).collect();
                 instance = self.fresh().await?;
                 continue;
             }
-            let failure = match result {
+            let is_spent = result.is_err() || self.is_impure();
+            match result {
                 Ok(results) => {
+                    batching.succeeded(count, instance.ran(), instance.fuel());
                     for verdict in results {
                         verdicts.push(kept(room, verdict).map_err(NotReady::Now)?);
                     }
-                    if self.is_impure() && !calls.is_empty() {
-                        instance = self.fresh().await?;
-                    }
-                    continue;
                 }
-                Err(failure) => failure,
-            };
-            isolation.spend(instance.ran());
-            if call.len() == 1 && !was_fresh {
                 // State from earlier batches may have caused the failure: repeat the call in a
                 // fresh instance.
-                calls.push(call);
-            } else if call.len() > 1 && isolation.goes_on() {
-                let (first, second) = call.split_at(call.len() / 2);
-                calls.extend([second, first]);
-            } else {
-                let failed = (&failure, instance.fuel() / call.len() as u64);
-                fail_all(room, call.len(), failed, verdicts).map_err(NotReady::Now)?;
+                Err(_) if count == 1 && !was_fresh => {}
+                Err(failure) => {
+                    if !batching.splits(count, instance.ran()) {
+                        let failure = if count > 1 { failure.shared() } else { failure };
+                        let failed = (&failure, instance.fuel() / count as u64);
+                        fail_all(room, count, failed, verdicts).map_err(NotReady::Now)?;
+                    }
+                }
             }
-            if calls.is_empty() {
-                return Ok(());
+            if is_spent {
+                if verdicts.len() == events.len() {
+                    return Ok(());
+                }
+                instance = self.fresh().await?;
             }
-            instance = self.fresh().await?;
         }
         if instance.keeps() && !self.is_impure() {
             self.shared.idle.put(self.number, instance);
@@ -401,36 +407,6 @@ impl Binding {
             destinations: &self.destinations,
         };
         Ok(Configured::new(instance, setup).await?)
-    }
-
-    /// Splits the events into calls, last first: so many events, so many bytes of data, but at
-    /// least one event each.
-    fn calls<'e, 'v>(&self, events: &'e [&'v Event], wants_body: bool) -> Vec<&'e [&'v Event]> {
-        if self.is_impure() {
-            return events.chunks(1).rev().collect();
-        }
-        let limits = &self.shared.sandbox.limits;
-        let mut calls = Vec::new();
-        let (mut start, mut bytes) = (0, 0);
-        for (at, event) in events.iter().enumerate() {
-            let more = if wants_body {
-                event.data.bytes().len()
-            } else {
-                0
-            };
-            if at > start
-                && (at - start == limits.batch_events_max || bytes + more > limits.batch_bytes_max)
-            {
-                calls.push(&events[start..at]);
-                (start, bytes) = (at, 0);
-            }
-            bytes += more;
-        }
-        if start < events.len() {
-            calls.push(&events[start..]);
-        }
-        calls.reverse();
-        calls
     }
 
     fn count(&self, verdicts: &[Verdict]) {

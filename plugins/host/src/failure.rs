@@ -26,6 +26,8 @@ pub(crate) struct Failure {
     pub(crate) detail: String,
     /// Whether the plugin said itself that the event may succeed another time.
     pub(crate) may_succeed: bool,
+    /// Whether a call for several events failed, so that this event may not be at fault.
+    pub(crate) is_shared: bool,
 }
 
 /// Why a call gave nothing.
@@ -47,6 +49,19 @@ impl Failure {
             code: code.to_owned(),
             detail,
             may_succeed: false,
+            is_shared: false,
+        }
+    }
+
+    /// The failure of a call for several events, as each of them gets it.
+    pub(crate) fn shared(&self) -> Self {
+        let detail = format!(
+            "not tried alone, because too many events in a row had failed; in its batch {}",
+            self.detail
+        );
+        Self {
+            is_shared: true,
+            ..Self::new(&self.code, detail)
         }
     }
 
@@ -70,6 +85,7 @@ impl Failure {
             code: code(&reason.code).to_owned(),
             detail: cut(&reason.detail, DETAIL_BYTES_MAX).to_owned(),
             may_succeed,
+            is_shared: false,
         }
     }
 }

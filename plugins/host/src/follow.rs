@@ -228,6 +228,11 @@ impl Planner<'_> {
             Scope::Follow(own) | Scope::Redrive(own) => own.id == here.ready.subscription.id,
             Scope::Topic => true,
         };
+        if failure.is_shared && is_first && !matches!(self.request.scope, Scope::Topic) {
+            // The event is stored, so it can come first in the next request and be tried alone.
+            self.drafts[here.traveller.index].end(&self.room, Rejection::PlansTooLarge);
+            return Ok(());
+        }
         if is_first {
             self.drafts[here.traveller.index].note_failure();
         }
@@ -237,6 +242,8 @@ impl Planner<'_> {
             false => here.ready.subscription.settings.config.on_failure,
         };
         match on_failure {
+            // An event that may be good is not dropped.
+            OnFailure::Skip if failure.is_shared => self.park(here, failure),
             OnFailure::Skip => {
                 let reason = format!("{}: {}", failure.code, failure.detail);
                 self.note(here, Note::of(Word::Dropped, Some(&reason)))
@@ -259,7 +266,7 @@ impl Planner<'_> {
             subscription: here.ready.subscription.name.to_string(),
             code: failure.code,
             detail: failure.detail,
-            may_succeed: failure.may_succeed,
+            may_succeed: failure.may_succeed || failure.is_shared,
         });
         Ok(())
     }

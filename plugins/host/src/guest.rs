@@ -18,6 +18,9 @@ use crate::random::Random;
 use crate::said::Said;
 use crate::slow_lane::{Permit, Place, SlowLane, thread_time};
 
+/// Pages of expired values that the scans of one call may skip: more than a full state has.
+const SKIPPED_PAGES_MAX: u32 = 2_048;
+
 /// The data of a store.
 pub(crate) struct Guest {
     limits: Arc<Limits>,
@@ -31,6 +34,7 @@ pub(crate) struct Guest {
     time_max: Duration,
     /// Processor time of host calls in the first slice.
     host_time: Duration,
+    skipped_pages: u32,
     memory_bytes: usize,
     memory_refused: bool,
     lines_left: u32,
@@ -70,6 +74,7 @@ impl Guest {
             ran: Duration::ZERO,
             time_max: Duration::ZERO,
             host_time: Duration::ZERO,
+            skipped_pages: 0,
             memory_bytes: 0,
             memory_refused: false,
             lines_left: 0,
@@ -97,6 +102,7 @@ impl Guest {
     pub(crate) fn begin(&mut self, time: Duration) {
         self.ran = Duration::ZERO;
         self.host_time = Duration::ZERO;
+        self.skipped_pages = 0;
         self.time_max = time;
         self.lines_left = self.limits.log_lines_max;
         self.log_bytes_left = self.limits.log_bytes_max();
@@ -213,6 +219,23 @@ impl Guest {
             1,
             Box::pin(guest.lane.clone().take(guest.place.clone())),
         ))
+    }
+
+    /// A scan has skipped a page of expired values. The future yields the thread, and waits for a
+    /// place in the slow lane. The plugin is not charged the time, since it is the broker that has
+    /// not removed these values yet.
+    ///
+    /// # Errors
+    /// [`TimedOut`] when the call has skipped too many pages.
+    pub(crate) fn skipped_page(
+        &mut self,
+    ) -> wasmtime::Result<impl Future<Output = ()> + Send + use<>> {
+        self.place.leave();
+        self.skipped_pages += 1;
+        if self.skipped_pages > SKIPPED_PAGES_MAX {
+            return Err(wasmtime::Error::new(TimedOut));
+        }
+        Ok(self.lane.clone().take(self.place.clone()))
     }
 
     /// The host side of `log.write`.

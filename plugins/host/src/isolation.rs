@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Most failed calls that one run spends on bisecting batches, and most events that it retries.
+/// Most events in a row that fail alone in one run, and most events that it retries.
 const ISOLATION_CALLS_MAX: u32 = 512;
 
 /// The remaining budget for running events again: to find the bad events of a batch, or because a

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::limit::STATE_GET_KEYS_MAX;
-use millrace_model::memory::{Memory, Moved};
+use millrace_model::memory::{Memory, Moved, Scanned};
 use millrace_model::state::{Refusal, Value, Write};
 use wasmtime::component::LinkerInstance;
 use wasmtime::{Error, Result, StoreContextMut};
@@ -55,7 +55,7 @@ pub(crate) fn link(state: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     state.func_wrap_async(
         "scan",
         |store, (prefix, after, limit): (String, Option<String>, u32)| {
-            Box::new(scan(lent(&store), prefix, after, limit))
+            Box::new(scan(store, prefix, after, limit))
         },
     )
 }
@@ -116,14 +116,23 @@ async fn add(memory: Lent, key: String, more: i64) -> Result<(Changed<i64>,)> {
     Ok((written.map(|()| sum),))
 }
 
+/// Scans in bounded steps, and yields between them: expired values may fill a whole state.
 async fn scan(
-    memory: Lent,
+    mut store: StoreContextMut<'_, Guest>,
     prefix: String,
-    after: Option<String>,
+    mut after: Option<String>,
     limit: u32,
 ) -> Result<(Vec<StateEntry>,)> {
-    let found = memory?.scan(prefix, after, limit).await;
-    let entries = found.map_err(Error::new)?.into_iter();
+    let memory = lent(&store)?;
+    let entries = loop {
+        let scanned = memory.scan(prefix.clone(), after, limit).await;
+        match scanned.map_err(Error::new)? {
+            Scanned::Entries(entries) => break entries.into_iter(),
+            Scanned::Skipped(last) => after = Some(last),
+        }
+        let next_turn = store.data_mut().skipped_page()?;
+        next_turn.await;
+    };
     let entries = entries.map(|(key, value)| StateEntry {
         key,
         value: value.bytes.to_vec(),

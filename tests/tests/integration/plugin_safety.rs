@@ -1,1 +1,50 @@
 //! Plugins lose no events to full queues, large batches or late failures.
+
+mod batches;
+mod expired;
+mod partial_steps;
+
+use std::time::Duration;
+
+use millrace_tests::Client;
+use serde_json::{Value, json};
+
+use crate::scene::eventually;
+
+const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
+
+/// How long a test waits before it takes the broker for stuck.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// A path below the subscription.
+fn at(path: &str) -> String {
+    format!("{SUBSCRIPTION}/{path}")
+}
+
+fn get(client: &Client, path: &str) -> Value {
+    client.get(&at(path)).with(200).json()
+}
+
+/// Publishes events of one type to the topic `t` in one request, one for each id.
+fn publish_batch(client: &Client, kind: &str, ids: impl IntoIterator<Item = u64>) {
+    let events = ids.into_iter().map(|id| {
+        json!({"specversion": "1.0", "id": id.to_string(), "source": "/s", "type": kind,
+            "data": {"number": id}})
+    });
+    let body = Value::from_iter(events).to_string();
+    let headers = [("content-type", "application/cloudevents-batch+json")];
+    let response = client.send("POST", "/v1/topics/t/messages", &headers, body.as_bytes());
+    response.expect(200);
+}
+
+/// Waits until the subscription has handled all events of its topic.
+fn wait_for_cursor(client: &Client) {
+    eventually("the cursor", PATIENCE, || get(client, "cursor")["lag"] == 0);
+}
+
+/// Deploys a version, with consent to whatever it may do.
+fn deploy(client: &Client, mut deployment: Value) {
+    let permissions = client.post(&at("permissions"), &deployment["plugin"]);
+    deployment["accept"] = permissions.with(200).json()["added"].take();
+    client.post(&at("deployments"), &deployment).expect(201);
+}

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use millrace_model::catalog::{Subscription, TopicRoute, Topology};
 use millrace_model::cursor::Cursor;
-use millrace_model::memory::{Memory, Moved};
+use millrace_model::memory::{Memory, Moved, Scanned};
 use millrace_model::plugin::World;
 use millrace_model::state::{Entry, Migration, Refusal, Size, Value, Wanted, Write};
 use millrace_model::{Answer, BoxFuture, GroupId, Query, SubscriptionId, Timestamp, limit};
 
+use super::changes::Changes;
 use crate::{Denied, Service};
 
 /// Bytes that a version may write into its copy of the state while it is tried. After half of that,
@@ -21,11 +21,17 @@ const COPY_BYTES_MAX: usize = 16 << 20;
 /// The same for keys.
 const COPY_KEYS_MAX: usize = 50_000;
 
+/// Most prefixes for which a step keeps where their expired values end.
+const EXPIRED_PREFIXES_MAX: usize = 1_024;
+
 /// The state as it was committed with the last step of a subscription, and what the events of the
 /// next one have changed so far. It is dropped with the step, and never reused.
 pub(crate) struct StepMemory {
     committed: Option<Committed>,
     changes: Mutex<Changes>,
+    /// By prefix: a time, and the key up to which all committed values had expired by then. It
+    /// saves each later event of the step from reading them again.
+    expired: Mutex<BTreeMap<String, (Timestamp, String)>>,
     /// The state for a version that is tried beside the present one.
     copy: Option<Arc<Self>>,
     /// Whether this is such a copy.
@@ -43,20 +49,6 @@ struct Committed {
     size: Size,
     /// Whether it is the state that the next plugin makes.
     of_next: bool,
-}
-
-#[derive(Default)]
-pub(super) struct Changes {
-    /// When the present event was accepted.
-    at: Timestamp,
-    /// The values that the events of the step have written, by key. `None` is a deletion.
-    left: BTreeMap<String, Option<Value>>,
-    /// Bytes written to `left` so far.
-    bytes: usize,
-    /// What stood in `left` before the present event.
-    before: BTreeMap<String, Option<Option<Value>>>,
-    /// Bytes that the present event has changed.
-    changed: usize,
 }
 
 impl fmt::Debug for StepMemory {
@@ -143,6 +135,7 @@ impl StepMemory {
         Self {
             committed: None,
             changes: Mutex::default(),
+            expired: Mutex::default(),
             copy: None,
             is_copy: false,
         }
@@ -151,16 +144,24 @@ impl StepMemory {
     /// Gives the canary version the changes that it made in earlier steps, unless they are too
     /// many.
     pub(super) fn go_on(&self, changed: Changes) {
-        let copy = self.copy.as_ref().filter(|_| changed.are_few());
-        if let Some(copy) = copy {
+        let are_few = changed.left.len() <= COPY_KEYS_MAX && changed.bytes <= COPY_BYTES_MAX / 2;
+        if let Some(copy) = self.copy.as_ref().filter(|_| are_few) {
             *copy.changes() = changed;
         }
     }
 
-    /// What the version that is tried has changed so far.
-    pub(super) fn changed_beside(&self) -> Option<Changes> {
-        let copy = self.copy.as_ref()?;
-        Some(std::mem::take(&mut *copy.changes()))
+    /// The changes of the version that is tried; `None` while no version is.
+    pub(super) fn copy_changes(&self) -> Option<MutexGuard<'_, Changes>> {
+        self.copy.as_ref().map(|copy| copy.changes())
+    }
+
+    /// Takes what the version that is tried has changed for the events before `next`. The others
+    /// will be handled again, and must not find their own writes then.
+    pub(super) fn changed_beside(&self, next: u64) -> Option<Changes> {
+        let mut changes = std::mem::take(&mut *self.copy_changes()?);
+        changes.roll_back(next);
+        changes.release_savepoints();
+        Some(changes)
     }
 
     /// The state, for whoever plans the step.
@@ -219,44 +220,65 @@ impl StepMemory {
             .collect())
     }
 
+    /// Reads at most two pages of the committed state.
     async fn list(
         &self,
         prefix: String,
         mut after: Option<String>,
         limit: u32,
-    ) -> Result<Vec<Entry>, Moved> {
+    ) -> Result<Scanned, Moved> {
         let limit = limit.clamp(1, limit::PAGE_ITEMS_MAX);
-        let mut most = limit;
+        let (mut most, at) = (limit, self.changes().at);
         loop {
-            let wanted = Wanted::Prefix {
-                prefix: prefix.clone(),
-                after: after.clone(),
-                limit: most,
-            };
-            let page = self.read(wanted).await?;
+            let page = self.read_page(&prefix, after.clone(), most, at).await?;
             let end = page.last().map(|(key, _)| key.clone());
             let mut part: BTreeMap<_, _> = page
                 .into_iter()
                 .map(|(key, value)| (key, Some(value)))
                 .collect();
-            let (left, at) = {
-                let changes = self.changes();
-                let left = changes.part(&prefix, after.as_deref(), end.as_deref());
-                (left, changes.at)
-            };
-            part.extend(left);
+            let range = (after.as_deref(), end.as_deref());
+            part.extend(self.changes().part(&prefix, range, limit));
             let values = part
                 .into_iter()
                 .filter_map(|(key, value)| Some((key, value?)));
             let values = values.filter(|(_, value)| value.is_there(at));
             let found: Vec<_> = values.take(limit as usize).collect();
-            if end.is_none() || !found.is_empty() {
-                return Ok(found);
+            let Some(end) = end.filter(|_| found.is_empty()) else {
+                return Ok(Scanned::Entries(found));
+            };
+            if most == limit::PAGE_ITEMS_MAX {
+                return Ok(Scanned::Skipped(end));
             }
-            after = end;
-            // Values that are gone may fill many pages.
-            most = limit::PAGE_ITEMS_MAX;
+            (after, most) = (Some(end), limit::PAGE_ITEMS_MAX);
         }
+    }
+
+    /// The next committed values with a prefix, less those known to have expired by `at`.
+    async fn read_page(
+        &self,
+        prefix: &str,
+        after: Option<String>,
+        limit: u32,
+        at: Timestamp,
+    ) -> Result<Vec<Entry>, Moved> {
+        let expired = || self.expired.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = expired().get(prefix).cloned();
+        let known = known.and_then(|(since, key)| (since <= at).then_some(key));
+        let is_front = after <= known;
+        let wanted = Wanted::Prefix {
+            prefix: prefix.to_owned(),
+            after: after.max(known),
+            limit,
+        };
+        let page = self.read(wanted).await?;
+        let front = page.iter().take_while(|(_, value)| !value.is_there(at));
+        if let Some((key, _)) = front.last().filter(|_| is_front) {
+            let mut expired = expired();
+            if expired.len() < EXPIRED_PREFIXES_MAX || expired.contains_key(prefix) {
+                expired.insert(prefix.to_owned(), (at, key.clone()));
+            }
+        }
+        Ok(page)
     }
 
     /// Whether the state has room for this value.
@@ -301,75 +323,13 @@ impl StepMemory {
     }
 }
 
-impl Changes {
-    /// Whether a canary may keep these changes for the next step. If not, its copy starts afresh.
-    fn are_few(&self) -> bool {
-        self.left.len() <= COPY_KEYS_MAX && self.bytes <= COPY_BYTES_MAX / 2
-    }
-
-    fn write(&mut self, Write { key, value }: Write) -> Result<(), Refusal> {
-        let bytes = key.len() + value.as_ref().map_or(0, |value| value.bytes.len());
-        self.changed += bytes;
-        let is_new = !self.before.contains_key(&key);
-        if is_new && self.before.len() >= limit::STATE_EVENT_KEYS_MAX
-            || self.changed > limit::STATE_EVENT_BYTES_MAX
-        {
-            return Err(Refusal::TooLarge);
-        }
-        self.bytes += bytes;
-        let before = self.left.insert(key.clone(), value);
-        self.before.entry(key).or_insert(before);
-        Ok(())
-    }
-
-    /// The changes of keys with a prefix that are behind `after`, and not behind `end`.
-    fn part(
-        &self,
-        prefix: &str,
-        after: Option<&str>,
-        end: Option<&str>,
-    ) -> BTreeMap<String, Option<Value>> {
-        let from = match after.filter(|after| *after >= prefix) {
-            Some(after) => Bound::Excluded(after),
-            None => Bound::Included(prefix),
-        };
-        let range = self.left.range::<str, _>((from, Bound::Unbounded));
-        let range = range.take_while(|(key, _)| {
-            key.starts_with(prefix) && end.is_none_or(|end| key.as_str() <= end)
-        });
-        range
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect()
-    }
-
-    fn end(&mut self, holds: bool) -> Vec<Write> {
-        let before = std::mem::take(&mut self.before);
-        if holds {
-            let writes = before.into_keys().map(|key| {
-                let value = self.left[&key].clone();
-                Write { key, value }
-            });
-            return writes.collect();
-        }
-        for (key, value) in before {
-            match value {
-                Some(value) => self.left.insert(key, value),
-                None => self.left.remove(&key),
-            };
-        }
-        Vec::new()
-    }
-}
-
 impl Memory for StepMemory {
     fn beside(&self) -> Option<Arc<dyn Memory>> {
         self.copy.as_ref().map(Self::lend)
     }
 
     fn begin(&self, at: Timestamp) {
-        let mut changes = self.changes();
-        changes.end(false);
-        (changes.at, changes.changed) = (at, 0);
+        self.changes().begin(at);
     }
 
     fn end(&self, holds: bool) -> Vec<Write> {
@@ -385,7 +345,7 @@ impl Memory for StepMemory {
         prefix: String,
         after: Option<String>,
         limit: u32,
-    ) -> BoxFuture<'_, Result<Vec<Entry>, Moved>> {
+    ) -> BoxFuture<'_, Result<Scanned, Moved>> {
         Box::pin(self.list(prefix, after, limit))
     }
 
@@ -413,8 +373,10 @@ mod tests {
 
     async fn keys(memory: &StepMemory, prefix: &str) -> Vec<String> {
         let entries = memory.scan(prefix.to_owned(), None, 10).await;
-        let entries = entries.expect("nothing moves").into_iter();
-        entries.map(|(key, _)| key).collect()
+        let Ok(Scanned::Entries(entries)) = entries else {
+            unreachable!("nothing is committed: {entries:?}");
+        };
+        entries.into_iter().map(|(key, _)| key).collect()
     }
 
     #[tokio::test]
@@ -446,11 +408,14 @@ mod tests {
         };
         let first = tried();
         let copy = first.copy.as_ref().expect("a copy");
-        put(copy, "a", Some(value("x", None))).await;
-        assert_eq!(copy.end(true).len(), 1);
+        for (sequence, key) in [(1, "a"), (2, "b")] {
+            copy.changes().save(sequence);
+            put(copy, key, Some(value("x", None))).await;
+            assert_eq!(copy.end(true).len(), 1);
+        }
         assert_eq!(keys(&first, "").await, [""; 0], "the present version");
         let next = tried();
-        next.go_on(first.changed_beside().expect("changes"));
+        next.go_on(first.changed_beside(2).expect("changes"));
         assert_eq!(keys(next.copy.as_ref().expect("a copy"), "").await, ["a"]);
         assert_eq!(keys(copy, "").await, [""; 0]);
     }

@@ -1,5 +1,6 @@
 //! Subscriptions that run over the events which their topic keeps: their cursors, and replays.
 
+mod changes;
 mod memory;
 mod migrate;
 mod run;

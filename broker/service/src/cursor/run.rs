@@ -9,15 +9,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use millrace_model::catalog::{Subscription, TopicRoute, Topology};
 use millrace_model::command::Advance;
 use millrace_model::cursor::{Cursor, Obstacle};
-use millrace_model::query::EventsWanted;
+use millrace_model::query::{EventsWanted, KeptEvent};
 use millrace_model::{Name, Refusal, Revision, SubscriptionId, limit};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use super::step::{Copied, Here, Tried};
+use super::StepMemory;
+use super::changes::Changes;
+use super::step::{Here, Tried};
 use crate::pushes::PushScope;
 use crate::{Denied, Service};
 
@@ -67,8 +70,9 @@ struct Known {
     /// Where the subscription is, unless the group has to be asked.
     cursor: Option<Cursor>,
     tried: Tried,
-    /// Nothing when the copy begins anew.
-    copied: Option<Copied>,
+    /// What a version that is tried has changed in its copy of the state, and the step of the
+    /// cursor that this belongs to. At any other step the copy begins anew.
+    copied: Option<(u64, Changes)>,
     /// Whether the last step that was committed changed nothing.
     was_in_vain: bool,
 }
@@ -172,21 +176,54 @@ impl Service {
             cursor: &cursor,
         };
         let _turn = turns.acquire().await;
-        let with = (&mut known.tried, known.copied.take());
-        let (step, changed) = self.plan_step(here, &read.items, with).await?;
+        self.take_step(here, &read.items, known).await
+    }
+
+    /// Plans and commits a step, and keeps in `known` only what the group has applied of it.
+    async fn take_step(
+        &self,
+        here: Here<'_>,
+        events: &[(KeptEvent, Bytes)],
+        known: &mut Known,
+    ) -> Result<Option<Duration>, Denied> {
+        let names = (&**here.route, &**here.subscription);
+        let memory = self.memory(here.topology, names, Some(here.cursor)).await?;
+        let copied = known.copied.take();
+        let copied = copied.filter(|(step, _)| *step == here.cursor.step);
+        if let (Some(memory), Some((_, changed))) = (&memory, copied) {
+            memory.go_on(changed);
+        }
+        let stepped = self.commit_step((here, memory.as_ref()), events, known);
+        let stepped = stepped.await;
+        // If a commit with an unknown outcome was applied, the cursor is at another step than this.
+        let reached = known.cursor.as_ref().unwrap_or(here.cursor);
+        let changed = memory.and_then(|memory| memory.changed_beside(reached.next));
+        known.copied = changed.map(|changed| (reached.step, changed));
+        known.cursor.take_if(|cursor| cursor.obstacle.is_some());
+        stepped
+    }
+
+    /// Plans and commits a step. If the group takes it, `known` has the new cursor.
+    async fn commit_step(
+        &self,
+        (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
+        events: &[(KeptEvent, Bytes)],
+        known: &mut Known,
+    ) -> Result<Option<Duration>, Denied> {
+        let cursor = here.cursor;
+        let step = self.plan_step((here, memory), events, &mut known.tried);
+        let step = step.await?;
         let Advance { upto, obstacle, .. } = &step.command;
         // Each step removes some expired values, which may be what the plugin needs to go on.
         let may_make_room = cursor.state.keys > 0 && !known.was_in_vain;
         if *upto < cursor.next && *obstacle == cursor.obstacle && !may_make_room {
             return Ok(rest(obstacle.as_ref()));
         }
-        let step_before = cursor.step;
-        match self.commit(group, step).await? {
-            Ok(cursor) => {
-                known.was_in_vain = cursor.step == step_before;
-                known.copied = changed.map(|changed| (cursor.step, changed));
-                let rest = rest(cursor.obstacle.as_ref());
-                known.cursor = Some(cursor).filter(|_| rest.is_none());
+        match self.commit(here.route.topic.group, step).await? {
+            Ok(reached) => {
+                known.was_in_vain = reached.step == cursor.step;
+                let rest = rest(reached.obstacle.as_ref());
+                known.cursor = Some(reached);
                 Ok(rest)
             }
             // The catalog has changed, or the cursor has: both are looked at again.

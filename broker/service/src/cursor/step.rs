@@ -13,7 +13,6 @@ use millrace_model::subscription::{DestinationRef, OnFailure};
 use millrace_model::{Event, Name, Proposal, Revision, SubscriptionConfig, limit};
 
 use super::StepMemory;
-use super::memory::Changes;
 use crate::replan::{delay_until, failed, readable, replanned, stays};
 use crate::{Denied, Service, across};
 
@@ -35,10 +34,6 @@ pub(super) struct Tried {
     sequence: u64,
     times: u32,
 }
-
-/// What a version that is tried has changed in its copy of the state, and the step of the cursor
-/// with which it goes on.
-pub(super) type Copied = (u64, Changes);
 
 /// An event that was planned.
 struct Planned {
@@ -79,23 +74,18 @@ impl Tried {
 
 impl Service {
     /// Makes the command that takes a subscription over these events, which are the next ones. It
-    /// ends before an event that the plugin gets again, and when it is large enough. Gives also
-    /// what a version that is tried has changed, unless it saw events that are not of the step.
+    /// ends before an event that the plugin gets again, and when it is large enough.
     pub(super) async fn plan_step(
         &self,
-        here: Here<'_>,
+        (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
         events: &[(KeptEvent, Bytes)],
-        (tried, copied): (&mut Tried, Option<Copied>),
-    ) -> Result<(Proposal<Advance>, Option<Changes>), Denied> {
+        tried: &mut Tried,
+    ) -> Result<Proposal<Advance>, Denied> {
         let config = &here.subscription.settings.config;
-        let names = (&**here.route, &**here.subscription);
-        let memory = self.memory(here.topology, names, Some(here.cursor));
-        let memory = memory.await?;
-        let copied = copied.filter(|(step, _)| *step == here.cursor.step);
-        if let (Some(memory), Some((_, changed))) = (&memory, copied) {
-            memory.go_on(changed);
-        }
-        let mut is_whole = true;
+        let copy = || memory.and_then(|memory| memory.copy_changes());
+        // The group may apply only a part of the step, so a copy of the state needs a savepoint
+        // before each event.
+        let has_copy = copy().is_some();
         let heeds_time = heeds_time(config);
         let at = |event: &(KeptEvent, Bytes)| event.0.accepted_at;
         let mut step = Step {
@@ -106,19 +96,25 @@ impl Service {
             since: here.route.since,
             obstacle: None,
         };
-        for together in events.chunk_by(|one, next| !heeds_time || at(one) == at(next)) {
-            let memory = memory.as_ref();
+        let go_together = |one: &_, next: &_| !has_copy && (!heeds_time || at(one) == at(next));
+        for together in events.chunk_by(go_together) {
+            let first = together[0].0.sequence;
+            if let Some(mut copy) = copy() {
+                copy.save(first);
+            }
             let planned = self.plan_together((here, memory), together, &mut step.since);
             let planned = planned.await?;
+            if let Some(mut copy) = copy().filter(|_| planned.iter().any(|it| it.is_last)) {
+                // A failed event leaves nothing in either state.
+                copy.roll_back(first);
+            }
             let mut planned = planned.into_iter();
-            is_whole = planned.all(|planned| step.add(here, planned, tried));
+            let is_whole = planned.all(|planned| step.add(here, planned, tried));
             if !is_whole || step.bytes >= limit::REQUEST_BYTES_MAX {
                 break;
             }
         }
-        let memory = memory.filter(|_| is_whole);
-        let changed = memory.and_then(|memory| memory.changed_beside());
-        Ok((step.finish(here), changed))
+        Ok(step.finish(here))
     }
 
     /// Plans events that were accepted at the same time, or whose time does not matter.

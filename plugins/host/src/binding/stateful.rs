@@ -13,7 +13,7 @@ use millrace_model::time::Timestamp;
 
 use super::{Binding, NotReady, Verdict, kept};
 use crate::configured::Configured;
-use crate::failure::Failure;
+use crate::failure::{CallError, Failure};
 use crate::instance::{Decision, writes_bytes};
 use crate::room::Room;
 
@@ -154,12 +154,20 @@ impl Binding {
         }
         let mut instance = self.fresh().await?;
         instance.lend(Some(Arc::clone(memory)));
+        let mut most = STATE_GET_KEYS_MAX;
         while migrated.keys < old.len() && writes_bytes(&migrated.writes) < MIGRATED_BYTES_MAX {
-            let part = first_part(&old[migrated.keys..]);
+            let part = first_part(&old[migrated.keys..], most);
             memory.begin(at);
             let said = instance.migrate(part, at).await;
             let holds = matches!(said, Ok(Ok(())));
             migrated.writes.extend(memory.end(holds));
+            if part.len() > 1 && matches!(said, Err(CallError::Failed(_))) {
+                // The limits of a call may be too tight for these keys together.
+                most = part.len() / 2;
+                instance = self.fresh().await?;
+                instance.lend(Some(Arc::clone(memory)));
+                continue;
+            }
             said?.map_err(NotReady::Failed)?;
             migrated.keys += part.len();
         }
@@ -174,14 +182,14 @@ impl Verdict {
     }
 }
 
-/// As many entries as a plugin gets at once, but at least one.
-fn first_part(old: &[Entry]) -> &[Entry] {
+/// As many entries as a plugin gets at once: from one to `most`.
+fn first_part(old: &[Entry], most: usize) -> &[Entry] {
     let mut bytes = 0;
     let fits = |(key, value): &&Entry| {
         bytes += key.len() + value.bytes.len();
         bytes <= STATE_MIGRATED_BYTES_MAX
     };
-    let count = old.iter().take(STATE_GET_KEYS_MAX).take_while(fits).count();
+    let count = old.iter().take(most).take_while(fits).count();
     &old[..count.max(1)]
 }
 

@@ -13,11 +13,11 @@ use serde_json::json;
 
 use crate::support::{World, events, fixture};
 
-async fn moody(on_failure: &str) -> World {
+pub(crate) async fn moody(on_failure: &str) -> World {
     moody_with(on_failure, World::new()).await
 }
 
-async fn moody_with(on_failure: &str, mut world: World) -> World {
+pub(crate) async fn moody_with(on_failure: &str, mut world: World) -> World {
     world.push("moody", fixture("moody")).await;
     world.queues(&["q", "other"]);
     let config = json!({

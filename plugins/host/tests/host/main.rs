@@ -3,6 +3,7 @@
 
 mod admission;
 mod backtesting;
+mod batches;
 mod compiling;
 mod guests;
 mod hostile;

@@ -1,12 +1,13 @@
 //! Plugins that remember: each event sees what those before it have left.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use millrace_model::cursor::Obstacle;
-use millrace_model::memory::{Memory, Moved};
+use millrace_model::memory::{Memory, Moved, Scanned};
 use millrace_model::router::{MigrateRequest, Migrated, Plan, PlanRequest, Rejection, Scope};
-use millrace_model::state::{Entry, Refusal, Value, Write};
+use millrace_model::state::{Refusal, Value, Write};
 use millrace_model::{BoxFuture, Event, Router, Timestamp};
 use serde_json::json;
 
@@ -21,6 +22,8 @@ struct Noted {
     now: BTreeMap<String, Value>,
     /// What stood under the keys that the present event has changed.
     before: BTreeMap<String, Option<Value>>,
+    /// Pages of expired values that scans have still to skip.
+    expired_pages: usize,
 }
 
 impl Memory for Notes {
@@ -30,7 +33,7 @@ impl Memory for Notes {
 
     fn end(&self, holds: bool) -> Vec<Write> {
         let mut notes = self.0.lock().unwrap();
-        let Noted { now, before } = &mut *notes;
+        let Noted { now, before, .. } = &mut *notes;
         let mut writes = Vec::new();
         for (key, value) in std::mem::take(before) {
             if holds {
@@ -51,13 +54,14 @@ impl Memory for Notes {
         Box::pin(async { Ok(found) })
     }
 
-    fn scan(
-        &self,
-        _: String,
-        _: Option<String>,
-        _: u32,
-    ) -> BoxFuture<'_, Result<Vec<Entry>, Moved>> {
-        Box::pin(async { Err(Moved) })
+    fn scan(&self, _: String, _: Option<String>, _: u32) -> BoxFuture<'_, Result<Scanned, Moved>> {
+        let mut notes = self.0.lock().unwrap();
+        let scanned = match notes.expired_pages {
+            0 => Scanned::Entries(Vec::new()),
+            _ => Scanned::Skipped("t".to_owned()),
+        };
+        notes.expired_pages = notes.expired_pages.saturating_sub(1);
+        Box::pin(async { Ok(scanned) })
     }
 
     fn write(
@@ -225,4 +229,43 @@ async fn a_version_that_cannot_migrate_a_state_says_why() {
         assert_eq!(why.code, code, "{why:?}");
         assert_eq!(why.plugin.as_deref(), Some("next@1"));
     }
+}
+
+#[tokio::test]
+async fn keys_that_are_too_expensive_together_are_migrated_in_smaller_calls() {
+    let old = vec![("many".to_owned(), String::new()); 4];
+    let migrated = migrate(fixture("recall"), json!({}), old).await.unwrap();
+    assert_eq!(migrated.keys, 4);
+    let last = migrated.writes.last().unwrap().value.as_ref().unwrap();
+    assert_eq!(last.bytes, "4", "failed calls leave nothing");
+}
+
+/// The plan of an event whose scan meets so many pages of expired values.
+async fn plan_scan(world: &World, expired_pages: usize) -> Plan {
+    let notes = Notes::default();
+    notes.0.lock().unwrap().expired_pages = expired_pages;
+    let mut request = request(world, events(&["scan"]));
+    request.memory = Some(Arc::new(notes));
+    world.host.plan(request).await.unwrap().remove(0)
+}
+
+#[tokio::test]
+async fn a_scan_over_expired_values_yields_its_thread_and_has_a_limit() {
+    let world = world(fixture("recall"), json!({})).await;
+    // Loads the component, so that nothing else yields later.
+    plan_scan(&world, 0).await;
+    let turns = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&turns);
+    let other_task = tokio::spawn(async move {
+        loop {
+            counted.fetch_add(1, Ordering::Relaxed);
+            tokio::task::yield_now().await;
+        }
+    });
+    let plan = plan_scan(&world, 1_000).await;
+    other_task.abort();
+    assert_eq!(left(&plan), Some(("seen", "1")));
+    assert!(turns.load(Ordering::Relaxed) >= 500, "{turns:?}");
+    let endless = plan_scan(&world, usize::MAX).await;
+    assert_eq!(endless.parked[0].code, "plugin_timeout");
 }
