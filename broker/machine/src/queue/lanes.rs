@@ -15,6 +15,7 @@
 mod after;
 mod audit;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::{Fault, Feature, Lane, QueueKind, Tables, limit, row};
@@ -39,6 +40,9 @@ const PICKS_BY_TURN: u64 = 16;
 pub(super) struct Lanes {
     locks: BTreeMap<Lane, Lock>,
     held: u64,
+    /// No open lane has an earlier turn. Only a hint, which keeps scans off the tombstones of
+    /// turns: [`Turns::first`] stays behind once a lane has closed out of turn.
+    turns_from: Cell<u64>,
 }
 
 /// The held entries of one lane.
@@ -309,12 +313,16 @@ impl Queue {
     /// The lane whose turn it is.
     fn next_lane(&self, tables: &dyn Tables) -> Result<Option<(Lane, Open)>, Fault> {
         let Turns { first, next, .. } = self.row.turns;
+        let first = first.max(self.lanes.turns_from.get());
         let from = keys::sequenced(keys::TURN, self.id.0, first);
         let until = keys::sequenced(keys::TURN, self.id.0, next);
         let rows = tables.scan(&from, &until, 1)?;
-        let Some((_, value)) = rows.first() else {
+        let Some((key, value)) = rows.first() else {
+            self.lanes.turns_from.set(next);
             return Ok(None);
         };
+        let turn = keys::sequence(key).ok_or_else(|| damaged("a turn"))?;
+        self.lanes.turns_from.set(turn);
         let lane = value[..].try_into().map_err(|_| damaged("a turn"))?;
         let lane = Lane(u64::from_be_bytes(lane));
         let open = self.opened(tables, lane)?;
