@@ -1,0 +1,102 @@
+//! [`Fixture`]: the files that a release has written, and brokers that open them.
+//!
+//! Every broker here starts at a fixed time of day, so that leases, keys and retention periods are
+//! as old at each run of the tests.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use millrace_tests::{Broker, Session, faketime, millrace};
+use serde_json::Value;
+use tempfile::TempDir;
+
+/// Holds `data`, `backup` and `components`.
+pub(super) const ARCHIVE: &str = "fixtures.tar.xz";
+
+/// When `populate.txt` runs.
+pub(super) const POPULATED: &str = "@2016-01-01 00:00:00";
+/// When the fixtures are opened.
+pub(super) const OPENED: &str = "@2016-01-01 01:00:00";
+/// When `later.txt` runs.
+pub(super) const LATER: &str = "@2016-01-01 03:00:00";
+
+/// A temporary folder with the contents of [`ARCHIVE`].
+pub(super) struct Fixture {
+    folder: TempDir,
+}
+
+impl Fixture {
+    pub(super) fn empty() -> Self {
+        let folder = TempDir::new().unwrap();
+        fs::write(folder.path().join("tokens"), Session::OPERATOR_TOKEN).unwrap();
+        Self { folder }
+    }
+
+    pub(super) fn unpack(release: &Path) -> Self {
+        let fixture = Self::empty();
+        let mut tar = Command::new("tar");
+        tar.arg("-xJf").arg(release.join(ARCHIVE));
+        output(tar.current_dir(fixture.path("")));
+        fixture
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// Runs `millrace` in the folder.
+    #[track_caller]
+    pub(super) fn command(&self, args: &[&str]) -> String {
+        output(
+            Command::new(millrace())
+                .args(args)
+                .current_dir(self.path("")),
+        )
+    }
+
+    /// Audits `data`, which includes a replay of its whole log.
+    #[track_caller]
+    pub(super) fn check(&self) -> Value {
+        serde_json::from_str(&self.command(&["check", "--output", "json", "data"])).unwrap()
+    }
+
+    /// Replaces `data` with a directory that is restored from `backup`.
+    pub(super) fn restore(&self) {
+        fs::rename(self.path("data"), self.path("former")).unwrap();
+        self.command(&["backup", "verify", "backup"]);
+        self.command(&["restore", "backup", "--data", "data"]);
+        // A backup leaves it out, and operators keep a copy.
+        let secrets = |data| self.path(data).join("shared-secrets");
+        fs::copy(secrets("former"), secrets("data")).unwrap();
+    }
+
+    /// Starts a broker on `data` at the time `clock`, with more flags.
+    pub(super) fn open(&self, clock: &str, flags: &[&str]) -> (Broker, Session) {
+        let free = "127.0.0.1:0";
+        let mut broker =
+            Broker::idle(&[&["--listen", free, "--peer-listen", free], flags].concat());
+        broker.keep_data_in(self.path("data"));
+        let tokens = self.path("tokens");
+        broker.set("MILLRACE_OPERATOR_TOKENS", tokens.to_str().unwrap());
+        broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
+        let clock = faketime::environment(clock);
+        for (variable, value) in &clock {
+            broker.set(variable, value);
+        }
+        broker.restart();
+        let mut session = Session::new(broker.url(), &self.path("components"));
+        session.clock = clock;
+        (broker, session)
+    }
+}
+
+/// The standard output of a command that must succeed.
+#[track_caller]
+pub(super) fn output(command: &mut Command) -> String {
+    let output = command.output().expect("the program is installed");
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    let (out, errors) = (text(&output.stdout), text(&output.stderr));
+    assert!(output.status.success(), "{command:?}: {out}{errors}");
+    out
+}

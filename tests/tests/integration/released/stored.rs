@@ -1,0 +1,109 @@
+//! The data directory and the backup of each release open whole, and everything in them works.
+
+use std::path::Path;
+
+use millrace_tests::{Broker, Session, differences};
+use serde_json::{Value, json};
+
+use super::fixture::{Fixture, LATER, OPENED};
+use super::{read, releases};
+
+#[test]
+fn the_log_of_a_release_replays_to_the_same_rows() {
+    for release in releases() {
+        let audit = Fixture::unpack(&release).check();
+        let found = differences(&manifest(&release)["audit"], &audit);
+        assert!(found.is_empty(), "{release:?}: {found:#?}");
+    }
+}
+
+#[test]
+fn the_data_of_a_killed_release_works_at_its_own_format() {
+    for release in releases() {
+        verify(&release, &Fixture::unpack(&release), Format::Held);
+    }
+}
+
+#[test]
+fn the_data_of_a_killed_release_works_at_the_newest_format() {
+    for release in releases() {
+        verify(&release, &Fixture::unpack(&release), Format::Raised);
+    }
+}
+
+#[test]
+fn the_backup_of_a_release_works_at_its_own_format() {
+    for release in releases() {
+        verify(&release, &restored(&release), Format::Held);
+    }
+}
+
+#[test]
+fn the_backup_of_a_release_works_at_the_newest_format() {
+    for release in releases() {
+        verify(&release, &restored(&release), Format::Raised);
+    }
+}
+
+#[test]
+fn a_changed_value_is_a_difference_and_an_added_field_is_not() {
+    let expected = json!({"items": [{"id": "a", "count": 1, "receipt": "?"}]});
+    let compare = |item: Value| differences(&expected, &json!({ "items": item }));
+    assert!(compare(json!([{"id": "a", "count": 1, "receipt": 7, "new": true}])).is_empty());
+    assert_eq!(
+        compare(json!([{"id": "b", "count": "1"}])).len(),
+        3,
+        "a value, a type and a missing field"
+    );
+    assert_eq!(compare(json!([])), ["/items has 0 items, not 1"]);
+}
+
+#[derive(Clone, Copy)]
+enum Format {
+    Held,
+    Raised,
+}
+
+fn manifest(release: &Path) -> Value {
+    serde_json::from_str(&read(release, "manifest.json")).unwrap()
+}
+
+fn restored(release: &Path) -> Fixture {
+    let fixture = Fixture::unpack(release);
+    fixture.restore();
+    fixture
+}
+
+/// Runs the scripts that the release has recorded, and audits what they leave.
+fn verify(release: &Path, fixture: &Fixture, format: Format) {
+    let released = manifest(release)["format_version"].to_string();
+    let flags: &[&str] = match format {
+        Format::Held => &["--format-version-max", &released],
+        Format::Raised => &[],
+    };
+    let (mut broker, mut session) = fixture.open(OPENED, flags);
+    // A node that is alone runs at the newest format that it may use.
+    let status = cluster_status(&broker);
+    assert_eq!(
+        status["format_version"],
+        status["nodes"][0]["format_version_max"]
+    );
+    if let Format::Held = format {
+        assert_eq!(status["format_version"].to_string(), released);
+    }
+    for script in ["stored.txt", "access.txt", "used.txt"] {
+        session.run(&read(release, script));
+    }
+    broker.kill();
+    let (mut broker, mut session) = fixture.open(LATER, flags);
+    session.run(&read(release, "later.txt"));
+    assert!(broker.stop().success(), "{}", broker.log());
+    fixture.check();
+}
+
+pub(super) fn cluster_status(broker: &Broker) -> Value {
+    let authorization = format!("Bearer {}", Session::OPERATOR_TOKEN);
+    let headers = [("authorization", authorization.as_str())];
+    let response = broker.client().call("GET", "/v1/cluster", &headers, None);
+    response.unwrap().with(200).json()
+}
