@@ -27,6 +27,7 @@ mod moves;
 mod partition;
 mod power;
 mod promise;
+mod released;
 mod repair;
 mod rolling;
 mod schedules;

@@ -1,0 +1,251 @@
+//! Three nodes of the last release, upgraded under load to the broker under test.
+//!
+//! `tests/run --long upgrade` builds that release and runs these tests.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use millrace_tests::{Client, Cluster, Session, Setting, millrace, repository};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::trial::Trial;
+use crate::{alone, seed};
+
+/// The folder of the release's fixtures, and the format that it writes.
+const RELEASE: &str = "tests/release/0.1.0";
+const RELEASED_FORMAT: u64 = 1;
+
+/// With the catalog: the scripts need three data groups.
+const GROUPS: u64 = 4;
+
+/// Deliveries of the load between two steps.
+const DELIVERIES: u64 = 200;
+
+/// Fills the log. A group that was quiet needs some 200 MiB from the others to drop its entries.
+static BULK: [u8; 900 * 1024] = [b'x'; 900 * 1024];
+const BULK_EVENTS: u64 = 270;
+
+/// Longer than all members must have supported a format before the cluster is raised to it.
+const GATE_DELAY: Duration = Duration::from_secs(5);
+
+#[test]
+#[ignore = "needs the binary of the release"]
+fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
+    let _alone = alone();
+    let mut upgrade = Upgrade::begin("upgrade from the release");
+    upgrade.restart(1, Version::New);
+    // The old leader gets every kind of command from a new node, and then the other way round.
+    upgrade.lead(2);
+    upgrade.run_script(1, "populate.txt");
+    upgrade.restart(2, Version::New);
+    upgrade.lead(1);
+    upgrade.run_script(3, "used.txt");
+    upgrade.lead(3);
+    upgrade.assert_gate_closed();
+
+    upgrade.restart(3, Version::New);
+    let newest = upgrade.status(3)["nodes"][2]["format_version_max"].clone();
+    assert!(newest.as_u64() > Some(RELEASED_FORMAT), "{newest}");
+    upgrade.trial.cluster.wait("the gate to open", |_| {
+        let is_raised = |node| upgrade.status(node)["format_version"] == newest;
+        (1..=3).all(is_raised).then_some(())
+    });
+    upgrade.trial.goes_on(DELIVERIES);
+    upgrade.assert_release_refused(2);
+    upgrade.trial.end();
+}
+
+#[test]
+#[ignore = "needs the binary of the release"]
+fn a_cluster_that_is_held_at_the_format_of_the_release_can_go_back() {
+    let _alone = alone();
+    let mut upgrade = Upgrade::begin("upgrade and back to the release");
+    upgrade.restart(1, Version::Held);
+    upgrade.restart(2, Version::Held);
+    // The old node applies every kind of command that a new leader proposes.
+    upgrade.lead(1);
+    upgrade.run_script(2, "populate.txt");
+    upgrade.send_snapshot_to(3);
+    upgrade.restart(3, Version::Held);
+    upgrade.assert_gate_closed();
+
+    // The release serves what the new nodes have written.
+    for node in 1..=3 {
+        upgrade.restart(node, Version::Released);
+    }
+    upgrade.run_script(3, "used.txt");
+    upgrade.trial.end();
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Version {
+    Released,
+    /// The broker under test, held at the format of the release.
+    Held,
+    New,
+}
+
+struct Upgrade {
+    trial: Trial,
+    session: Session,
+    _files: TempDir,
+}
+
+impl Upgrade {
+    /// Starts three nodes of the release, and the load.
+    fn begin(name: &'static str) -> Self {
+        let files = TempDir::new().unwrap();
+        let archive = repository().join(RELEASE).join("fixtures.tar.xz");
+        let mut tar = Command::new("tar");
+        tar.arg("-xJf").arg(archive).current_dir(files.path());
+        assert!(
+            tar.args(["components", "data/shared-secrets"])
+                .status()
+                .unwrap()
+                .success()
+        );
+        let secrets = files.path().join("data/shared-secrets");
+        let variables = [
+            ("MILLRACE_GROUPS", (GROUPS - 1).to_string()),
+            ("MILLRACE_PUSH_ALLOW", "127.0.0.1/32".to_owned()),
+            ("MILLRACE_SHARED_SECRETS", secrets.display().to_string()),
+        ];
+        let variables = variables.map(|(name, value)| (name.to_owned(), value));
+        let setting = Setting {
+            binary: Some(released_binary()),
+            environment: (1..=3).map(|node| (node, variables.to_vec())).collect(),
+            ..Setting::default()
+        };
+        let cluster = Cluster::start_on(3, setting);
+        let session = Session::new(&cluster.url(1), &files.path().join("components"));
+        let trial = Trial::begin(name, cluster, seed());
+        trial.goes_on(DELIVERIES);
+        Self {
+            trial,
+            session,
+            _files: files,
+        }
+    }
+
+    fn restart(&mut self, node: u64, version: Version) {
+        let broker = self.trial.cluster.node(node);
+        assert!(broker.stop().success(), "{}", broker.log());
+        broker.use_binary(match version {
+            Version::Released => released_binary(),
+            Version::Held | Version::New => millrace(),
+        });
+        if let Version::Held = version {
+            broker.set("MILLRACE_FORMAT_VERSION_MAX", &RELEASED_FORMAT.to_string());
+        }
+        broker.restart();
+        let served = self.trial.heals();
+        println!("node {node} is {version:?}; all serve after {served:.2?}");
+        self.trial.goes_on(DELIVERIES);
+    }
+
+    /// Makes a node the leader of all groups, and lets it carry the load for a while.
+    fn lead(&self, node: u64) {
+        self.trial.cluster.wait("one node to lead", |cluster| {
+            let _ = cluster.command(node, &["transfer", &node.to_string()]);
+            let leads = |group| cluster.leader(group) == Some(node);
+            (0..GROUPS).all(leads).then_some(())
+        });
+        self.trial.goes_on(DELIVERIES);
+    }
+
+    fn run_script(&mut self, node: u64, name: &str) {
+        let path = Path::new("tests/release/scripts").join(name);
+        let script = std::fs::read_to_string(repository().join(path)).unwrap();
+        self.session.url = self.trial.cluster.url(node);
+        self.session.run(&script);
+    }
+
+    /// Lets a node miss so much that it needs a snapshot of every group, and then lead from it.
+    fn send_snapshot_to(&mut self, node: u64) {
+        self.trial.cluster.node(node).kill();
+        let others = self.trial.others(&[node]);
+        self.lead(others[0]);
+        let client = Client::new(&self.trial.cluster.url(others[0]));
+        for group in 1..GROUPS {
+            let (queue, config) = (
+                format!("bulk-{group}"),
+                json!({"max_entries": 1, "overflow": "drop_oldest"}),
+            );
+            client
+                .put(&format!("/v1/queues/{queue}"), &config)
+                .expect(201);
+            let request = json!({"queue": queue, "group": group});
+            self.trial.cluster.wait("a move", |_| {
+                (client.post("/v1/cluster/move", &request).status == 200).then_some(())
+            });
+        }
+        for event in 0..BULK_EVENTS {
+            let path = format!("/v1/queues/bulk-{}/messages", 1 + event % (GROUPS - 1));
+            self.trial.cluster.wait("a bulk event", |_| {
+                let response = client.send("POST", &path, &[("content-type", "text/plain")], &BULK);
+                (response.status == 200).then_some(())
+            });
+        }
+        for other in others {
+            self.wait_for_snapshots(other, "built");
+        }
+        self.trial.cluster.node(node).restart();
+        self.wait_for_snapshots(node, "installed");
+        self.lead(node);
+    }
+
+    /// Waits until a node has `built` or `installed` a snapshot of each group.
+    fn wait_for_snapshots(&self, node: u64, verb: &str) {
+        let client = Client::new(&self.trial.cluster.url(node));
+        let family = format!("millrace_group_snapshots_{verb}_total{{");
+        self.trial
+            .cluster
+            .wait(&format!("snapshots {verb} on node {node}"), |_| {
+                let metrics = client.get("/metrics").with(200).text();
+                let counted = metrics
+                    .lines()
+                    .filter(|it| it.starts_with(&family) && !it.ends_with(" 0"));
+                (counted.count() as u64 == GROUPS).then_some(())
+            });
+    }
+
+    fn status(&self, node: u64) -> Value {
+        let client = Client::new(&self.trial.cluster.url(node));
+        client.get("/v1/cluster").with(200).json()
+    }
+
+    fn assert_gate_closed(&self) {
+        std::thread::sleep(GATE_DELAY);
+        for node in 1..=3 {
+            assert_eq!(
+                self.status(node)["format_version"],
+                json!(RELEASED_FORMAT),
+                "node {node}"
+            );
+        }
+    }
+
+    /// The release does not start on a raised data directory, and the new broker still does.
+    fn assert_release_refused(&mut self, node: u64) {
+        let broker = self.trial.cluster.node(node);
+        assert!(broker.stop().success(), "{}", broker.log());
+        broker.use_binary(released_binary());
+        assert!(!broker.try_restart().expect_err("refused").success());
+        assert!(
+            broker.log().contains("start the newer broker"),
+            "{}",
+            broker.log()
+        );
+        broker.use_binary(millrace());
+        broker.restart();
+        self.trial.heals();
+    }
+}
+
+fn released_binary() -> PathBuf {
+    let path = std::env::var_os("RELEASED_BIN");
+    path.expect("RELEASED_BIN is what tests/release/binary prints")
+        .into()
+}
