@@ -117,6 +117,10 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
+    pub(crate) fn new(topic: String, name: String) -> Self {
+        Self { topic, name }
+    }
+
     /// The endpoint `thing` below the subscription, as in `parked`.
     pub(crate) fn endpoint(&self, thing: &str) -> Endpoint {
         Endpoint::of([

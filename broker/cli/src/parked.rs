@@ -12,7 +12,7 @@ use crate::edit::Fields;
 use crate::output::{self, Output};
 
 /// Which parked events are meant.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 struct Reasons {
     /// Only events that were parked for a reason with this code
     #[arg(long, value_name = "CODE")]
@@ -105,6 +105,71 @@ struct DiscardArgs {
     all: bool,
     #[command(flatten)]
     reasons: Reasons,
+}
+
+/// The commands of the first release, below `plugin`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum DeprecatedVerb {
+    /// Deprecated: use `millrace parked list TOPIC/SUBSCRIPTION`
+    #[command(hide = true)]
+    Parked {
+        /// Name of the topic
+        topic: String,
+        /// Name of the subscription
+        subscription: String,
+        /// Maximum number of events
+        #[arg(long, value_name = "N")]
+        limit: Option<u32>,
+        /// Only events after this sequence
+        #[arg(long, value_name = "SEQUENCE")]
+        after: Option<String>,
+    },
+    /// Deprecated: use `millrace parked redrive TOPIC/SUBSCRIPTION`
+    #[command(hide = true)]
+    Redrive {
+        /// Name of the topic
+        topic: String,
+        /// Name of the subscription
+        subscription: String,
+        /// Maximum number of events
+        #[arg(long, value_name = "N", default_value_t = 1_000)]
+        max: u64,
+    },
+}
+
+impl DeprecatedVerb {
+    pub(crate) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
+        match self {
+            Self::Parked {
+                topic,
+                subscription,
+                limit,
+                after,
+            } => {
+                let list = ListArgs {
+                    on: Subscription::new(topic, subscription),
+                    limit,
+                    after,
+                    reasons: Reasons::default(),
+                };
+                list.run(client, out).await
+            }
+            Self::Redrive {
+                topic,
+                subscription,
+                max,
+            } => {
+                let redrive = RedriveArgs {
+                    on: Subscription::new(topic, subscription),
+                    sequences: Vec::new(),
+                    max: Some(max),
+                    after: None,
+                    reasons: Reasons::default(),
+                };
+                redrive.run(client, out).await
+            }
+        }
+    }
 }
 
 const COLUMNS: [&str; 6] = [

@@ -26,6 +26,7 @@ use crate::ClientArgs;
 use crate::choice::{PluginVersion, Subscription};
 use crate::client::Endpoint;
 use crate::edit::ListArgs;
+use crate::parked::DeprecatedVerb;
 use crate::publish::{self, PublishArgs};
 
 #[derive(Debug, Args)]
@@ -102,6 +103,8 @@ enum PluginVerb {
     Logs(logs::LogsArgs),
     /// Publish an event, and show what each subscription and its plugin did with it
     Explain(PublishArgs),
+    #[command(flatten)]
+    Deprecated(DeprecatedVerb),
 }
 
 /// Runs a `plugin` command.
@@ -149,6 +152,7 @@ async fn run_remote(client: &ClientArgs, verb: PluginVerb) -> Result<()> {
         PluginVerb::History(args) => args.run(client, out).await,
         PluginVerb::Logs(args) => args.run(client, out).await,
         PluginVerb::State(verb) => verb.run(client, out).await,
+        PluginVerb::Deprecated(verb) => verb.run(client, out).await,
         other => unreachable!("{other:?} does not get here"),
     }
 }
