@@ -9,6 +9,7 @@ mod adopt;
 mod conclude;
 mod cursor;
 mod deed;
+mod import;
 mod moving;
 mod paired;
 mod parked;
@@ -39,6 +40,7 @@ pub use across::{Carried, CarriedTo, Deliver, Delivered, Elsewhere};
 pub use adopt::{Adopt, Change};
 pub use conclude::{Conclude, Concluded};
 pub use cursor::{Advance, Migrate, Replay, SetState};
+pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
 pub use moving::{Kept, Leaving, Moved, Part, TakeOver};
 pub use paired::Paired;
 pub use parked::{Discard, RedriveParked, Replanned};
@@ -108,6 +110,8 @@ pub enum Command {
     Redo(Redo),
     /// Leases entries behind a sequence.
     ReceiveAfter(ReceiveAfter),
+    /// Stores copies of another broker's messages or parked events.
+    Import(Import),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

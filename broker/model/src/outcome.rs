@@ -185,6 +185,8 @@ pub enum Outcome {
     Cursor(Cursor),
     /// A redo as it stands now.
     Redo(Box<RedoTask>),
+    /// How far an import is.
+    Imported(Imported),
 }
 
 /// What came of one step of a rewind.
@@ -328,4 +330,17 @@ pub struct ParkedRedriven {
     pub redriven: u64,
     /// How many stay in it.
     pub parked: u64,
+}
+
+/// The outcome of an [`crate::Command::Import`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Imported {
+    /// The last sequence that was taken from the origin, now or earlier; 0 if none.
+    pub position: u64,
+    /// Items that this command stored.
+    pub stored: u32,
+    /// Items up to `position` that were refused, now or earlier.
+    pub refused: u32,
+    /// Whether the item after `position` did not fit.
+    pub is_full: bool,
 }

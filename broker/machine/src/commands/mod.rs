@@ -10,6 +10,7 @@ mod cursor;
 mod discard;
 mod give_way;
 mod hand_over;
+mod import;
 mod migrate;
 mod moves;
 mod publish;
@@ -53,6 +54,7 @@ impl Machine<dyn Tables> {
             Command::StopRedrive(stop) => self.stop_redrive(stop),
             Command::RedriveParked(redrive) => return self.redrive_parked(&redrive, places),
             Command::Discard(discard) => return self.discard(discard),
+            Command::Import(import) => return self.import(&import, places),
             Command::Tick => return self.tick(),
             Command::Deliver(deliver) => return self.take_in(deliver, places),
             Command::Delivered(delivered) => return self.delivered(&delivered),

@@ -133,6 +133,7 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
             format!("redriven {}, parked {}", redriven.redriven, redriven.parked)
         }
         Outcome::Cursor(cursor) => cursors::shown(cursor),
+        Outcome::Imported(imported) => format!("{imported:?}"),
         Outcome::Redo(task) => redos::shown(task),
         Outcome::Ticked { work } => format!("did {work}"),
         Outcome::Carried(upto) => format!("carried up to {upto}"),

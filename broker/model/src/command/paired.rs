@@ -1,12 +1,12 @@
 //! Commands with the outcomes that belong to them.
 
 use super::{
-    Advance, Command, Conclude, Deliver, Delivered, Discard, Migrate, Publish, Purge, Receive,
-    ReceiveAfter, Redo, Redrive, RedriveParked, Replay, Rewind, Send, SetState, Settle, StartRedo,
-    StartRedrive, StopRedo, StopRedrive, TakeOver,
+    Advance, Command, Conclude, Deliver, Delivered, Discard, Import, Migrate, Publish, Purge,
+    Receive, ReceiveAfter, Redo, Redrive, RedriveParked, Replay, Rewind, Send, SetState, Settle,
+    StartRedo, StartRedrive, StopRedo, StopRedrive, TakeOver,
 };
 use crate::cursor::Cursor;
-use crate::outcome::{Accepted, Lease, Outcome, ParkedRedriven, Rewound, Settled, Taken};
+use crate::outcome::{Accepted, Imported, Lease, Outcome, ParkedRedriven, Rewound, Settled, Taken};
 use crate::redo::RedoTask;
 use crate::redrive::RedriveTask;
 use crate::refusal::Refusal;
@@ -54,6 +54,7 @@ paired! {
     StartRedrive => RedriveTask(RedriveTask),
     StopRedrive => RedriveTask(RedriveTask),
     RedriveParked => ParkedRedriven(ParkedRedriven),
+    Import => Imported(Imported),
     Discard => Purged(u64),
     Deliver => Carried(u64),
     Delivered => Carried(u64),

@@ -80,6 +80,7 @@ impl Naive {
             Command::StartRedrive(start) => self.start_redrive(start),
             Command::StopRedrive(stop) => self.stop_redrive(*stop),
             Command::TakeOver(_)
+            | Command::Import(_)
             | Command::Advance(_)
             | Command::Replay(_)
             | Command::SetState(_)
