@@ -1,7 +1,7 @@
 //! Which broker a command asks, and as whom: by its flags, else by the environment, else by a
 //! profile.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
@@ -194,10 +194,15 @@ impl ClientArgs {
         let Some(file) = self.token_file.clone().or(named) else {
             return Ok(None);
         };
-        let text = std::fs::read_to_string(&file);
-        let text = text.with_context(|| format!("--token-file {}", file.display()))?;
-        let lines = text.lines().map(str::trim);
-        let mut tokens = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-        Ok(tokens.next().map(str::to_owned))
+        first_token("--token-file", &file)
     }
+}
+
+/// The first token in the file that `flag` names.
+pub(crate) fn first_token(flag: &str, file: &Path) -> Result<Option<String>> {
+    let text = std::fs::read_to_string(file);
+    let text = text.with_context(|| format!("{flag} {}", file.display()))?;
+    let lines = text.lines().map(str::trim);
+    let mut tokens = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+    Ok(tokens.next().map(str::to_owned))
 }

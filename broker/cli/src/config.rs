@@ -36,7 +36,7 @@ const RESOURCE_POLICIES: [(&str, &str); 2] =
     [("queue_policies", "queues"), ("topic_policies", "topics")];
 
 /// The read-only fields that the broker adds to a configuration.
-const ADDED: [&str; 9] = [
+const ADDED: [&str; 10] = [
     "name",
     "version",
     "created_at",
@@ -44,6 +44,7 @@ const ADDED: [&str; 9] = [
     "counters",
     "group",
     "moving",
+    "fifo",
     "next_at",
     "has_policy",
 ];
@@ -87,7 +88,7 @@ alone. Upload plugins first.")]
 }
 
 /// Configurations by kind and name; subscriptions by topic and name.
-type Things = BTreeMap<String, BTreeMap<String, Value>>;
+pub(crate) type Things = BTreeMap<String, BTreeMap<String, Value>>;
 
 impl ConfigVerb {
     /// Runs the command.
@@ -125,11 +126,22 @@ async fn run(verb: ConfigVerb) -> Result<()> {
 
 /// Everything that the broker has.
 pub(crate) async fn all(client: &mut Client) -> Result<Things> {
+    // Only the default account may list accounts.
+    let mut is_optional =
+        |kind: &'static str, error: &anyhow::Error| kind == "accounts" && is_forbidden(error);
+    Ok(settings(shown(client, &mut is_optional).await?))
+}
+
+/// Everything that the broker has, with the read-only fields. A kind that cannot be listed is empty
+/// if `is_optional` accepts the error.
+pub(crate) async fn shown(
+    client: &mut Client,
+    is_optional: &mut impl FnMut(&'static str, &anyhow::Error) -> bool,
+) -> Result<Things> {
     let mut things = Things::new();
     for (kind, path) in KINDS {
         let own = match list(client, &Endpoint::of(["v1", path])).await {
-            // Only the default account may list accounts.
-            Err(error) if kind == "accounts" && is_forbidden(&error) => BTreeMap::new(),
+            Err(error) if is_optional(kind, &error) => BTreeMap::new(),
             own => own?,
         };
         things.insert(kind.to_owned(), own);
@@ -156,12 +168,17 @@ pub(crate) async fn all(client: &mut Client) -> Result<Things> {
         }
         things.insert(kind.to_owned(), policies);
     }
+    Ok(things)
+}
+
+/// The configurations without the read-only fields.
+pub(crate) fn settings(mut things: Things) -> Things {
     for config in things.values_mut().flat_map(BTreeMap::values_mut) {
         if let Value::Object(fields) = config {
             fields.retain(|field, _| !ADDED.contains(&field.as_str()));
         }
     }
-    Ok(things)
+    things
 }
 
 fn is_forbidden(error: &anyhow::Error) -> bool {
@@ -174,7 +191,10 @@ fn policy_of(things: &str, name: &str) -> Endpoint {
 }
 
 /// The things of a list by name.
-async fn list(client: &mut Client, endpoint: &Endpoint) -> Result<BTreeMap<String, Value>> {
+pub(crate) async fn list(
+    client: &mut Client,
+    endpoint: &Endpoint,
+) -> Result<BTreeMap<String, Value>> {
     let mut things = BTreeMap::new();
     let mut after = None;
     loop {
@@ -220,9 +240,9 @@ fn kinds() -> Vec<&'static str> {
 
 /// A difference between the file and the broker.
 #[derive(Debug, PartialEq)]
-struct Change {
-    kind: String,
-    name: String,
+pub(crate) struct Change {
+    pub(crate) kind: String,
+    pub(crate) name: String,
     verb: Verb,
 }
 
@@ -247,6 +267,10 @@ impl Change {
         }
     }
 
+    fn failed(&self, error: anyhow::Error) -> anyhow::Error {
+        error.context(format!("{} {}", self.word(), self.name))
+    }
+
     /// What is done, in one word.
     fn word(&self) -> &'static str {
         match self.verb {
@@ -259,7 +283,7 @@ impl Change {
 }
 
 /// What there is to do, in the order of [`kinds`]; deletions come last, the other way round.
-fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Change> {
+pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Change> {
     let (mut changes, mut deletions) = (Vec::new(), Vec::new());
     let none = BTreeMap::new();
     for kind in kinds() {
@@ -296,33 +320,41 @@ fn names_all(wanted: &Value, present: &Value) -> bool {
 }
 
 /// Applies the changes. A change that depends on another one is tried again after the others. A
-/// refused change does not stop the rest, and is reported at the end.
-async fn carry_out(client: &mut Client, changes: &[Change]) -> Result<()> {
-    let mut left: Vec<_> = changes.iter().collect();
+/// refused change does not stop the rest: its index and its error are returned.
+pub(crate) async fn attempt(
+    client: &mut Client,
+    changes: &[Change],
+) -> Result<Vec<(usize, anyhow::Error)>> {
+    let mut left: Vec<_> = (0..changes.len()).collect();
     let mut refused = Vec::new();
     while !left.is_empty() {
         let mut later = Vec::new();
-        for change in &left {
+        for &at in &left {
+            let change = &changes[at];
             let Err(error) = carry_out_one(client, change).await else {
                 continue;
             };
             let problem = error.downcast_ref::<Problem>();
             let waits = |code: &str| code.ends_with("_not_found") || code == "in_use";
-            let waits = problem.map(|problem| waits(&problem.code));
-            let error = error.context(format!("{} {}", change.word(), change.name));
-            match waits {
-                Some(true) => later.push((*change, error)),
-                Some(false) => refused.push(error),
+            match problem.map(|problem| waits(&problem.code)) {
+                Some(true) => later.push((at, error)),
+                Some(false) => refused.push((at, error)),
                 // The broker does not answer.
-                None => return Err(error),
+                None => return Err(change.failed(error)),
             }
         }
         if later.len() == left.len() {
-            refused.extend(later.drain(..).map(|(_, error)| error));
+            refused.append(&mut later);
         }
-        left = later.into_iter().map(|(change, _)| change).collect();
+        left = later.into_iter().map(|(at, _)| at).collect();
     }
-    let mut refused = refused.into_iter();
+    Ok(refused)
+}
+
+/// Applies the changes, and reports those that were refused.
+async fn carry_out(client: &mut Client, changes: &[Change]) -> Result<()> {
+    let refused = attempt(client, changes).await?.into_iter();
+    let mut refused = refused.map(|(at, error)| changes[at].failed(error));
     let Some(first) = refused.next() else {
         return Ok(());
     };

@@ -21,6 +21,7 @@ mod event;
 mod explain;
 pub mod failure;
 mod header;
+mod import;
 mod key;
 mod limits;
 mod log_line;
@@ -119,6 +120,8 @@ pub enum Command {
     Cluster(cluster::ClusterArgs),
     /// Say what is wrong with a cluster and its queues, and what to do
     Doctor(doctor::DoctorArgs),
+    /// Copy configuration, plugins and messages from another Millrace
+    Import(import::ImportArgs),
 }
 
 impl Command {
@@ -163,6 +166,7 @@ impl Command {
             Self::Audit(args) => audit::run(args).await,
             Self::Cluster(args) => cluster::run(args).await,
             Self::Doctor(args) => doctor::run(args).await,
+            Self::Import(args) => import::run(args).await,
         }
     }
 }

@@ -26,7 +26,7 @@ const GROUPS: [(&str, &str, &str); 4] = [
     (
         "Tools",
         "top doctor config backup bench",
-        "restore check error console completions",
+        "restore import check error console completions",
     ),
 ];
 

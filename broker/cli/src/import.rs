@@ -1,0 +1,268 @@
+//! `millrace import`: copies a running Millrace of any release into this broker.
+//!
+//! [`source`] only reads, and returns the types of [`item`]. [`target`] only writes. [`plan`]
+//! decides what to create, and [`transfer`] copies one queue or parked list.
+
+mod item;
+mod plan;
+mod report;
+mod request;
+mod source;
+mod target;
+mod transfer;
+
+use std::path::PathBuf;
+
+use anyhow::{Result, bail};
+use clap::Args;
+
+use crate::ClientArgs;
+use crate::client_args::first_token;
+use crate::failure::Usage;
+use crate::output;
+use crate::profile::{Profile, Profiles};
+use item::Inventory;
+use plan::Plan;
+use report::Report;
+use source::Source;
+use target::Target;
+
+const SOURCE: &str = "Source";
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millrace import --from http://127.0.0.1:7450
+  millrace import --from https://old.example:7440 --from-token-file old.token --profile new
+
+Stop the publishers and consumers of the source first. The source is only read. Repeat the
+command after an interruption or a failure: it copies no message twice. It exits with 1 if
+something is left to do.")]
+pub struct ImportArgs {
+    #[command(flatten)]
+    client: ClientArgs,
+    /// URL of the Millrace to copy from
+    #[arg(long, value_name = "URL", help_heading = SOURCE)]
+    from: String,
+    /// Saved profile with the credentials for the source
+    #[arg(long, value_name = "NAME", help_heading = SOURCE)]
+    from_profile: Option<String>,
+    /// File with a token of the source; MILLRACE_FROM_TOKEN may have the token itself
+    #[arg(long, value_name = "FILE", help_heading = SOURCE)]
+    from_token_file: Option<PathBuf>,
+    /// Certificate that the source is trusted by (PEM) [default: those of the system]
+    #[arg(long, value_name = "FILE", help_heading = SOURCE)]
+    from_ca: Option<PathBuf>,
+    /// Client certificate with its key (PEM) for the source, in place of a token
+    #[arg(long, value_name = "FILE", help_heading = SOURCE)]
+    from_cert: Option<PathBuf>,
+    /// Copy only this account of the source [default: all that the token may list]
+    #[arg(long, value_name = "NUMBER", help_heading = SOURCE)]
+    from_account: Option<String>,
+    /// Use resources that the target has with other settings, and leave their settings as they are
+    #[arg(long)]
+    keep_existing: bool,
+}
+
+impl ImportArgs {
+    /// The source with its credentials. Those of the target are never sent to it.
+    fn source(&self) -> Result<Profile> {
+        let mut saved = Profile::default();
+        if let Some(name) = &self.from_profile {
+            let profiles = Profiles::read()?;
+            saved = (profiles.0.get(name).cloned()).ok_or_else(|| profiles.unknown(name))?;
+            if saved.server.trim_end_matches('/') != self.from.trim_end_matches('/') {
+                let own = &saved.server;
+                let why = format!("profile {name} is for {own}: give this URL to --from");
+                return Err(Usage::new(why).into());
+            }
+        }
+        let token = match &self.from_token_file {
+            Some(file) => first_token("--from-token-file", file)?,
+            None => std::env::var("MILLRACE_FROM_TOKEN").ok(),
+        };
+        Ok(Profile {
+            server: self.from.clone(),
+            ca: self.from_ca.clone().or(saved.ca),
+            cert: self.from_cert.clone().or(saved.cert),
+            token: token.or(saved.token.filter(|_| self.from_cert.is_none())),
+            account: self.from_account.clone().or(saved.account),
+        })
+    }
+}
+
+/// One account of the source, and the account of the target that it is copied to.
+struct Account {
+    /// The prefix of its resources in reports; empty for the first account.
+    prefix: String,
+    source: Source,
+    target: Target,
+    inventory: Inventory,
+    plan: Plan,
+}
+
+impl Account {
+    /// Reads both brokers, and changes neither.
+    async fn survey(from: &Profile, to: &Profile, prefix: String) -> Result<Self> {
+        let (mut source, mut target) = (Source::new(from)?, Target::new(to)?);
+        let inventory = source.inventory().await?;
+        let present = target.inventory().await?;
+        let is_same_address = source.authority() == target.authority();
+        if (is_same_address && from.account == to.account) || inventory.is_same_as(&present) {
+            let why = "the source is the target, or one of them was restored from a backup of the \
+                       other: name the new broker with --server or --profile";
+            return Err(Usage::new(why).into());
+        }
+        Ok(Self {
+            plan: Plan::new(&inventory, &present),
+            prefix,
+            source,
+            target,
+            inventory,
+        })
+    }
+
+    /// Whether an earlier import has copied something from this source.
+    async fn was_begun(&mut self) -> bool {
+        for list in &self.inventory.lists {
+            let position = self.target.append(list, &[]).await;
+            if position.is_ok_and(|it| it.position > 0) {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn copy_plugins(&mut self, report: &mut Report) -> Result<()> {
+        for (name, version) in &self.plan.plugins {
+            let resource = format!("plugin {}{name}@{version}", self.prefix);
+            output::tell(&format!("copying {resource}"));
+            let copied = async {
+                let component = self.source.component(name, version).await?;
+                self.target.put_plugin(name, version, component).await
+            };
+            match copied.await {
+                Ok(()) => report.created.push(resource),
+                Err(error) => report.fail(resource, error)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Runs the import.
+pub(crate) async fn run(args: ImportArgs) -> Result<()> {
+    let (from, to) = (args.source()?, args.client.over(args.client.saved()?)?);
+    let mut report = Report::default();
+    let mut accounts = survey(&from, &to, &mut report).await?;
+    check_conflicts(&mut accounts, args.keep_existing, &mut report).await?;
+    let copied = copy(&mut accounts, &mut report).await;
+    if let Err(error) = copied {
+        output::tell("the import is incomplete; the same command continues it");
+        return Err(error);
+    }
+    let failures = report.failed.len();
+    report.print(args.client.output())?;
+    match failures {
+        0 => Ok(()),
+        count => bail!(
+            "the import is incomplete ({}); the same command continues it",
+            output::count(count as u64, "failure")
+        ),
+    }
+}
+
+/// The accounts to copy: all that the source lists, unless the command names one on either side.
+async fn survey(from: &Profile, to: &Profile, report: &mut Report) -> Result<Vec<Account>> {
+    let mut first = Account::survey(from, to, String::new()).await?;
+    let mut others = first.inventory.names("accounts");
+    if from.account.is_some() || to.account.is_some() {
+        first.plan.changes.retain(|it| it.kind != "accounts");
+        for number in others.drain(..) {
+            let why = "the command names one account, so the others are left out";
+            report.omit(format!("account {number}"), why);
+        }
+    }
+    let mut accounts = vec![first];
+    for number in others {
+        let within = |profile: &Profile| Profile {
+            account: Some(number.clone()),
+            ..profile.clone()
+        };
+        match Account::survey(&within(from), &within(to), format!("{number}:")).await {
+            Ok(account) => accounts.push(account),
+            Err(error) => report.fail(format!("account {number}"), error)?,
+        }
+    }
+    Ok(accounts)
+}
+
+/// Refuses a first import that meets resources with other settings. A repeated one keeps them:
+/// they may have been changed since they were copied.
+async fn check_conflicts(accounts: &mut [Account], keep: bool, report: &mut Report) -> Result<()> {
+    let mut conflicts = Vec::new();
+    for account in &*accounts {
+        let own = account.plan.conflicts.iter();
+        conflicts.extend(own.map(|it| (it.resource(&account.prefix), it.difference.clone())));
+    }
+    let mut may_go_on = keep || conflicts.is_empty();
+    for account in accounts {
+        may_go_on = may_go_on || account.was_begun().await;
+    }
+    if !may_go_on {
+        let lines = conflicts
+            .iter()
+            .map(|(name, how)| format!("  {name}: {how}\n"));
+        bail!(
+            "the target has resources of the same names with other settings:\n{}Nothing was \
+             imported. Change or delete them, or use them as they are with --keep-existing.",
+            lines.collect::<Vec<_>>().concat()
+        );
+    }
+    for (resource, difference) in conflicts {
+        report.omit(resource, format!("the target keeps its own {difference}"));
+    }
+    Ok(())
+}
+
+async fn copy(accounts: &mut [Account], report: &mut Report) -> Result<()> {
+    // The first account creates the others. Its subscriptions may lead to their queues, so what is
+    // refused gets a second attempt after all accounts had their first.
+    for is_last in [false, true] {
+        for account in &mut *accounts {
+            if !is_last {
+                account.copy_plugins(report).await?;
+            }
+            let mut refused = account.target.create(&account.plan.changes).await?;
+            for (at, change) in std::mem::take(&mut account.plan.changes)
+                .into_iter()
+                .enumerate()
+            {
+                let resource = item::resource(&change.kind, &account.prefix, &change.name);
+                match refused.remove(&at) {
+                    None => report.created.push(resource),
+                    Some(error) if is_last => report.fail(resource, error)?,
+                    Some(_) => account.plan.changes.push(change),
+                }
+            }
+        }
+    }
+    for account in accounts {
+        report.add_gaps(&account.prefix, &account.inventory.gaps);
+        report.add_gaps(&account.prefix, &account.plan.gaps);
+        for list in &account.inventory.lists {
+            let resource = list.resource(&account.prefix);
+            let transfer = transfer::Transfer {
+                source: &mut account.source,
+                target: &mut account.target,
+                list,
+                resource: &resource,
+                is_pushed_twice: account.plan.pushes_twice(list),
+            };
+            if let Err(error) = transfer.run(report).await {
+                report.fail(resource, error)?;
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,143 @@
+//! The data that passes from a source to the target.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::config::Things;
+
+/// The resources of one account of a broker.
+#[derive(Default)]
+pub(super) struct Inventory {
+    /// Configurations, as `config export` prints them.
+    pub(super) configs: Things,
+    /// When each queue and topic was created, by kind and name.
+    pub(super) created: BTreeMap<(String, String), String>,
+    /// The digests of plugin versions, by name and version.
+    pub(super) plugins: BTreeMap<(String, String), String>,
+    /// The queues and parked lists, in the order in which they are copied.
+    pub(super) lists: Vec<List>,
+    /// Data of the source that an import does not copy.
+    pub(super) gaps: Vec<Gap>,
+}
+
+impl Inventory {
+    /// The names of the resources of a kind.
+    pub(super) fn names(&self, kind: &str) -> Vec<String> {
+        let all = self.configs.get(kind).into_iter().flatten();
+        all.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Whether both describe one broker, whatever node or address was asked: most resources that
+    /// both have were created in the same millisecond.
+    pub(super) fn is_same_as(&self, other: &Self) -> bool {
+        let both = self.created.iter();
+        let both = both.filter_map(|(key, at)| Some(other.created.get(key)? == at));
+        let (same, different): (Vec<bool>, Vec<bool>) = both.partition(|is_same| *is_same);
+        same.len() > different.len()
+    }
+}
+
+/// A queue or a parked list of the source.
+pub(super) struct List {
+    pub(super) place: Place,
+    /// Identifies the list in every run, and differs for a new list of the same name.
+    pub(super) origin: String,
+}
+
+/// The name of a list, which is the same in both brokers.
+pub(super) enum Place {
+    Queue(String),
+    Parked { topic: String, subscription: String },
+}
+
+impl List {
+    /// Its name in reports.
+    pub(super) fn resource(&self, prefix: &str) -> String {
+        match &self.place {
+            Place::Queue(name) => format!("queue {prefix}{name}"),
+            Place::Parked {
+                topic,
+                subscription,
+            } => format!("parked events of {prefix}{topic}/{subscription}"),
+        }
+    }
+}
+
+/// Something that is not copied.
+pub(super) struct Gap {
+    /// The kind of its resource, as in `queues`.
+    pub(super) kind: &'static str,
+    pub(super) name: String,
+    pub(super) detail: String,
+    /// Whether events stay behind, so that the import is incomplete.
+    pub(super) is_failure: bool,
+}
+
+impl Gap {
+    pub(super) fn new(kind: &'static str, name: &str, detail: impl Into<String>) -> Self {
+        Self {
+            kind,
+            name: name.to_owned(),
+            detail: detail.into(),
+            is_failure: false,
+        }
+    }
+
+    pub(super) fn failure(mut self) -> Self {
+        self.is_failure = true;
+        self
+    }
+}
+
+/// The name of a resource in reports, as in `queue orders`. `kind` is a plural.
+pub(super) fn resource(kind: &str, prefix: &str, name: &str) -> String {
+    let kind = kind.replace("ies", "y").replace('_', " ");
+    format!("{} {prefix}{name}", kind.trim_end_matches('s'))
+}
+
+/// A page of a list.
+pub(super) struct Page {
+    /// The items, in ascending order of their sequences.
+    pub(super) items: Vec<Item>,
+    pub(super) is_last: bool,
+}
+
+/// A message or a parked event, in the form that the import routes of the target take.
+#[derive(Serialize)]
+pub(super) struct Item {
+    pub(super) sequence: u64,
+    #[serde(flatten)]
+    pub(super) state: State,
+    pub(super) event: Box<RawValue>,
+}
+
+/// What the source knows of an event. Times are RFC 3339.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum State {
+    Message {
+        deliver_at: Option<String>,
+        leased_until: Option<String>,
+        dead_letter: Option<DeadLetter>,
+    },
+    Parked {
+        parked_at: String,
+        code: String,
+        reason: String,
+        plugin: Option<String>,
+    },
+}
+
+/// Where and why a message died.
+#[derive(Serialize, Deserialize)]
+pub(super) struct DeadLetter {
+    pub(super) queue: String,
+    pub(super) sequence: u64,
+    pub(super) reason: String,
+    pub(super) detail: Option<String>,
+    pub(super) receives: u64,
+    pub(super) first_received_at: Option<String>,
+    pub(super) dead_at: String,
+}

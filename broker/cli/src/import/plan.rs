@@ -1,0 +1,153 @@
+//! Compares source and target, and decides which resources to create.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::item::{self, Gap, Inventory, List, Place};
+use crate::config::{self, Change, Things};
+use crate::edit::has;
+
+/// The changes to one account of the target.
+pub(super) struct Plan {
+    /// The plugin versions to upload.
+    pub(super) plugins: Vec<(String, String)>,
+    /// The resources to create. Nothing is changed or deleted.
+    pub(super) changes: Vec<Change>,
+    pub(super) conflicts: Vec<Conflict>,
+    /// Settings that are not copied.
+    pub(super) gaps: Vec<Gap>,
+    /// The queues that push in both brokers.
+    pushing: BTreeSet<String>,
+}
+
+/// A resource that both brokers have, with different settings.
+pub(super) struct Conflict {
+    kind: String,
+    name: String,
+    /// The settings that differ.
+    pub(super) difference: String,
+}
+
+impl Conflict {
+    pub(super) fn resource(&self, prefix: &str) -> String {
+        item::resource(&self.kind, prefix, &self.name)
+    }
+}
+
+impl Plan {
+    pub(super) fn new(source: &Inventory, target: &Inventory) -> Self {
+        let mut plan = Self {
+            plugins: Vec::new(),
+            changes: Vec::new(),
+            conflicts: Vec::new(),
+            gaps: Vec::new(),
+            pushing: &pushing(source) & &pushing(target),
+        };
+        for (key, digest) in &source.plugins {
+            match target.plugins.get(key) {
+                None => plan.plugins.push(key.clone()),
+                Some(present) if present == digest => {}
+                Some(_) => plan.conflicts.push(Conflict {
+                    kind: "plugins".to_owned(),
+                    name: format!("{}@{}", key.0, key.1),
+                    difference: "component".to_owned(),
+                }),
+            }
+        }
+        let mut missing = Things::new();
+        for (kind, configs) in &source.configs {
+            for (name, config) in configs {
+                let mut config = config.clone();
+                let gaps = adapt(kind, name, &mut config);
+                if let Some(present) = target.configs.get(kind).and_then(|all| all.get(name)) {
+                    plan.compare((kind, name), &config, present);
+                } else {
+                    plan.gaps.extend(gaps);
+                    let missing = missing.entry(kind.clone()).or_default();
+                    missing.insert(name.clone(), config);
+                }
+            }
+        }
+        plan.changes = config::changes(&Things::new(), &missing, false);
+        plan
+    }
+
+    /// Notes a conflict unless the target has the source's settings. It may have more, such as a
+    /// limit, but not another kind of queue.
+    fn compare(&mut self, (kind, name): (&str, &str), wanted: &Value, present: &Value) {
+        let mut present = present.clone();
+        adapt(kind, name, &mut present);
+        let differs =
+            |(field, value): &(&String, &Value)| !has(&present, &json!({ *field: value }));
+        let fields = wanted.as_object().into_iter().flatten().filter(differs);
+        let mut fields: BTreeSet<_> = fields.map(|(field, _)| field.as_str()).collect();
+        fields.extend((wanted["kind"] != present["kind"]).then_some("kind"));
+        if !fields.is_empty() {
+            self.conflicts.push(Conflict {
+                kind: kind.to_owned(),
+                name: name.to_owned(),
+                difference: Vec::from_iter(fields).join(", "),
+            });
+        }
+    }
+
+    /// Whether both brokers would push a copied message of this list.
+    pub(super) fn pushes_twice(&self, list: &List) -> bool {
+        matches!(&list.place, Place::Queue(name) if self.pushing.contains(name))
+    }
+}
+
+fn pushing(inventory: &Inventory) -> BTreeSet<String> {
+    let queues = inventory.configs.get("queues").into_iter().flatten();
+    let pushing = queues.filter(|(_, queue)| queue["push"]["paused"] == false);
+    pushing.map(|(name, _)| name.clone()).collect()
+}
+
+/// Switches off what would act in both brokers, and removes what refers to the source's history.
+/// Returns what the user has to know about a resource that is created this way.
+fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    let mut gap = |kind, detail: &str| gaps.push(Gap::new(kind, name, detail));
+    match kind {
+        "queues" if config["push"].is_object() => {
+            config["push"]["paused"] = json!(true);
+            gap(
+                "queues",
+                "its push is paused in the target and has no secrets: stop the push in the source, \
+                 set the secrets, then resume it with `millrace queue update`",
+            );
+        }
+        "schedules" if config["enabled"] == true => {
+            config["enabled"] = json!(false);
+            gap(
+                "schedules",
+                "it is disabled in the target: enable it when the source has stopped",
+            );
+        }
+        "notifiers" if config["webhook"].is_object() => {
+            gap("notifiers", "the secrets of its webhook, if it has any");
+        }
+        "notifiers" if config["slack"].is_object() => {
+            gap(
+                "notifiers",
+                "its Slack URL: create the notifier in the target",
+            );
+        }
+        "subscriptions" => {
+            let mut remove = |field: &str| config.as_object_mut().and_then(|it| it.remove(field));
+            remove("start");
+            if remove("canary").is_some() {
+                gap("subscriptions", "its canary or shadow: deploy it again");
+            }
+            if config["notification"]["unsubscribe_url"].is_string() {
+                gap(
+                    "subscriptions",
+                    "the URLs in its SNS notifications lead to the source: subscribe again",
+                );
+            }
+        }
+        _ => {}
+    }
+    gaps
+}

@@ -1,0 +1,103 @@
+//! Requests that are safe to repeat, and the lists that both brokers are asked for.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use bytes::Bytes;
+use hyper::Method;
+
+use super::item::Inventory;
+use crate::client::{Answer, Client, Endpoint, Payload};
+use crate::config::{self, Things};
+use crate::failure::{self, Problem};
+
+/// Attempts of one request while a broker is busy or elects a leader.
+const ATTEMPTS_MAX: u32 = 30;
+
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Sends a request, and repeats it after a response that asks for that.
+pub(super) async fn retried(
+    client: &mut Client,
+    method: Method,
+    endpoint: &Endpoint,
+    (content_type, body): (Option<&str>, Bytes),
+) -> Result<Answer> {
+    let headers = Vec::from_iter(content_type.map(|it| ("content-type", it)));
+    let mut attempt = 1;
+    loop {
+        let body = Payload::bytes(body.clone());
+        let sent = client.send(method.clone(), endpoint.clone(), &headers, body);
+        let sent = sent.await;
+        let problem = sent
+            .as_ref()
+            .err()
+            .and_then(|it| it.downcast_ref::<Problem>());
+        let is_busy = |it: &Problem| matches!(it.status, 429 | 503 | 504);
+        if attempt == ATTEMPTS_MAX || !problem.is_some_and(is_busy) {
+            return sent;
+        }
+        attempt += 1;
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// `GET` with retries.
+pub(super) async fn get(client: &mut Client, endpoint: &Endpoint) -> Result<Answer> {
+    retried(client, Method::GET, endpoint, (None, Bytes::new())).await
+}
+
+/// The result of [`list_all`].
+pub(super) struct Listing {
+    /// The configurations and plugin versions.
+    pub(super) inventory: Inventory,
+    /// The configurations with the read-only fields that the broker adds.
+    pub(super) shown: Things,
+    /// The kinds that the credentials may not list.
+    pub(super) forbidden: Vec<&'static str>,
+}
+
+/// Lists the resources of an account. Kinds that an older release lacks are empty.
+pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
+    let mut forbidden: Vec<&'static str> = Vec::new();
+    let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
+        let is_forbidden = failure::is(error, "forbidden");
+        forbidden.extend(is_forbidden.then_some(kind));
+        !matches!(kind, "queues" | "topics") && (is_forbidden || failure::is(error, "not_found"))
+    };
+    let shown = config::shown(client, &mut is_optional).await?;
+    let mut inventory = Inventory {
+        configs: config::settings(shown.clone()),
+        ..Inventory::default()
+    };
+    match plugins(client).await {
+        Ok(plugins) => inventory.plugins = plugins,
+        Err(error) if is_optional("plugins", &error) => {}
+        Err(error) => return Err(error),
+    }
+    for kind in ["queues", "topics"] {
+        for (name, resource) in &shown[kind] {
+            let created = resource["created_at"].as_str().unwrap_or_default();
+            let key = (kind.to_owned(), name.clone());
+            inventory.created.insert(key, created.to_owned());
+        }
+    }
+    Ok(Listing {
+        inventory,
+        shown,
+        forbidden,
+    })
+}
+
+async fn plugins(client: &mut Client) -> Result<BTreeMap<(String, String), String>> {
+    let (all, mut digests) = (Endpoint::of(["v1", "plugins"]), BTreeMap::new());
+    for name in config::list(client, &all).await?.into_keys() {
+        let plugin = get(client, &all.clone().then(&name)).await?.json()?;
+        for version in plugin["versions"].as_array().into_iter().flatten() {
+            let text = |field: &str| version[field].as_str().unwrap_or_default().to_owned();
+            digests.insert((name.clone(), text("version")), text("digest"));
+        }
+    }
+    Ok(digests)
+}

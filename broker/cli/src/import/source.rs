@@ -1,0 +1,359 @@
+//! Reads a Millrace of any release. Every request is a `GET`, so the source does not change.
+
+use std::cmp::Reverse;
+
+use anyhow::{Context as _, Result, anyhow};
+use bytes::Bytes;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::item::{DeadLetter, Gap, Inventory, Item, List, Page, Place, State};
+use super::request::{self, Listing};
+use crate::client::{Client, Endpoint};
+use crate::config::Things;
+use crate::failure::{Problem, Usage};
+use crate::output::count;
+use crate::profile::Profile;
+
+/// Items that one request asks for.
+const PAGE_ITEMS: u32 = 1_000;
+
+/// One account of the broker that is copied.
+pub(super) struct Source {
+    client: Client,
+}
+
+/// A list that is being read.
+pub(super) struct Reader<'a> {
+    client: &'a mut Client,
+    list: &'a List,
+    /// The queue or subscription when the reading began.
+    owner: Value,
+}
+
+#[derive(Deserialize)]
+struct Listed<T> {
+    items: Vec<T>,
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Peeked {
+    sequence: u64,
+    state: String,
+    enqueued_at: String,
+    receive_count: u64,
+    visible_at: Option<String>,
+    dead_letter: Option<DeadLetter>,
+    /// All that the first release shows of a dead letter.
+    dead_letter_source: Option<String>,
+    event: Box<RawValue>,
+}
+
+#[derive(Deserialize)]
+struct Parked {
+    sequence: u64,
+    parked_at: String,
+    code: String,
+    reason: String,
+    plugin: Option<String>,
+    event: Box<RawValue>,
+}
+
+impl Source {
+    pub(super) fn new(profile: &Profile) -> Result<Self, Usage> {
+        let client = profile.client().map_err(|usage| {
+            let why = usage.to_string().replacen("--", "--from-", 1);
+            Usage::new(why.replacen("--from-server", "--from", 1))
+        })?;
+        Ok(Self { client })
+    }
+
+    pub(super) fn authority(&self) -> &str {
+        self.client.authority()
+    }
+
+    /// Lists the resources, and finds out what cannot be copied.
+    pub(super) async fn inventory(&mut self) -> Result<Inventory> {
+        let listed = request::list_all(&mut self.client).await;
+        let Listing {
+            mut inventory,
+            shown,
+            forbidden,
+        } = listed.map_err(of_source)?;
+        // Only the default account may list accounts, and only it has any.
+        for kind in forbidden.into_iter().filter(|kind| *kind != "accounts") {
+            let why = "the credentials of the source may not list them";
+            inventory.gaps.push(Gap::new(kind, "*", why));
+        }
+        for topic in inventory.configs.entry("topics".to_owned()).or_default() {
+            // The first release keeps no events, and shows that as 0.
+            if let (_, Value::Object(config)) = topic {
+                config.retain(|field, value| field != "retention_seconds" || *value != 0);
+            }
+        }
+        inventory.lists = lists(&shown);
+        let gaps = self.gaps(&shown).await;
+        inventory.gaps.extend(gaps.map_err(of_source)?);
+        Ok(inventory)
+    }
+
+    /// The stored data that no import route takes.
+    async fn gaps(&mut self, shown: &Things) -> Result<Vec<Gap>> {
+        let mut gaps = Vec::new();
+        for (name, queue) in &shown["queues"] {
+            let rewinds = queue["rewind_seconds"].as_u64().is_some_and(|it| it > 0);
+            if !rewinds && queue["transactions"].is_null() {
+                continue;
+            }
+            let queue = self.look(&Endpoint::of(["v1", "queues", name])).await?;
+            if let Some(acked @ 1..) = queue["counters"]["rewindable"].as_u64() {
+                let acked = count(acked, "acked message");
+                gaps.push(Gap::new("queues", name, format!("{acked} to rewind to")));
+            }
+            if let (open @ 1.., false) = (entries(&queue), queue["transactions"].is_null()) {
+                let open = count(open, "open transaction");
+                let detail = format!("{open}: commit or roll back in the source");
+                gaps.push(Gap::new("queues", name, detail).failure());
+            }
+        }
+        for (name, _) in (shown["topics"].iter()).filter(|(_, it)| it["retention_seconds"] != 0) {
+            let topic = Endpoint::of(["v1", "topics", name]).query("usage", Some(true));
+            if let Some(kept @ 1..) = self.look(&topic).await?["counters"]["kept"].as_u64() {
+                let detail = format!("{} for replays", count(kept, "retained event"));
+                gaps.push(Gap::new("topics", name, detail));
+            }
+        }
+        for (name, _) in (shown["subscriptions"].iter()).filter(|it| it.1["run"] == "from_events") {
+            gaps.extend(self.cursor_gaps(name).await?);
+        }
+        for name in shown["users"].keys() {
+            let keys = self
+                .look(&Endpoint::of(["v1", "users", name, "keys"]))
+                .await?;
+            if let Some(keys @ 1..) = keys["items"].as_array().map(Vec::len) {
+                let noun = if keys == 1 { "key" } else { "keys" };
+                let detail = format!("{keys} {noun}: make new ones with `millrace key create`");
+                gaps.push(Gap::new("users", name, detail));
+            }
+        }
+        Ok(gaps)
+    }
+
+    async fn cursor_gaps(&mut self, name: &str) -> Result<Vec<Gap>> {
+        let (topic, own) = name.split_once('/').unwrap_or_default();
+        let mut gaps = Vec::new();
+        let cursor = self.look(&subscription(topic, own).then("cursor")).await?;
+        if let Some(lag @ 1..) = cursor["lag"].as_u64() {
+            let lag = count(lag, "event");
+            let detail = format!("{lag} not yet processed: let the source catch up");
+            gaps.push(Gap::new("subscriptions", name, detail).failure());
+        }
+        let state = subscription(topic, own).then("state");
+        let state = self.look(&state.query("limit", Some(1))).await?;
+        if let Some(keys @ 1..) = state["keys"].as_u64() {
+            let detail = format!("the state of its plugin (keys: {keys})");
+            gaps.push(Gap::new("subscriptions", name, detail));
+        }
+        Ok(gaps)
+    }
+
+    /// A document that only serves the report; null if the source does not show it.
+    async fn look(&mut self, endpoint: &Endpoint) -> Result<Value> {
+        let is_denied = |it: &Problem| (400..500).contains(&it.status);
+        match request::get(&mut self.client, endpoint).await {
+            Err(error) if error.downcast_ref::<Problem>().is_some_and(is_denied) => Ok(Value::Null),
+            response => response?.json(),
+        }
+    }
+
+    /// The bytes of a plugin version.
+    pub(super) async fn component(&mut self, name: &str, version: &str) -> Result<Bytes> {
+        let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
+        let endpoint = endpoint.query("format", Some("wasm"));
+        let response = request::get(&mut self.client, &endpoint).await;
+        Ok(response.map_err(of_source)?.body)
+    }
+
+    /// Begins to read a list.
+    pub(super) async fn open<'a>(&'a mut self, list: &'a List) -> Result<Reader<'a>> {
+        let client = &mut self.client;
+        let owner = read(client, &owner(list)).await?;
+        Ok(Reader {
+            client,
+            list,
+            owner,
+        })
+    }
+}
+
+impl Reader<'_> {
+    /// How many items the list had at the start, if the source shows that.
+    pub(super) fn total(&self) -> Option<u64> {
+        matches!(self.list.place, Place::Queue(_)).then(|| entries(&self.owner))
+    }
+
+    /// The items after a sequence, whatever their state.
+    pub(super) async fn page(&mut self, after: u64) -> Result<Page> {
+        let below = |segment| {
+            let endpoint = owner(self.list).then(segment);
+            (endpoint.query("limit", Some(PAGE_ITEMS))).query("after", Some(after))
+        };
+        let (items, next) = if let Place::Queue(_) = self.list.place {
+            let page: Listed<Peeked> = read(self.client, &below("messages")).await?;
+            let is_fifo = self.owner["kind"] == "fifo";
+            let items = page.items.into_iter().map(|it| it.into_item(is_fifo));
+            (items.collect::<Vec<_>>(), page.next)
+        } else {
+            let page: Listed<Parked> = read(self.client, &below("parked")).await?;
+            let items = page.items.into_iter().map(Parked::into_item);
+            (items.collect(), page.next)
+        };
+        if !items.is_empty() || !self.owner["moving"].is_null() {
+            self.check_unchanged().await?;
+        }
+        Ok(Page {
+            is_last: next.is_none() || items.is_empty(),
+            items,
+        })
+    }
+
+    /// A queue that moves shows only some of its messages, and a new list of the same name counts
+    /// from 1 again. In both cases the target's position would pass over items.
+    async fn check_unchanged(&mut self) -> Result<()> {
+        let now: Value = read(self.client, &owner(self.list)).await?;
+        let is_still = now["moving"].is_null() && self.owner["moving"].is_null();
+        let is_same = self.list.origin == origin(&self.list.place, &now);
+        if is_still && is_same && now["group"] == self.owner["group"] {
+            return Ok(());
+        }
+        let detail = "it is being moved or was replaced in the source";
+        Err(Problem::found("queue_moving", detail).into())
+    }
+}
+
+impl Peeked {
+    fn into_item(self, is_fifo: bool) -> Item {
+        // A FIFO message that waits for its retry holds back its key. A delayed copy would not.
+        let is_delayed = self.state == "delayed" && !(is_fifo && self.receive_count > 0);
+        let named = self.dead_letter_source.map(|queue| DeadLetter {
+            queue,
+            sequence: 0,
+            reason: "receives".to_owned(),
+            detail: None,
+            receives: 0,
+            first_received_at: None,
+            dead_at: self.enqueued_at,
+        });
+        Item {
+            sequence: self.sequence,
+            state: State::Message {
+                deliver_at: self.visible_at.clone().filter(|_| is_delayed),
+                leased_until: self.visible_at.filter(|_| self.state == "leased"),
+                dead_letter: self.dead_letter.or(named),
+            },
+            event: self.event,
+        }
+    }
+}
+
+impl Parked {
+    fn into_item(self) -> Item {
+        Item {
+            sequence: self.sequence,
+            state: State::Parked {
+                parked_at: self.parked_at,
+                code: self.code,
+                reason: self.reason,
+                plugin: self.plugin,
+            },
+            event: self.event,
+        }
+    }
+}
+
+/// The lists to copy. A queue comes before its dead-letter queue, so that a message that dies
+/// meanwhile is not missed. Transactions are left out: their ids would change.
+fn lists(shown: &Things) -> Vec<List> {
+    let queues = &shown["queues"];
+    let depth = |queue: &Value| {
+        let next = |queue: &&Value| queues.get(queue["dead_letter"]["queue"].as_str()?);
+        let chain = std::iter::successors(Some(queue), next);
+        chain.take(queues.len()).count()
+    };
+    let mut ordered = Vec::from_iter(queues.iter().filter(|it| it.1["transactions"].is_null()));
+    ordered.sort_by_cached_key(|(_, queue)| Reverse(depth(queue)));
+    let queues = ordered.into_iter();
+    let queues = queues.map(|(name, queue)| (Place::Queue(name.clone()), queue));
+    let parked = shown["subscriptions"].iter().map(|(name, shown)| {
+        let (topic, subscription) = name.split_once('/').unwrap_or_default();
+        let place = Place::Parked {
+            topic: topic.to_owned(),
+            subscription: subscription.to_owned(),
+        };
+        (place, shown)
+    });
+    let list = |(place, shown)| List {
+        origin: origin(&place, shown),
+        place,
+    };
+    queues.chain(parked).map(list).collect()
+}
+
+/// The origin leaves out the URL, so that any node and any address of the source continues an
+/// import.
+fn origin(place: &Place, shown: &Value) -> String {
+    let created = shown["created_at"].as_str().unwrap_or_default();
+    match place {
+        Place::Queue(name) => format!("millrace {name} {created}"),
+        Place::Parked {
+            topic,
+            subscription,
+        } => format!("millrace {topic}/{subscription} {created}"),
+    }
+}
+
+/// The queue or subscription that has the list.
+fn owner(list: &List) -> Endpoint {
+    match &list.place {
+        Place::Queue(name) => Endpoint::of(["v1", "queues", name]),
+        Place::Parked {
+            topic,
+            subscription: name,
+        } => subscription(topic, name),
+    }
+}
+
+fn subscription(topic: &str, name: &str) -> Endpoint {
+    Endpoint::of(["v1", "topics", topic, "subscriptions", name])
+}
+
+fn entries(queue: &Value) -> u64 {
+    let counters = ["ready", "delayed", "leased"].map(|state| queue["counters"][state].as_u64());
+    counters.into_iter().flatten().sum()
+}
+
+async fn read<T: DeserializeOwned>(client: &mut Client, endpoint: &Endpoint) -> Result<T> {
+    let response = request::get(client, endpoint).await.map_err(of_source)?;
+    serde_json::from_slice(&response.body).context("the source does not respond as Millrace does")
+}
+
+/// Marks an error as the source's, and replaces the client's advice, which names the target's flags.
+fn of_source(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast::<Problem>() {
+        Ok(mut problem) => {
+            problem.advice = matches!(problem.status, 401 | 403).then_some(
+                "Give credentials that may list, get and peek: --from-token-file, \
+                 MILLRACE_FROM_TOKEN, --from-cert or --from-profile.",
+            );
+            anyhow::Error::new(problem).context("cannot read the source")
+        }
+        Err(error) => {
+            let text = format!("{error:#}");
+            let cause = text.lines().next().unwrap_or_default();
+            anyhow!("cannot read the source: {cause}\n  Check --from, and for https --from-ca.")
+        }
+    }
+}

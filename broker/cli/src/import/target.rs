@@ -1,0 +1,118 @@
+//! Writes to the broker that takes the import.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, bail};
+use bytes::Bytes;
+use hyper::Method;
+use serde::{Deserialize, Serialize};
+
+use super::item::{Inventory, Item, List, Place};
+use super::request;
+use crate::client::{Client, Endpoint};
+use crate::config::{self, Change};
+use crate::failure::{self, Usage};
+use crate::profile::Profile;
+
+/// One account of the target.
+pub(super) struct Target {
+    client: Client,
+}
+
+/// The response of an import route.
+#[derive(Deserialize)]
+pub(super) struct Appended {
+    /// The last sequence of the origin that the target has taken, in any run.
+    pub(super) position: u64,
+    pub(super) imported: u64,
+    pub(super) full: bool,
+    /// How many items the target has refused, in any run.
+    pub(super) refused: u64,
+    pub(super) refusals: Vec<Refusal>,
+}
+
+/// An item that the target does not take.
+#[derive(Deserialize)]
+pub(super) struct Refusal {
+    pub(super) sequence: u64,
+    pub(super) code: String,
+    pub(super) detail: String,
+}
+
+#[derive(Serialize)]
+struct Batch<'a> {
+    origin: &'a str,
+    items: &'a [Item],
+}
+
+impl Target {
+    pub(super) fn new(profile: &Profile) -> Result<Self, Usage> {
+        let client = profile.client()?;
+        Ok(Self { client })
+    }
+
+    pub(super) fn authority(&self) -> &str {
+        self.client.authority()
+    }
+
+    /// The resources that the account has; none if it does not exist yet.
+    pub(super) async fn inventory(&mut self) -> Result<Inventory> {
+        match request::list_all(&mut self.client).await {
+            Ok(listing) => Ok(listing.inventory),
+            Err(error) if failure::is(&error, "account_not_found") => Ok(Inventory::default()),
+            Err(error) => Err(error.context("cannot read the target")),
+        }
+    }
+
+    pub(super) async fn put_plugin(
+        &mut self,
+        name: &str,
+        version: &str,
+        wasm: Bytes,
+    ) -> Result<()> {
+        let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
+        let body = (Some("application/wasm"), wasm);
+        request::retried(&mut self.client, Method::PUT, &endpoint, body).await?;
+        Ok(())
+    }
+
+    /// Creates resources. Returns the errors of those that were refused, by their index.
+    pub(super) async fn create(
+        &mut self,
+        changes: &[Change],
+    ) -> Result<BTreeMap<usize, anyhow::Error>> {
+        Ok(BTreeMap::from_iter(
+            config::attempt(&mut self.client, changes).await?,
+        ))
+    }
+
+    /// Appends the items that the list does not have yet. Without items it changes nothing.
+    pub(super) async fn append(&mut self, list: &List, items: &[Item]) -> Result<Appended> {
+        let endpoint = match &list.place {
+            Place::Queue(name) => Endpoint::of(["v1", "queues", name]),
+            Place::Parked {
+                topic,
+                subscription: name,
+            } => Endpoint::of(["v1", "topics", topic, "subscriptions", name, "parked"]),
+        };
+        let origin = &list.origin;
+        let body = serde_json::to_vec(&Batch { origin, items })?;
+        let (endpoint, body) = (
+            endpoint.then("import"),
+            (Some("application/json"), body.into()),
+        );
+        let response = match request::retried(&mut self.client, Method::POST, &endpoint, body).await
+        {
+            Err(error) if lacks_import(&error) => {
+                bail!("the target takes no imports yet; upgrade all of its nodes: {error}")
+            }
+            response => response?,
+        };
+        serde_json::from_slice(&response.body).context("the target's response cannot be read")
+    }
+}
+
+fn lacks_import(error: &anyhow::Error) -> bool {
+    let codes = ["upgrade_first", "not_found", "method_not_allowed"];
+    codes.iter().any(|code| failure::is(error, code))
+}

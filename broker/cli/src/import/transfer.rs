@@ -1,0 +1,160 @@
+//! Copies one queue or parked list, from the position that the target has stored.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use indicatif::ProgressBar;
+
+use super::item::{Item, List, State};
+use super::report::{Copied, Report};
+use super::source::Source;
+use super::target::{Appended, Target};
+use crate::failure::Problem;
+use crate::output::{self, count};
+
+/// A request ends before its events pass this size, in bytes. The broker takes 4 MiB.
+const BATCH_BYTES: usize = 1024 * 1024;
+
+/// The time between two lines of progress without a terminal.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Refused items of one list that are named; further ones are counted.
+const REFUSALS_NAMED_MAX: u64 = 1_000;
+
+/// The copying of one list.
+pub(super) struct Transfer<'a> {
+    pub(super) source: &'a mut Source,
+    pub(super) target: &'a mut Target,
+    pub(super) list: &'a List,
+    /// The list's name in reports.
+    pub(super) resource: &'a str,
+    pub(super) is_pushed_twice: bool,
+}
+
+/// What one run has done with a list.
+struct Progress<'a> {
+    copied: Copied,
+    report: &'a mut Report,
+    bar: ProgressBar,
+    shown_at: Instant,
+    /// Refused items of all runs, and those that this run has named.
+    refused: u64,
+    named: u64,
+}
+
+impl Transfer<'_> {
+    /// Copies the list. The report gets what was copied, also if an error follows.
+    pub(super) async fn run(mut self, report: &mut Report) -> Result<()> {
+        let mut progress = Progress {
+            copied: Copied::new(self.resource),
+            report,
+            bar: ProgressBar::hidden(),
+            shown_at: Instant::now(),
+            refused: 0,
+            named: 0,
+        };
+        let done = self.copy(&mut progress).await;
+        progress.finish();
+        done
+    }
+
+    async fn copy(&mut self, progress: &mut Progress<'_>) -> Result<()> {
+        let start = self.target.append(self.list, &[]).await?;
+        let mut position = start.position;
+        progress.refused = start.refused;
+        let mut reader = self.source.open(self.list).await?;
+        let (total, mut read) = (reader.total(), 0);
+        if let Some(total) = total {
+            progress.bar = output::progress(total, "messages", "copying");
+        }
+        loop {
+            let page = reader.page(position).await?;
+            if self.is_pushed_twice && !page.items.is_empty() {
+                let detail = "both brokers would push its messages: pause the push in the source";
+                return Err(Problem::found("conflicting_settings", detail).into());
+            }
+            for batch in batches(&page.items) {
+                let appended = self.target.append(self.list, batch).await?;
+                position = appended.position;
+                progress.add(batch, &appended);
+                if appended.full {
+                    let detail = "it is full in the target: consume from it, or raise its limits";
+                    return Err(Problem::found("queue_full", detail).into());
+                }
+            }
+            read += page.items.len() as u64;
+            if page.is_last {
+                return Ok(());
+            }
+            if total.is_some_and(|total| read > total) {
+                let detail = "the source still receives messages: stop its publishers";
+                return Err(Problem::found("in_use", detail).into());
+            }
+        }
+    }
+}
+
+impl Progress<'_> {
+    fn add(&mut self, batch: &[Item], appended: &Appended) {
+        let resource = &self.copied.resource;
+        self.copied.copied += appended.imported;
+        let taken = batch.iter().filter(|it| it.sequence <= appended.position);
+        let is_leased = |it: &&Item| {
+            matches!(
+                &it.state,
+                State::Message {
+                    leased_until: Some(_),
+                    ..
+                }
+            )
+        };
+        self.copied.leased += taken.filter(is_leased).count() as u64;
+        self.refused = appended.refused;
+        for it in &appended.refusals {
+            if self.named < REFUSALS_NAMED_MAX {
+                self.named += 1;
+                let detail = format!("sequence {}: {} ({})", it.sequence, it.detail, it.code);
+                self.report.add_failure(resource.clone(), detail);
+            }
+        }
+        self.bar.set_position(self.copied.copied);
+        if self.bar.is_hidden() && self.shown_at.elapsed() >= PROGRESS_INTERVAL {
+            self.shown_at = Instant::now();
+            self.show(" so far");
+        }
+    }
+
+    fn show(&self, suffix: &str) {
+        let Copied {
+            resource, copied, ..
+        } = &self.copied;
+        output::tell(&format!("{resource}: {copied} copied{suffix}"));
+    }
+
+    fn finish(self) {
+        self.bar.finish_and_clear();
+        if self.refused > self.named {
+            let events = count(self.refused - self.named, "event");
+            let detail = format!("the target has refused {events}, which only the source has");
+            self.report
+                .add_failure(self.copied.resource.clone(), detail);
+        }
+        if self.copied.copied > 0 {
+            self.show("");
+            self.report.add_copied(self.copied);
+        }
+    }
+}
+
+/// Splits a page into requests of at least one item.
+fn batches(mut items: &[Item]) -> impl Iterator<Item = &[Item]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fitting = items.iter().take_while(|item| {
+            bytes += item.event.get().len();
+            bytes <= BATCH_BYTES
+        });
+        let length = fitting.count().max(1);
+        items.split_off(..length)
+    })
+}
