@@ -16,8 +16,8 @@ use millrace_model::query::States;
 use millrace_model::router::{PlanRequest, Rejection, Scope};
 use millrace_model::subscription::Destination;
 use millrace_model::{
-    Data, DeduplicationKey, Event, KeyScope, Name, Proposal, QueueId, Refusal, Revision, Timestamp,
-    digest, limit,
+    Data, DeduplicationKey, Event, KeyScope, Marks, Name, Proposal, QueueId, Refusal, Revision,
+    Stamp, Timestamp, digest, limit,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -284,7 +284,8 @@ impl Service {
                 let incoming = Incoming::new(event).in_time(queue, (self.clock().now(), None));
                 let incoming = incoming.map_err(|refused| refused.denied)?;
                 let taken = checked(topology, &message.to, incoming)?;
-                Ok(to_queue(topology, queue, taken))
+                let stamp = self.stamp_seed().map_or(Stamp::None, Stamp::Random);
+                Ok(to_queue(topology, queue, taken, stamp))
             }
             Destination::Topic(name) => {
                 let topic = &catalog::topic(topology, name.as_str())?.topic;
@@ -427,14 +428,17 @@ fn memory((concluded, payloads, _): &Ready) -> usize {
 }
 
 /// An event that goes straight to a queue.
-fn to_queue(topology: &Topology, queue: &Queue, taken: Taken) -> Ready {
+fn to_queue(topology: &Topology, queue: &Queue, taken: Taken, stamp: Stamp) -> Ready {
     let (config, event) = (&queue.settings.config, &taken.event);
     let known = Recognition::of_queue(config);
     let delivery = Delivery {
         queue: queue.id,
         payload: 0,
         delay_ms: None,
-        marks: config.kind.marks(event, ""),
+        marks: Marks {
+            stamp,
+            ..config.kind.marks(event, "")
+        },
     };
     let routed = Routed {
         payloads: 1,
