@@ -175,10 +175,19 @@ pub(crate) async fn shown(
 pub(crate) fn settings(mut things: Things) -> Things {
     for config in things.values_mut().flat_map(BTreeMap::values_mut) {
         if let Value::Object(fields) = config {
-            fields.retain(|field, _| !ADDED.contains(&field.as_str()));
+            fields.retain(|field, value| !is_added(field, value));
         }
     }
     things
+}
+
+/// Whether a response has the field although the configuration does not.
+fn is_added(field: &str, value: &Value) -> bool {
+    match field {
+        "content_deduplication" => *value == false,
+        "rewind_seconds" => *value == 0,
+        _ => ADDED.contains(&field),
+    }
 }
 
 fn is_forbidden(error: &anyhow::Error) -> bool {

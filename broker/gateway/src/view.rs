@@ -8,14 +8,13 @@ use millrace_model::catalog::{Queue, Topic};
 use millrace_model::queue::QueueCounters;
 use millrace_model::schedule::ScheduleConfig;
 use millrace_model::user::{AccountConfig, CollaboratorConfig, TeamConfig, UserConfig};
-use millrace_model::{
-    Name, QueueConfig, QueueKind, SubscriptionConfig, Timestamp, TopicConfig, Versioned,
-};
+use millrace_model::{Name, QueueConfig, SubscriptionConfig, Timestamp, TopicConfig, Versioned};
 use serde::Serialize;
 use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::{Ref, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
+use crate::json::deprecated::ShownQueueFields;
 use crate::moving::MoveView;
 use crate::rfc3339;
 use crate::shape::Shape;
@@ -82,9 +81,9 @@ pub(crate) struct View<'a, T: Clone> {
     /// Of queues: the data group.
     #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<u32>,
-    /// Of queues, deprecated: whether `kind` is `fifo`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    fifo: Option<bool>,
+    /// Of queues: the fields that the first release always showed.
+    #[serde(flatten)]
+    first_fields: Option<ShownQueueFields>,
     /// Of queues that move.
     #[serde(skip_serializing_if = "Option::is_none")]
     moving: Option<MoveView>,
@@ -109,7 +108,7 @@ impl<'a, T: Kind> View<'a, T> {
             counters: None,
             topic: None,
             group: None,
-            fifo: None,
+            first_fields: None,
             moving: None,
             next_at: None,
             has_policy: false,
@@ -153,7 +152,7 @@ impl<'a> View<'a, QueueConfig> {
     pub(crate) fn of_queue(queue: &'a Queue, moving: Option<MoveView>) -> Self {
         let mut view = Self::new(&queue.name, &queue.settings);
         view.group = Some(queue.group.0);
-        view.fifo = Some(queue.settings.config.kind == QueueKind::Fifo);
+        view.first_fields = Some(ShownQueueFields::of(&queue.settings.config));
         view.moving = moving;
         view.has_policy = queue.policy.is_some();
         view

@@ -2,7 +2,7 @@
 //! wants.
 
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -19,6 +19,7 @@ pub(super) struct NewArgs {
     /// What the plugin does
     #[arg(
         long = "kind",
+        alias = "world",
         value_name = "KIND",
         value_enum,
         default_value = "router"
@@ -32,6 +33,9 @@ pub(super) struct NewArgs {
         default_value = "rust"
     )]
     language: Language,
+    /// Deprecated: use the Rust SDK in this directory, and write no copy of it
+    #[arg(long, value_name = "DIR", hide = true)]
+    sdk: Option<PathBuf>,
 }
 
 /// The tools of languages that bring none along, as Debian has them.
@@ -48,8 +52,11 @@ const PYTHON_TOOLS: &str =
 pub(super) fn run(args: &NewArgs) -> Result<()> {
     write(Path::new("."), args)?;
     let (name, source) = (&args.name, args.language.source());
-    let mut next = format!("{name}/ is written: {name}/{source} is the plugin, ");
-    next.push_str(&format!("{name}/{SDK}/README.md the guide.\n\nNext:\n"));
+    let mut next = format!("{name}/ is written: {name}/{source} is the plugin");
+    if args.sdk.is_none() {
+        next.push_str(&format!(", {name}/{SDK}/README.md the guide"));
+    }
+    next.push_str(".\n\nNext:\n");
     next.push_str(&format!("  cd {name}\n"));
     if let Some(tools) = missing_tools(args.language) {
         next.push_str(&format!("  {tools}\n"));
@@ -79,9 +86,20 @@ fn write(parent: &Path, args: &NewArgs) -> Result<()> {
     if root.exists() {
         bail!("{} exists already", root.display());
     }
+    let own_sdk = args
+        .sdk
+        .as_deref()
+        .map(|dir| sdk_path(dir, args.language))
+        .transpose()?;
     for (file, template) in args.language.files(args.world) {
-        let text = fill_in(template, &args.name, args.world);
+        let mut text = fill_in(template, &args.name, args.world);
+        if let Some(path) = &own_sdk {
+            text = text.replace(&format!("\"{SDK}/rust\""), path);
+        }
         sdk::write_file(&root.join(file), text.as_bytes())?;
+    }
+    if own_sdk.is_some() {
+        return Ok(());
     }
     if args.language == Language::Python {
         // Python looks for packages beside the plugin.
@@ -89,6 +107,16 @@ fn write(parent: &Path, args: &NewArgs) -> Result<()> {
         symlink(package, root.join("millrace_plugin"))?;
     }
     sdk::write(&root.join(SDK), args.language)
+}
+
+/// The directory of `--sdk` as a quoted string for `Cargo.toml`.
+fn sdk_path(dir: &Path, language: Language) -> Result<String> {
+    if language != Language::Rust || !dir.join("Cargo.toml").is_file() {
+        let why = "must be the directory of the Rust SDK, for a plugin in Rust";
+        return Err(Usage::new(format!("--sdk {}: {why}", dir.display())).into());
+    }
+    // TOML reads the escapes of JSON.
+    Ok(serde_json::to_string(&dir.canonicalize()?)?)
 }
 
 /// A crate's name that is also a plugin's: letters, digits, `-` and `_`, a letter first.
@@ -138,6 +166,7 @@ mod tests {
                 name: "order-router2".to_owned(),
                 world: *world,
                 language: *language,
+                sdk: None,
             };
             write(dir.path(), &args).expect("written");
             let root = dir.path().join("order-router2");

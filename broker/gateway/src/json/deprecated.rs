@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::{Problem, TopicConfig};
+use millrace_model::{Problem, QueueConfig, QueueKind, TopicConfig};
 use millrace_service::Denied;
-use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::{ObjectBuilder, Type};
 use utoipa::openapi::{Deprecated, RefOr, Schema};
 
@@ -20,6 +20,26 @@ struct QueueFields {
 #[derive(Deserialize)]
 struct TopicFields {
     retention_bytes: Option<IgnoredAny>,
+}
+
+/// The fields of a queue's response that its stored configuration lacks, always or at their default.
+#[derive(Serialize)]
+pub(crate) struct ShownQueueFields {
+    fifo: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_deduplication: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rewind_seconds: Option<u64>,
+}
+
+impl ShownQueueFields {
+    pub(crate) fn of(config: &QueueConfig) -> Self {
+        Self {
+            fifo: config.kind == QueueKind::Fifo,
+            content_deduplication: (!config.content_deduplication).then_some(false),
+            rewind_seconds: (config.rewind_seconds == 0).then_some(0),
+        }
+    }
 }
 
 /// Checks `fifo` in the body of a queue. Responses show it beside `kind`, so `kind` decides, and
