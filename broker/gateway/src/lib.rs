@@ -36,6 +36,7 @@ mod front;
 mod gateway;
 mod history;
 mod host;
+mod import;
 mod intake;
 mod json;
 mod live;

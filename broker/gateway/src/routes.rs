@@ -27,6 +27,7 @@ use crate::docs;
 use crate::events::{self, EventView};
 use crate::front;
 use crate::history::{self, Diagnosis, HistoryView, SeriesList};
+use crate::import::{self, ImportResponse, MessageImport, ParkedImport};
 use crate::live::{self, LiveView};
 use crate::members::{self, AddBody, Cluster, TransferBody};
 use crate::metrics::objects;
@@ -127,6 +128,7 @@ fn table() -> Vec<Route> {
         post("/v1/queues/{queue}/transactions", "prepare", queue::prepare).takes::<queue::PrepareBody<'_>>(true).gives::<queue::PrepareAnswer>(201).refuses(VERB),
         post("/v1/queues/{queue}/transactions/{sequence}/commit", "commit", queue::commit).gives::<queue::CommitAnswer>(200).refuses(VERB),
         post("/v1/queues/{queue}/transactions/{sequence}/rollback", "roll_back_transaction", queue::roll_back).gives_nothing(204).refuses(VERB),
+        post("/v1/queues/{queue}/import", "import_messages", import::messages).takes::<MessageImport<'_>>(true).gives::<ImportResponse>(200).refuses(VERB),
         post("/v1/queues/{queue}/purge", "purge", queue::purge).gives::<queue::PurgedAnswer>(200).refuses(VERB),
         get("/v1/queues/{queue}/stream", "stream", queue::stream).query(queue::STREAM).gives_text(queue::FORMS).refuses(ASK),
         get("/v1/queues/{queue}/redrives", "list_redrives", redrives::list).gives::<Page<RedriveView>>(200).refuses(ASK),
@@ -163,6 +165,7 @@ fn subscribing() -> Vec<Route> {
         get("/v1/topics/{topic}/subscriptions/{subscription}/parked", "list_parked", parked::list).query(parked::LIST).gives::<Page<ParkedView<'_>>>(200).refuses(ASK),
         post("/v1/topics/{topic}/subscriptions/{subscription}/parked/redrive", "redrive_parked", parked::redrive).takes::<ParkedRedriveBody>(false).gives::<ParkedRedriveAnswer>(200).refuses(VERB),
         post("/v1/topics/{topic}/subscriptions/{subscription}/parked/purge", "purge_parked", parked::purge).takes::<ParkedPurgeBody>(false).gives::<ParkedPurgeAnswer>(200).refuses(VERB),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/parked/import", "import_parked", import::parked).takes::<ParkedImport<'_>>(true).gives::<ImportResponse>(200).refuses(VERB),
         get("/v1/topics/{topic}/subscriptions/{subscription}/parked/{sequence}", "get_parked", parked::show_one).gives::<ParkedView<'_>>(200).refuses(ASK),
         delete("/v1/topics/{topic}/subscriptions/{subscription}/parked/{sequence}", "delete_parked", parked::delete).gives_nothing(204).refuses(ASK),
         get("/v1/topics/{topic}/subscriptions/{subscription}/cursor", "get_cursor", cursor::show).gives::<CursorView<'_>>(200).refuses(ASK),

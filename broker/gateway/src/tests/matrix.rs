@@ -65,6 +65,8 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("delete_queue", &["queue:delete queue/work"]),
     ("peek", &["queue:peek queue/work"]),
     ("send", &["queue:send queue/work"]),
+    ("import_messages", &["queue:send queue/work", "queue:put queue/work"]),
+    ("import_parked", &["topic:publish topic/orders", "topic:put topic/orders", "subscription:put subscription/orders/all"]),
     ("delete_message", &["queue:purge queue/work"]),
     ("receive", &["queue:receive queue/work"]),
     ("ack", &["queue:ack queue/work"]),

@@ -50,6 +50,8 @@ const BODIES: &[(&str, &str)] = &[
     ("nack", r#"{"receipts": ["x"]}"#),
     ("reject", r#"{"receipts": ["x"]}"#),
     ("extend", r#"{"receipts": ["x"], "visibility_seconds": 9}"#),
+    ("import_messages", r#"{"origin": "o", "items": []}"#),
+    ("import_parked", r#"{"origin": "o", "items": []}"#),
     ("rewind", r#"{"sequence": 5}"#),
     ("prepare", r#"{"messages": []}"#),
     (

@@ -176,7 +176,7 @@ const FLAGS: &[(&[&str], &str)] = &[
         &["--content-deduplication"],
         "--content-based-deduplication",
     ),
-    (&["--kind"], "--world --type --template"),
+    (&["--kind"], "--type --template"),
     (
         &["--operator-tokens", "--token-file"],
         "--token --tokens --token-file --auth --api-key --username --password --credentials",

@@ -1,0 +1,253 @@
+//! `POST /v1/queues/{queue}/import` and `POST …/parked/import`: the write side of `millrace import`.
+
+use bytes::Bytes;
+use http::StatusCode;
+use millrace_model::letter::{Death, Letter};
+use millrace_model::{QueueId, Timestamp, limit};
+use millrace_service::{ImportEntry, ImportResult, MessageState, ParkedList, ParkedState};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use crate::call::Call;
+use crate::problem::Failure;
+use crate::response::Response;
+use crate::{intake, json};
+
+/// Messages of a queue elsewhere.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct MessageImport<'a> {
+    /// Names the queue that they come from. The broker keeps one position for each origin.
+    #[schema(min_length = 1, max_length = 1_024)]
+    origin: String,
+    /// The messages, in ascending order of `sequence`. An empty list asks for the position.
+    #[schema(max_items = 1_000)]
+    #[serde(borrow)]
+    items: Vec<ImportedMessage<'a>>,
+}
+
+/// A message of a queue elsewhere.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ImportedMessage<'a> {
+    /// Its number in the origin.
+    #[schema(minimum = 1, maximum = 9007199254740991_i64)]
+    #[serde(deserialize_with = "millrace_model::whole::number")]
+    sequence: u64,
+    /// When it is ready; at once if absent.
+    #[schema(format = DateTime)]
+    deliver_at: Option<String>,
+    /// When its lease in the origin ends. If it becomes a dead letter there at that time, the dead
+    /// letter is not imported.
+    #[schema(format = DateTime)]
+    leased_until: Option<String>,
+    /// Where it comes from, if it is a dead letter.
+    dead_letter: Option<ImportedLetter>,
+    /// The event.
+    #[schema(value_type = crate::shape::CloudEvent)]
+    #[serde(borrow)]
+    event: &'a RawValue,
+}
+
+/// Where an imported dead letter comes from, in the form that a peek shows.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ImportedLetter {
+    /// The queue that a redrive sends it to.
+    queue: String,
+    /// Its number there.
+    #[serde(deserialize_with = "millrace_model::whole::number")]
+    sequence: u64,
+    /// Why it is dead.
+    reason: Death,
+    /// The reason that the consumer gave when it rejected the message.
+    detail: Option<String>,
+    /// How often it was received there.
+    #[serde(deserialize_with = "millrace_model::whole::number")]
+    receives: u32,
+    /// When it was received first.
+    #[schema(format = DateTime)]
+    first_received_at: Option<String>,
+    /// When it became a dead letter.
+    #[schema(format = DateTime)]
+    dead_at: String,
+}
+
+/// Parked events of a subscription elsewhere.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ParkedImport<'a> {
+    /// Names the list that they come from. The broker keeps one position for each origin.
+    #[schema(min_length = 1, max_length = 1_024)]
+    origin: String,
+    /// The events, in ascending order of `sequence`. An empty list asks for the position.
+    #[schema(max_items = 1_000)]
+    #[serde(borrow)]
+    items: Vec<ImportedParked<'a>>,
+}
+
+/// A parked event of a subscription elsewhere.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ImportedParked<'a> {
+    /// Its number in the origin.
+    #[schema(minimum = 1, maximum = 9007199254740991_i64)]
+    #[serde(deserialize_with = "millrace_model::whole::number")]
+    sequence: u64,
+    /// When it was parked.
+    #[schema(format = DateTime)]
+    parked_at: String,
+    /// Stable code of the reason.
+    code: String,
+    /// The reason, for people.
+    reason: String,
+    /// The plugin version that failed, as `name@version`.
+    plugin: Option<String>,
+    /// The event.
+    #[schema(value_type = crate::shape::CloudEvent)]
+    #[serde(borrow)]
+    event: &'a RawValue,
+}
+
+/// The response to an import.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ImportResponse {
+    /// The last sequence that was taken from the origin, now or earlier; 0 if none.
+    position: u64,
+    /// Items that this request stored.
+    imported: u32,
+    /// Whether the item after `position` did not fit.
+    full: bool,
+    /// How many items up to `position` were refused, now or earlier.
+    refused: u32,
+    /// The refused items of this request, up to `position`.
+    refusals: Vec<ImportRefusal>,
+}
+
+/// An item that this broker does not take.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ImportRefusal {
+    /// Its number in the origin.
+    sequence: u64,
+    /// The error code.
+    code: String,
+    /// The reason, for people.
+    detail: String,
+}
+
+/// Imports messages into a queue.
+pub(crate) async fn messages(mut call: Call) -> Result<Response, Failure> {
+    call.query()?;
+    let (service, principal) = (call.service().clone(), call.principal);
+    let allowed = service.may_import_messages(principal, call.param("queue"));
+    allowed.await?;
+    let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
+    let body: MessageImport<'_> = json::parse(&text)?;
+    let mut entries = Vec::new();
+    for (at, item) in counted(body.items)? {
+        let optional = |text: Option<String>, field| text.map(|it| time(&it, at, field));
+        let state = MessageState {
+            deliver_at: optional(item.deliver_at, "deliver_at").transpose()?,
+            leased_until: optional(item.leased_until, "leased_until").transpose()?,
+            letter: item.dead_letter.map(|it| letter(it, at)).transpose()?,
+        };
+        entries.push(entry(&text, item.sequence, item.event, state));
+    }
+    let imported = service.import_messages(principal, call.param("queue"), &body.origin, &entries);
+    Ok(respond(imported.await?))
+}
+
+/// Imports events into a parked list.
+pub(crate) async fn parked(mut call: Call) -> Result<Response, Failure> {
+    call.query()?;
+    let (service, principal) = (call.service().clone(), call.principal);
+    service.may_import_parked(principal, list(&call)).await?;
+    let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
+    let body: ParkedImport<'_> = json::parse(&text)?;
+    let mut entries = Vec::new();
+    for (at, item) in counted(body.items)? {
+        let state = ParkedState {
+            parked_at: time(&item.parked_at, at, "parked_at")?,
+            code: item.code,
+            reason: item.reason,
+            plugin: item.plugin,
+        };
+        entries.push(entry(&text, item.sequence, item.event, state));
+    }
+    let imported = service.import_parked(principal, list(&call), &body.origin, &entries);
+    Ok(respond(imported.await?))
+}
+
+fn list(call: &Call) -> ParkedList<'_> {
+    ParkedList {
+        topic: call.param("topic"),
+        subscription: call.param("subscription"),
+    }
+}
+
+/// Numbers the items, and refuses too many before their events are parsed.
+fn counted<T>(items: Vec<T>) -> Result<impl Iterator<Item = (usize, T)>, Failure> {
+    let max = limit::REQUEST_EVENTS_MAX;
+    if items.len() > max {
+        let detail = format!("a request may have at most {max} items: send several requests");
+        return Err(Failure::new("batch_too_large", detail).at("/items"));
+    }
+    Ok(items.into_iter().enumerate())
+}
+
+fn entry<T>(body: &Bytes, sequence: u64, event: &RawValue, state: T) -> ImportEntry<T> {
+    let event = intake::structured(body.slice_ref(event.get().as_bytes()));
+    ImportEntry {
+        sequence,
+        event: event.map_err(|refused| refused.denied),
+        state,
+    }
+}
+
+fn letter(letter: ImportedLetter, at: usize) -> Result<Letter, Failure> {
+    let first = letter.first_received_at;
+    let first = first.map(|it| time(&it, at, "dead_letter/first_received_at"));
+    Ok(Letter {
+        queue: QueueId::default(),
+        name: letter.queue,
+        sequence: letter.sequence,
+        receive_count: letter.receives,
+        first_received_at: first.transpose()?,
+        dead_at: time(&letter.dead_at, at, "dead_letter/dead_at")?,
+        death: letter.reason,
+        reason: letter.detail,
+    })
+}
+
+fn time(text: &str, at: usize, field: &str) -> Result<Timestamp, Failure> {
+    Timestamp::read(text).ok_or_else(|| {
+        Failure::new("out_of_range", "must be a time as in 2030-01-31T08:00:00Z")
+            .at(format!("/items/{at}/{field}"))
+    })
+}
+
+fn respond(result: ImportResult) -> Response {
+    let ImportResult { imported, refusals } = result;
+    let passed = refusals.iter().filter(|(at, _)| *at <= imported.position);
+    let refusals = passed.map(|(sequence, denied)| {
+        let why = denied.told().shortened();
+        let detail = match why.pointer.filter(|it| !it.is_empty()) {
+            Some(pointer) => format!("{pointer}: {}", why.detail),
+            None => why.detail,
+        };
+        ImportRefusal {
+            sequence: *sequence,
+            code: why.code,
+            detail,
+        }
+    });
+    let response = ImportResponse {
+        position: imported.position,
+        imported: imported.stored,
+        full: imported.is_full,
+        refused: imported.refused,
+        refusals: refusals.collect(),
+    };
+    json::answer(StatusCode::OK, &response)
+}
