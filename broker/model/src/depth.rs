@@ -1,4 +1,4 @@
-//! How deep JSON is nested.
+//! How deep JSON is nested, and how many values it has.
 //!
 //! Consumers get several events, unchanged, in one JSON document. An event that is nested too
 //! deeply would make the whole document unreadable for most JSON parsers, and filters and schemas
@@ -45,6 +45,40 @@ fn levels(text: &[u8]) -> usize {
         deepest = deepest.max(depth);
     }
     deepest
+}
+
+/// The values and objects of JSON text, counted without parsing it.
+#[derive(Clone, Copy, Debug)]
+pub struct Census {
+    /// An upper bound on the number of values, at any level.
+    pub values: usize,
+    /// The number of objects.
+    pub objects: usize,
+}
+
+impl Census {
+    /// Counts. The result for text that is not JSON is unspecified.
+    #[must_use]
+    pub fn of(text: &[u8]) -> Self {
+        let (mut values, mut objects) = (1, 0);
+        let mut bytes = text.iter();
+        while let Some(byte) = bytes.next() {
+            match byte {
+                b'[' | b',' => values += 1,
+                b'{' => (values, objects) = (values + 1, objects + 1),
+                b'"' => skip_string(&mut bytes),
+                _ => {}
+            }
+        }
+        Self { values, objects }
+    }
+
+    /// About how many bytes the parsed values take, without their strings. The smallest object
+    /// allocates a whole node of a B-tree.
+    #[must_use]
+    pub fn tree_bytes(self) -> usize {
+        self.values * 64 + self.objects * 640
+    }
 }
 
 fn skip_string(bytes: &mut std::slice::Iter<'_, u8>) {

@@ -44,6 +44,28 @@ pub fn value(text: &[u8]) -> serde_json::Result<Value> {
     serde_json::from_slice(text).map(|JsonDocument(value)| value)
 }
 
+/// Refuses the JSON text of a request of SQS, SNS or CMQ, or of one of its parameters, if it has
+/// too many values. Parsed, a small value takes up to a hundred times its size.
+///
+/// # Errors
+/// The text has more than [`limit::PARAMETER_VALUES_MAX`] values.
+pub fn check_values(text: &[u8]) -> serde_json::Result<()> {
+    let most = limit::PARAMETER_VALUES_MAX;
+    if text.len() > most && depth::Census::of(text).values > most {
+        return Err(Error::custom(format!("more than {most} JSON values")));
+    }
+    Ok(())
+}
+
+/// As [`value`], after [`check_values`].
+///
+/// # Errors
+/// Those of both.
+pub fn parameter(text: &[u8]) -> serde_json::Result<Value> {
+    check_values(text)?;
+    value(text)
+}
+
 /// The members of a JSON object; `None` for other values, and for text that [`value`] refuses.
 #[must_use]
 pub fn object(text: &[u8]) -> Option<Map<String, Value>> {

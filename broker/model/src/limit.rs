@@ -2,6 +2,10 @@
 //!
 //! The relations between limits are asserted where they are declared.
 
+mod work;
+
+pub use work::*;
+
 /// Longest name, in bytes (`docs/api.md`, Conventions).
 pub const NAME_BYTES_MAX: usize = 256;
 
@@ -279,24 +283,6 @@ pub const PARK_DETAIL_BYTES_MAX: usize = 1_024;
 
 /// Most destinations that one subscription declares.
 pub const DESTINATIONS_MAX: usize = 256;
-
-/// Most tags or keys in one filter. The tags of an event are limited by the size of the attribute.
-pub const FILTER_TERMS_MAX: usize = 256;
-
-/// Longest tag or key of a filter, and longest `routingkey` of an event, in bytes: a short string
-/// of AMQP.
-pub const FILTER_TERM_BYTES_MAX: usize = 255;
-
-/// Most conditions in one `match` filter, the values of every `anything-but` counted. SNS stops at
-/// 150 combinations of values, since it multiplies them out; here each condition is tried on its
-/// own.
-pub const FILTER_CONDITIONS_MAX: usize = 256;
-
-/// Most wildcards in one `wildcard` of a `match` filter.
-pub const FILTER_WILDCARDS_MAX: usize = 16;
-
-/// Deepest nesting of objects in a `match` filter, `$or` counted.
-pub const FILTER_DEPTH_MAX: usize = 16;
 
 /// Most problems that are reported of one document: enough to work with, and a bound on the answer.
 pub const PROBLEMS_MAX: usize = 32;

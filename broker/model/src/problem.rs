@@ -3,6 +3,11 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::limit::QUOTED_BYTES_MAX;
+
+/// Marks where text was left out.
+const ELLIPSIS: &str = "…";
+
 /// What is wrong, and where: one item of `errors[]` in `application/problem+json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
@@ -15,19 +20,34 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// A problem at `pointer`.
+    /// A problem at `pointer`. Long texts are shortened with [`excerpt`].
     pub fn new(pointer: impl Into<String>, code: &str, detail: impl Into<String>) -> Self {
         Self {
-            pointer: pointer.into(),
+            pointer: excerpt(pointer.into()),
             code: code.to_owned(),
-            detail: detail.into(),
+            detail: excerpt(detail.into()),
         }
     }
 }
 
-/// The JSON Pointer of a member or an item below `pointer`.
+/// Shortens text that may quote input to [`QUOTED_BYTES_MAX`]. The middle is left out, since the
+/// cause of an error often follows the quote.
+pub fn excerpt(text: impl AsRef<str> + Into<String>) -> String {
+    let whole = text.as_ref();
+    if whole.len() <= QUOTED_BYTES_MAX {
+        return text.into();
+    }
+    let kept = (QUOTED_BYTES_MAX - ELLIPSIS.len()) / 2;
+    let head = &whole[..whole.floor_char_boundary(kept)];
+    let tail = &whole[whole.ceil_char_boundary(whole.len() - kept)..];
+    [head, ELLIPSIS, tail].concat()
+}
+
+/// The JSON Pointer of a member or an item below `pointer`, for an error. It is shortened with
+/// [`excerpt`], so a long name is not copied for each of its children.
 #[must_use]
 pub fn child(pointer: &str, segment: &str) -> String {
+    let segment = &segment[..segment.floor_char_boundary(2 * QUOTED_BYTES_MAX)];
     let mut child = String::with_capacity(pointer.len() + segment.len() + 1);
     child.push_str(pointer);
     child.push('/');
@@ -38,7 +58,7 @@ pub fn child(pointer: &str, segment: &str) -> String {
             other => child.push(other),
         }
     }
-    child
+    excerpt(child)
 }
 
 /// Problems of a part of a document, as problems of the document: the part stands at `pointer`.

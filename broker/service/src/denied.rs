@@ -149,7 +149,7 @@ impl Denied {
     pub fn told(&self) -> Declined {
         let mut told = Declined {
             code: self.code().to_owned(),
-            detail: self.to_string(),
+            detail: problem::excerpt(self.to_string()),
             pointer: None,
             errors: Vec::new(),
         };

@@ -9,6 +9,7 @@ use crate::response::{Body, Response};
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, StatusCode};
 use millrace_model::Problem;
+use millrace_model::problem::excerpt;
 use millrace_service::Denied;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -23,9 +24,6 @@ const PAGE: &str = "/docs/errors";
 
 /// The code of our own bugs.
 const BUG: &str = "internal";
-
-/// Longest `detail`, in bytes: it may quote what the client sent.
-const DETAIL_BYTES_MAX: usize = 1_024;
 
 /// Why a request is refused. Boxed: it is the rare case of many results.
 #[derive(Clone, Debug)]
@@ -126,11 +124,9 @@ fn code_schema() -> Object {
 impl Failure {
     /// A failure with a stable code of [`codes::CODES`] and a sentence for people.
     pub(crate) fn new(code: impl Into<Cow<'static, str>>, detail: impl Into<String>) -> Self {
-        let mut detail = detail.into();
-        detail.truncate(detail.floor_char_boundary(DETAIL_BYTES_MAX));
         Self(Box::new(Cause {
             code: code.into(),
-            detail,
+            detail: excerpt(detail.into()),
             pointer: None,
             errors: Vec::new(),
             retry_seconds: None,
@@ -159,7 +155,7 @@ impl Failure {
 
     /// The same, saying where.
     pub(crate) fn at(mut self, pointer: impl Into<String>) -> Self {
-        let pointer = pointer.into();
+        let pointer = excerpt(pointer.into());
         self.0.pointer = (!pointer.is_empty()).then_some(pointer);
         self
     }

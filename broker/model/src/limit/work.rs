@@ -1,0 +1,60 @@
+//! Limits on the work of parsing, compiling and evaluating input (`docs/limits.md`).
+
+/// Longest message or JSON Pointer in an error or a log line, in bytes. Both can quote input.
+pub const QUOTED_BYTES_MAX: usize = 1_024;
+
+/// Most JSON values in a request of SQS, SNS or CMQ, and in a JSON document inside one of its
+/// parameters. A full batch with all attributes has about 500.
+pub const PARAMETER_VALUES_MAX: usize = 10_000;
+
+/// Most tags or keys in one filter. The tags of an event are limited by the size of the attribute.
+pub const FILTER_TERMS_MAX: usize = 256;
+
+/// Longest tag or key of a filter, and longest `routingkey` of an event, in bytes: a short string
+/// of AMQP.
+pub const FILTER_TERM_BYTES_MAX: usize = 255;
+
+/// Most conditions in one `match` filter, the values of every `anything-but` counted. SNS stops at
+/// 150 combinations of values, since it multiplies them out; here each condition is tried on its
+/// own.
+pub const FILTER_CONDITIONS_MAX: usize = 256;
+
+/// Most wildcards in one `wildcard` of a `match` filter.
+pub const FILTER_WILDCARDS_MAX: usize = 16;
+
+/// Deepest nesting of objects in a `match` filter, `$or` counted.
+pub const FILTER_DEPTH_MAX: usize = 16;
+
+/// Longest property path of a new `match` filter, in bytes, with a dot between its names.
+pub const FILTER_PATH_BYTES_MAX: usize = 1_024;
+
+/// Most steps that filters take for one event, over its chain of topics. A step is about one
+/// comparison of a short value.
+pub const EVENT_FILTER_STEPS_MAX: u64 = 100_000_000;
+
+/// Filter steps after which a request's remaining expensive events are refused.
+pub const REQUEST_FILTER_STEPS_MAX: u64 = 4 * EVENT_FILTER_STEPS_MAX;
+
+/// Most memory of a new compiled schema, in bytes, as estimated before it is compiled.
+pub const SCHEMA_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Most distinct patterns of a new schema. Each keeps a search cache beside its compiled form.
+pub const SCHEMA_PATTERNS_MAX: usize = 1_000;
+
+/// Longest pattern of a new schema, in bytes.
+pub const SCHEMA_PATTERN_BYTES_MAX: usize = 16 * 1024;
+
+/// Most memory of the compiled schemas that one node caches, in bytes.
+pub const SCHEMA_CACHE_BYTES_MAX: usize = 4 * SCHEMA_MEMORY_BYTES_MAX;
+
+/// Longest `cron` of a new schedule, in bytes. Listing every value of six fields takes 540.
+pub const CRON_BYTES_MAX: usize = 1_024;
+
+/// Longest year field in the `cron` of a new schedule, in bytes. A range expands to 5,000 years.
+pub const CRON_YEAR_BYTES_MAX: usize = 64;
+
+/// Longest resource pattern of a new policy, in bytes: twice the longest resource name.
+pub const POLICY_PATTERN_BYTES_MAX: usize = 1_100;
+
+/// Most values of one condition in a policy of AWS.
+pub const POLICY_CONDITION_VALUES_MAX: usize = 256;
