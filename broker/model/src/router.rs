@@ -251,11 +251,20 @@ pub enum Rejection {
         limit::EVENT_DECISIONS_MAX
     )]
     TooManyDeliveries,
-    /// The plans of the request's events hold more than they may: 413 `plans_too_large`.
+    /// Filters need more steps for the event than one event may take: 422 `filters_too_expensive`.
     #[error(
-        "the deliveries and changed forms of the request's events take more than {} bytes: publish \
-         fewer events at once, and without explain",
-        limit::REQUEST_PLANS_BYTES_MAX
+        "the filters of the subscriptions need more than {} steps for this event: publish fewer \
+         values where they look, or use fewer conditions",
+        limit::EVENT_FILTER_STEPS_MAX
+    )]
+    FiltersTooExpensive,
+    /// The plans of the request's events hold more than they may, or their filters have used the
+    /// request's budget: 413 `plans_too_large`.
+    #[error(
+        "the deliveries and changed forms of the request's events take more than {} bytes, or their \
+         filters more than {} steps: publish fewer events at once, and without explain",
+        limit::REQUEST_PLANS_BYTES_MAX,
+        limit::REQUEST_FILTER_STEPS_MAX
     )]
     PlansTooLarge,
 }
@@ -272,6 +281,7 @@ impl Rejection {
             Self::ByAdmission(_) => "refused_by_admission",
             Self::AdmissionFailed { .. } => "admission_failed",
             Self::TooManyDeliveries => "too_many_deliveries",
+            Self::FiltersTooExpensive => "filters_too_expensive",
             Self::PlansTooLarge => "plans_too_large",
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use millrace_model::catalog::Subscription;
 use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::deployment::{Cause, Permissions};
+use millrace_model::filter::FilterConfig;
 use millrace_model::plugin::World;
 use millrace_model::subscription::{DestinationRef, Destinations, PluginBinding};
 use millrace_model::{Name, Refusal, Revision, SubscriptionConfig, Topology};
@@ -139,6 +140,12 @@ impl Service {
         let route = catalog::topic(&topology, topic.as_str())?;
         self.authorize_subscription_effects(principal, route, name, config)
             .await?;
+        // A subscription may keep a stored filter that exceeds the limit for new ones.
+        let stored = route.subscriptions.get(name);
+        if stored.is_none_or(|stored| stored.settings.config.filter != config.filter) {
+            let problem = config.filter.as_ref().and_then(FilterConfig::path_problem);
+            Denied::check(problem.into_iter().collect())?;
+        }
         let expect = precondition.expect(version(&topology, topic, name))?;
         for (_, binding) in config.plugins() {
             self.check_plugin(&topology, binding, Some(&config.to))

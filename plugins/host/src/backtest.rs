@@ -18,7 +18,7 @@ use crate::planner::Planner;
 use crate::ready_route::{ReadyRoute, Routes};
 use crate::room::Room;
 use crate::shared::Shared;
-use crate::sight::Sight;
+use crate::sight::Matcher;
 
 /// Runs both versions on the events that the filter takes.
 ///
@@ -31,13 +31,14 @@ pub(crate) async fn run(
 ) -> Result<Vec<Compared>, PlanError> {
     let [own, other] = &asked.versions;
     let ready = |one| ReadyRoute::in_backtest(shared, &asked.route, one, &asked.topology);
-    let (own, other) = (ready(own)?, ready(other)?);
+    let (own, other) = (Arc::new(ready(own)?), ready(other)?);
     let names = own.subscriptions[0].targets.names();
     let request = rehearsal(&asked);
     let mut planner = Planner::new(shared, routes, &request);
     planner.keeps = false;
     let mut all = vec![Compared::default(); asked.events.len()];
-    for places in taken(&own, &asked.events).chunks(shared.sandbox.limits.batch_events_max) {
+    let taken = taken(&own, &asked.events).await?;
+    for places in taken.chunks(shared.sandbox.limits.batch_events_max) {
         let events: Vec<&Event> = places.iter().map(|at| &asked.events[*at]).collect();
         let answers = shared.room();
         let said = said(&own, &events, asked.accepted_at, &answers).await?;
@@ -45,7 +46,7 @@ pub(crate) async fn run(
         for ((at, one), two) in places.iter().zip(said).zip(others) {
             let mut compared = costs(&one, &two);
             if !is_alike(&one, &two, &names) {
-                let plans = [(&own, one), (&other, two)];
+                let plans = [(&*own, one), (&other, two)];
                 let [one, two] = plans.map(|(route, said)| planner.rehearse(route, *at, said));
                 compared.plans = Some(Box::new([one?, two?]));
             }
@@ -70,12 +71,19 @@ fn rehearsal(asked: &BacktestRequest) -> PlanRequest {
     }
 }
 
-/// Indexes of the events that the filter of the subscription takes.
-fn taken(route: &ReadyRoute, events: &[Event]) -> Vec<usize> {
+/// Indexes of the events that the filter of the subscription takes. As in a publish, an event over
+/// the filter budget reaches no plugin.
+async fn taken(route: &Arc<ReadyRoute>, events: &[Event]) -> Result<Vec<usize>, PlanError> {
     let ready = &route.subscriptions[0];
-    let all = events.iter().enumerate();
-    let taken = all.filter(|(_, event)| Sight::new(event, route).is_taken_by(ready));
-    taken.map(|(at, _)| at).collect()
+    let mut taken = Vec::new();
+    for (at, event) in events.iter().enumerate() {
+        let matches = Matcher::default().run(route, event, &mut 0).await?;
+        if matches.is_ok_and(|matches| matches.sight(0).is_taken_by(ready)) {
+            taken.push(at);
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(taken)
 }
 
 /// What the plugin of a subscription says of events. Without a plugin all of them go on.

@@ -67,6 +67,8 @@ pub(crate) struct Draft {
     steps: usize,
     /// Decisions of subscriptions about it.
     decisions: usize,
+    /// Steps that filters have taken for it.
+    pub(crate) filter_steps: u64,
     /// Bytes of its changed forms.
     forms_bytes: usize,
     /// Bytes that it holds of the request's room.

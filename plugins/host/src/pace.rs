@@ -1,17 +1,25 @@
 //! [`Pace`]: gives the thread to others while a large request is planned.
 
-/// Decisions after which planning yields: some tens of microseconds of filters.
-const STEPS_MAX: u32 = 512;
+/// Decisions after which planning yields: some tens of microseconds.
+const DECISIONS_MAX: u64 = 512;
 
-/// Counts the steps of a plan since it last yielded.
+/// Filter steps that take about as long as one decision.
+const DECISION_STEPS: u64 = 16;
+
+/// Counts the work of a plan since it last yielded, in decisions.
 #[derive(Debug, Default)]
-pub(crate) struct Pace(u32);
+pub(crate) struct Pace(u64);
 
 impl Pace {
-    /// Takes a step.
+    /// Counts one decision.
     pub(crate) async fn step(&mut self) {
-        self.0 += 1;
-        if self.0 == STEPS_MAX {
+        self.filtered(0).await;
+    }
+
+    /// Counts one decision for which filters took so many steps.
+    pub(crate) async fn filtered(&mut self, steps: u64) {
+        self.0 += 1 + steps / DECISION_STEPS;
+        if self.0 >= DECISIONS_MAX {
             self.0 = 0;
             tokio::task::yield_now().await;
         }

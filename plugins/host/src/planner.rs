@@ -1,6 +1,5 @@
 //! [`Planner`]: the plans of one request in the making.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use crate::ready_route::{Ready, ReadyRoute, Routes};
 use crate::room::Room;
 use crate::shared::Shared;
 use crate::side_by_side::SideBySide;
-use crate::sight::Sight;
+use crate::sight::{Matcher, Matches};
 use futures::future::{try_join, try_join_all};
 use millrace_model::event::Event;
 use millrace_model::limit::TOPIC_HOPS_MAX;
@@ -43,6 +42,7 @@ pub(crate) struct Planner<'p> {
     /// Whether a subscription took the event that is decided about.
     pub(crate) is_taken: bool,
     pace: Pace,
+    matcher: Matcher,
 }
 
 /// Bytes needed for each event that is passed to a plugin: its index, and a pointer to it.
@@ -81,6 +81,7 @@ impl<'p> Planner<'p> {
             keeps: request.route.topic.settings.config.retention_bytes > 0,
             is_taken: false,
             pace: Pace::default(),
+            matcher: Matcher::default(),
         }
     }
 
@@ -138,11 +139,11 @@ impl<'p> Planner<'p> {
             Scope::Topic => self.stop(&route, &travellers).await,
             Scope::Redrive(only) => {
                 let route = route.with_only(shared, only, topology)?;
-                self.stop(&route, &travellers).await
+                self.stop(&Arc::new(route), &travellers).await
             }
             Scope::Follow(only) => {
                 let route = route.with_follower(shared, only, topology)?;
-                self.stop(&route, &travellers).await
+                self.stop(&Arc::new(route), &travellers).await
             }
         }
     }
@@ -171,43 +172,44 @@ impl<'p> Planner<'p> {
         self.stop(&route, travellers).await
     }
 
-    /// All events that are at one topic: first the plugins, at the same time, then the decisions in
-    /// order.
+    /// All events that are at one topic: first the filters, then the plugins, at the same time,
+    /// then the decisions in order.
     async fn stop(
         &mut self,
-        route: &ReadyRoute,
+        route: &Arc<ReadyRoute>,
         travellers: &[Traveller],
     ) -> Result<(), PlanError> {
         if self.counts() {
             let came = travellers.len() as u64;
             route.seen.fetch_add(came, Ordering::Relaxed);
         }
+        let matches = self.filter(route, travellers).await?;
         let answers = self.shared.room();
         let mut verdicts = Verdicts::new();
         if route.has_plugins {
             // Boxed: events that meet no plugin pay nothing for it.
-            verdicts = Box::pin(self.run_all(route, travellers, &answers)).await?;
+            verdicts = Box::pin(self.run_all(route, travellers, &matches, &answers)).await?;
         }
         let mut unmatched = 0;
-        for (place, traveller) in travellers.iter().enumerate() {
-            self.pace.step().await;
-            let draft = &mut self.drafts[traveller.index];
-            draft.comes_to(route.since());
-            if !draft.is_decided(&self.room, route.subscriptions.len()) {
-                continue;
-            }
-            let sight = Sight::new(traveller.event(&self.request.events), route);
+        let explain = self.request.explain;
+        for (place, (traveller, matches)) in travellers.iter().zip(&matches).enumerate() {
             self.is_taken = false;
             // An explanation names every subscription.
-            let asked = match self.request.explain {
-                true => Cow::Borrowed(&route.all[..]),
-                false => sight.candidates(),
+            let next = |from: usize| {
+                if explain {
+                    route.all.get(from).copied()
+                } else {
+                    matches.next(from)
+                }
             };
-            for at in asked.iter().copied() {
+            let mut from = 0;
+            while let Some(at) = next(from) {
+                from = at + 1;
                 self.pace.step().await;
                 if self.drafts[traveller.index].is_over() {
                     break;
                 }
+                let sight = matches.sight(at);
                 let here = Here {
                     route,
                     ready: &route.subscriptions[at],
@@ -234,15 +236,46 @@ impl<'p> Planner<'p> {
         Ok(())
     }
 
+    /// Runs the filters of a topic on each event. An event that passes a limit is refused, and
+    /// matches nothing.
+    async fn filter(
+        &mut self,
+        route: &Arc<ReadyRoute>,
+        travellers: &[Traveller],
+    ) -> Result<Vec<Matches>, PlanError> {
+        let mut all = Vec::with_capacity(travellers.len());
+        for traveller in travellers {
+            let draft = &mut self.drafts[traveller.index];
+            draft.comes_to(route.since());
+            let mut matches = Matches::default();
+            if draft.is_decided(&self.room, route.subscriptions.len()) {
+                let event = traveller.event(&self.request.events);
+                match self
+                    .matcher
+                    .run(route, event, &mut draft.filter_steps)
+                    .await?
+                {
+                    Ok(found) => matches = found,
+                    Err(rejection) => draft.end(&self.room, rejection),
+                }
+            }
+            all.push(matches);
+        }
+        Ok(all)
+    }
+
     /// Runs the plugins of all subscriptions that have one, at the same time. `answers` is room for
     /// what they say.
     async fn run_all(
         &mut self,
         route: &ReadyRoute,
         travellers: &[Traveller],
+        matches: &[Matches],
         answers: &Room<'_>,
     ) -> Result<Verdicts, PlanError> {
-        let taken = self.taken_by_plugins(route, travellers, answers).await?;
+        let taken = self
+            .taken_by_plugins(route, travellers, matches, answers)
+            .await?;
         let request = self.request;
         let event = |place: &usize| travellers[*place].event(&request.events);
         let runs = taken.into_iter().map(async |(at, places)| {
@@ -290,20 +323,22 @@ impl<'p> Planner<'p> {
         &mut self,
         route: &ReadyRoute,
         travellers: &[Traveller],
+        matches: &[Matches],
         answers: &Room<'_>,
     ) -> Result<BTreeMap<usize, Vec<usize>>, PlanError> {
         let mut taken = BTreeMap::<_, Vec<usize>>::new();
-        for (place, traveller) in travellers.iter().enumerate() {
+        for (place, (traveller, matches)) in travellers.iter().zip(matches).enumerate() {
             self.pace.step().await;
             let draft = &mut self.drafts[traveller.index];
             if draft.is_over() {
                 continue;
             }
-            let sight = Sight::new(traveller.event(&self.request.events), route);
-            for at in sight.candidates().iter().copied() {
+            let mut from = 0;
+            while let Some(at) = matches.next(from) {
+                from = at + 1;
                 self.pace.step().await;
                 let ready = &route.subscriptions[at];
-                if !ready.runs_plugin() || !sight.is_taken_by(ready) {
+                if !ready.runs_plugin() || !matches.sight(at).is_taken_by(ready) {
                     continue;
                 }
                 if !answers.take(TAKEN_BYTES)? {

@@ -222,6 +222,8 @@ pub const CODES: &[Code] = &[
         .fix("Nothing is to be done. A cluster gets its data groups when it forms (`serve --groups`)."),
     code(409, "transaction_closed", "The transaction has ended in the other way.")
         .fix("`detail` says whether the transaction was committed or rolled back. That cannot be changed."),
+    code(409, "upgrade_first", "The request needs a newer format than the cluster has.")
+        .fix("Upgrade all nodes, and start them without `--format-version-max`; `millrace cluster status` shows the format."),
     code(410, "receipt_expired", "The lease of a receipt has ended.")
         .fix("The message is ready again or has another consumer. Work faster, extend the lease, or raise `visibility_seconds` of the queue."),
     code(412, "precondition_failed", "`If-Match` or `If-None-Match` does not hold.")
@@ -234,7 +236,7 @@ pub const CODES: &[Code] = &[
         .fix("Build the plugin without debug information; a component has at most 64 MiB."),
     code(413, "message_too_large", "An event is larger than allowed.")
         .fix("Send less data, or store the data elsewhere and send a reference. `max_message_bytes` of the topic or queue may be lower than the 1 MiB of the broker."),
-    code(413, "plans_too_large", "An event would become more deliveries and changed events than a request may hold.")
+    code(413, "plans_too_large", "An event would become more deliveries and changed events than a request may hold, or the filters of the request have used up its budget.")
         .fix("Publish fewer events in one request, and without `explain`."),
     code(414, "uri_too_long", "Path and query are longer than allowed.")
         .fix("Put long values into the body."),
@@ -246,6 +248,8 @@ pub const CODES: &[Code] = &[
         .fix("Name a queue with `to` that takes the messages: of the same `kind`, and not the dead-letter queue itself."),
     code(422, "conflicting_settings", "Two settings of a configuration exclude each other.")
         .fix("`detail` names the two settings: choose one."),
+    code(422, "filters_too_expensive", "The filters of the subscriptions need more steps for an event than allowed.")
+        .fix("Publish fewer values where the filters look, or give the subscriptions fewer conditions: exact values and prefixes cost least."),
     code(422, "idempotency_key_reused", "The `Idempotency-Key` was used with another request.")
         .fix("Take a new key for each request, and the same key for its retries alone."),
     code(422, "impure_plugin", "The plugin gives an event another answer when the event is alone.")

@@ -1,15 +1,18 @@
 //! Why a filter does not take an event, for people.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 
 use serde_json::{Value, json};
 
-use super::{Filter, FilterConfig, Places, Scope, Values};
+use super::{Budget, Exhausted, Filter, FilterConfig, Places, Scope, Values};
 use crate::event::Event;
 use crate::problem;
 
 /// Most bytes of a value that is shown.
 const SHOWN_BYTES_MAX: usize = 120;
+
+/// Most filter steps for one explanation, which runs on a serving thread.
+const STEPS_MAX: u64 = 500_000;
 
 impl FilterConfig {
     /// The first part of the filter that does not take the event, and what the event has there, in
@@ -17,30 +20,38 @@ impl FilterConfig {
     #[must_use]
     pub fn refusal(&self, event: &Event) -> Option<String> {
         let filter = Filter::compile(self).ok()?;
-        let places = Places::of([&filter]);
+        self.find_refusal(&filter, event)
+            .unwrap_or_else(|Exhausted| {
+                Some("the filter needs too many steps for this event to give a reason".to_owned())
+            })
+    }
+
+    fn find_refusal(&self, filter: &Filter, event: &Event) -> Result<Option<String>, Exhausted> {
+        let places = Places::of([filter]);
         let view = View {
             scope: self.scope,
             event,
             places: &places,
             values: OnceCell::new(),
+            budget: RefCell::new(Budget::new(STEPS_MAX)),
         };
-        if view.is_taken_by(&filter) {
-            return None;
+        if view.is_taken_by(filter)? {
+            return Ok(None);
         }
         if filter.needs_data()
             && let Some(unread) = view.values().unread()
         {
-            return Some(unread.to_owned());
+            return Ok(Some(unread.to_owned()));
         }
         let attribute = |name: &str| event.attribute(name).map(|value| json!(value));
-        Some(match (&self.tags, &self.keys, &self.policy) {
+        Ok(Some(match (&self.tags, &self.keys, &self.policy) {
             (Some(tags), ..) => sentence("/filter/tags", &json!(tags), attribute("tags")),
             (_, Some(keys), _) => sentence("/filter/keys", &json!(keys), attribute("routingkey")),
             (.., policy) => {
                 let policy = policy.as_ref().unwrap_or(&Value::Null);
-                view.refused_by(policy, "/filter/match", &mut Vec::new())
+                view.refused_by(policy, "/filter/match", &mut Vec::new())?
             }
-        })
+        }))
     }
 }
 
@@ -50,6 +61,7 @@ struct View<'e> {
     event: &'e Event,
     places: &'e Places,
     values: OnceCell<Values<'e>>,
+    budget: RefCell<Budget>,
 }
 
 impl<'e> View<'e> {
@@ -57,31 +69,38 @@ impl<'e> View<'e> {
         self.values.get_or_init(|| self.places.read(self.event))
     }
 
-    fn is_taken_by(&self, filter: &Filter) -> bool {
-        filter.takes_with(self.event, || self.values())
+    fn is_taken_by(&self, filter: &Filter) -> Result<bool, Exhausted> {
+        filter.takes_with(self.event, || self.values(), &mut self.budget.borrow_mut())
     }
 
     /// Which member of `part` refuses the event. `part` is the object at `pointer`, below the
     /// properties of `path`.
-    fn refused_by<'c>(&self, part: &'c Value, pointer: &str, path: &mut Vec<&'c str>) -> String {
+    fn refused_by<'c>(
+        &self,
+        part: &'c Value,
+        pointer: &str,
+        path: &mut Vec<&'c str>,
+    ) -> Result<String, Exhausted> {
         let members = part.as_object().into_iter().flatten();
         for (name, value) in members {
-            if self.takes_alone(path, name, value) {
+            if self.takes_alone(path, name, value)? {
                 continue;
             }
             let pointer = problem::child(pointer, name);
             path.push(name);
-            return match value {
-                Value::Object(_) => self.refused_by(value, &pointer, path),
+            return Ok(match value {
+                Value::Object(_) => self.refused_by(value, &pointer, path)?,
                 _ if name == "$or" => format!("no alternative of {pointer} takes the event"),
                 _ => sentence(&pointer, value, self.found(path)) + self.hint(path),
-            };
+            });
         }
-        format!("{pointer} does not take the event")
+        Ok(format!("{pointer} does not take the event"))
     }
 
     /// Whether one member of a policy, without all others, takes the event.
-    fn takes_alone(&self, path: &[&str], name: &str, value: &Value) -> bool {
+    fn takes_alone(&self, path: &[&str], name: &str, value: &Value) -> Result<bool, Exhausted> {
+        let path_bytes = path.iter().map(|name| name.len()).sum::<usize>();
+        self.budget.borrow_mut().spend(path_bytes)?;
         let outwards = path.iter().rev();
         let policy = outwards.fold(json!({ name: value }), |part, name| json!({ *name: part }));
         let alone = FilterConfig {
@@ -89,7 +108,7 @@ impl<'e> View<'e> {
             scope: self.scope,
             ..FilterConfig::default()
         };
-        Filter::compile(&alone).is_ok_and(|filter| self.is_taken_by(&filter))
+        Filter::compile(&alone).map_or(Ok(false), |filter| self.is_taken_by(&filter))
     }
 
     /// The event's value at `path`.

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Map, Value};
 
+use crate::filter::budget::Cost;
 use crate::filter::number::Number;
 use crate::filter::wildcard::Wildcard;
 use crate::filter::{fold, invalid, report};
@@ -144,6 +145,15 @@ impl Condition {
         }
     }
 
+    /// The cost of [`Condition::takes`].
+    pub(super) fn cost(&self) -> Cost {
+        match self {
+            Self::Present | Self::Absent => Cost { steps: 1, scans: 0 },
+            Self::Is(matcher) => matcher.cost(),
+            Self::AnythingBut(matchers) => matchers.iter().map(Matcher::cost).sum(),
+        }
+    }
+
     /// Reads a condition; reports what is wrong with it.
     pub(super) fn parse(value: &Value, pointer: &str, problems: &mut Vec<Problem>) -> Option<Self> {
         let parsed = match value {
@@ -155,6 +165,20 @@ impl Condition {
 }
 
 impl Matcher {
+    fn cost(&self) -> Cost {
+        let (steps, scans) = match self {
+            Self::Null | Self::Boolean(_) => (1, 0),
+            // The text of an attribute is parsed for each comparison.
+            Self::Number(_) | Self::Numeric(_) | Self::Network(..) => (2, 1),
+            Self::Text(own) | Self::Prefix(own) | Self::Suffix(own) => (1 + own.len() / 64, 0),
+            Self::IgnoreCase(own) | Self::PrefixIgnoreCase(own) | Self::SuffixIgnoreCase(own) => {
+                (4 + own.len(), 0)
+            }
+            Self::Wildcard(wildcard) => return wildcard.cost(),
+        };
+        Cost { steps, scans }
+    }
+
     fn takes(&self, leaf: &Leaf<'_>) -> bool {
         match self {
             Self::Null => matches!(leaf, Leaf::Null),

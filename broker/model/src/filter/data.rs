@@ -75,6 +75,15 @@ impl Places {
         }
     }
 
+    /// The steps of [`Places::read`], to be charged before it is called.
+    #[must_use]
+    pub fn read_steps(&self, event: &Event) -> usize {
+        if self.data.is_empty() {
+            return 0;
+        }
+        event.data.bytes().len() / 4
+    }
+
     fn of_scope(&self, scope: Scope) -> &[Box<str>] {
         match scope {
             Scope::Message => &self.message,

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::event::{Attribute, Event};
-use crate::filter::check_terms;
+use crate::filter::{Budget, Exhausted, check_terms};
 use crate::limit;
 use crate::problem::Problem;
 
@@ -33,8 +33,17 @@ impl Keys {
     }
 
     /// Whether a pattern matches the event's `routingkey`.
-    pub(super) fn take(&self, event: &Event) -> bool {
-        key_of(event).is_some_and(|key| self.0.iter().any(|pattern| pattern.matches(&key)))
+    pub(super) fn take(&self, event: &Event, budget: &mut Budget) -> Result<bool, Exhausted> {
+        let Some(key) = key_of(event) else {
+            return Ok(false);
+        };
+        for pattern in &self.0 {
+            budget.spend(pattern.steps(&key))?;
+            if pattern.matches(&key) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The words of each pattern.
@@ -58,6 +67,12 @@ impl Pattern {
             literal => Word::Literal(literal.into()),
         });
         Self(words.collect())
+    }
+
+    /// An upper bound on the steps of [`Pattern::matches`].
+    fn steps(&self, key: &str) -> usize {
+        let backtracks = self.0.contains(&Word::Many);
+        self.0.len() * if backtracks { 1 + key.len() } else { 2 }
     }
 
     /// Whether the pattern matches the whole key. On a mismatch only the last `#` backtracks, by

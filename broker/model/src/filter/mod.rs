@@ -1,5 +1,6 @@
 //! Filters: which events a subscription takes, told from attributes and data alone.
 
+mod budget;
 mod clause;
 mod condition;
 mod data;
@@ -14,6 +15,7 @@ mod tags;
 mod tests;
 mod wildcard;
 
+pub use budget::{Budget, Exhausted};
 pub use data::{Places, Values};
 pub use index::Index;
 pub(crate) use wildcard::Wildcard;
@@ -26,7 +28,7 @@ use utoipa::ToSchema;
 
 use crate::event::Event;
 use crate::filter::keys::Keys;
-use crate::filter::policy::Policy;
+use crate::filter::policy::{Policy, Purpose};
 use crate::filter::tags::Tags;
 use crate::limit;
 use crate::problem::{self, Problem};
@@ -70,12 +72,20 @@ impl FilterConfig {
     /// What is wrong with the filter; pointers are into the subscription (`/filter/...`).
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        Filter::compile(self).err().unwrap_or_default()
+        let checked = Filter::compile_for(self, Purpose::Check);
+        checked.err().unwrap_or_default()
+    }
+
+    /// The first property path that is too long. Only new filters are held to this limit, so it is
+    /// not part of [`FilterConfig::problems`].
+    #[must_use]
+    pub fn path_problem(&self) -> Option<Problem> {
+        policy::long_path(self.policy.as_ref()?, "/filter/match", 0)
     }
 }
 
-/// A compiled filter. Cheap to ask: the work for one event is bounded by the sizes of the filter
-/// and of the event, and tags, keys and text attributes are compared in place.
+/// A compiled filter. The work for one event grows with the product of the sizes of the filter and
+/// the event, so it is charged to a [`Budget`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Filter {
     rule: Rule,
@@ -97,12 +107,16 @@ impl Filter {
     /// What is wrong, with pointers into the subscription (`/filter/...`). Codes: `invalid_filter`,
     /// and `out_of_range` where a limit is passed.
     pub fn compile(config: &FilterConfig) -> Result<Self, Vec<Problem>> {
+        Self::compile_for(config, Purpose::Run)
+    }
+
+    fn compile_for(config: &FilterConfig, purpose: Purpose) -> Result<Self, Vec<Problem>> {
         let mut problems = Vec::new();
         if config.scope.is_some() && config.policy.is_none() {
             let detail = "scope belongs to match: leave it out";
             problems.push(invalid("/filter/scope", detail));
         }
-        let rule = compile_rule(config, &mut problems);
+        let rule = compile_rule(config, purpose, &mut problems);
         match rule {
             Some(rule) if problems.is_empty() => Ok(Self { rule }),
             _ => Err(problems),
@@ -124,16 +138,19 @@ impl Filter {
         }
     }
 
-    /// Whether the filter takes the event. A filter on data takes no event whose data is not a JSON
-    /// object.
+    /// Whether the filter takes the event, at any cost. A filter on data takes no event whose data
+    /// is not a JSON object.
     #[must_use]
     pub fn takes(&self, event: &Event) -> bool {
         let places = Places::of([self]);
-        self.takes_with(event, || places.read(event))
+        self.takes_with(event, || places.read(event), &mut Budget::unlimited()) == Ok(true)
     }
 
     /// As [`Filter::takes`], with the values that were read once for all filters. `values` is
     /// called only if this filter needs them.
+    ///
+    /// # Errors
+    /// When the budget runs out.
     ///
     /// # Panics
     /// When `values` was read for other filters.
@@ -141,24 +158,29 @@ impl Filter {
         &self,
         event: &Event,
         values: impl FnOnce() -> V,
-    ) -> bool {
+        budget: &mut Budget,
+    ) -> Result<bool, Exhausted> {
         match &self.rule {
-            Rule::Tags(tags) => tags.take(event),
-            Rule::Keys(keys) => keys.take(event),
-            Rule::Attributes(policy) => policy.takes_attributes(event),
-            Rule::Values(scope, policy) => policy.takes_values(*scope, values().borrow()),
+            Rule::Tags(tags) => tags.take(event, budget),
+            Rule::Keys(keys) => keys.take(event, budget),
+            Rule::Attributes(policy) => policy.takes_attributes(event, budget),
+            Rule::Values(scope, policy) => policy.takes_values(*scope, values().borrow(), budget),
         }
     }
 }
 
 /// The one rule of the configuration; none when there is a problem with it.
-fn compile_rule(config: &FilterConfig, problems: &mut Vec<Problem>) -> Option<Rule> {
+fn compile_rule(
+    config: &FilterConfig,
+    purpose: Purpose,
+    problems: &mut Vec<Problem>,
+) -> Option<Rule> {
     match (&config.tags, &config.keys, &config.policy) {
         (Some(tags), None, None) => Some(Rule::Tags(Tags::compile(tags, problems))),
         (None, Some(keys), None) => Some(Rule::Keys(Keys::compile(keys, problems))),
         (None, None, Some(policy)) => {
             let scope = config.scope.unwrap_or_default();
-            let policy = Policy::compile(policy, scope, problems);
+            let policy = Policy::compile(policy, scope, purpose, problems);
             Some(match scope {
                 Scope::Attributes => Rule::Attributes(policy),
                 Scope::Data | Scope::Message => Rule::Values(scope, policy),

@@ -17,8 +17,9 @@
 use serde_json::{Map, Value};
 
 use crate::event::{Event, is_attribute_name};
+use crate::filter::budget::{Budget, Cost, Exhausted};
 use crate::filter::condition::{Condition, Leaf, OPERATORS};
-use crate::filter::data::{Found, Values};
+use crate::filter::data::Values;
 use crate::filter::{Scope, invalid, report};
 use crate::limit;
 use crate::problem::{self, Problem};
@@ -40,6 +41,40 @@ pub(super) struct Test {
     /// The name of the attribute, or the names from the root of the data down, joined by dots.
     pub(super) place: Box<str>,
     pub(super) conditions: Box<[Condition]>,
+    cost: Cost,
+}
+
+/// Why a policy is compiled.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose {
+    /// To find its problems. The result has no tests.
+    Check,
+    Run,
+}
+
+/// The first property below `policy` whose path is too long. `bytes` is the length of the path of
+/// `policy`, with the dot after it.
+pub(super) fn long_path(policy: &Value, pointer: &str, bytes: usize) -> Option<Problem> {
+    let most = limit::FILTER_PATH_BYTES_MAX;
+    policy.as_object()?.iter().find_map(|(name, value)| {
+        let pointer = problem::child(pointer, name);
+        if name == "$or" {
+            let mut alternatives = value.as_array()?.iter().enumerate();
+            return alternatives.find_map(|(index, alternative)| {
+                long_path(
+                    alternative,
+                    &problem::child(&pointer, &index.to_string()),
+                    bytes,
+                )
+            });
+        }
+        let bytes = bytes + name.len();
+        if bytes > most {
+            let detail = format!("a property path must have at most {most} bytes, got {bytes}");
+            return Some(Problem::new(pointer, "out_of_range", detail));
+        }
+        long_path(value, &pointer, bytes + 1)
+    })
 }
 
 impl Policy {
@@ -47,10 +82,12 @@ impl Policy {
     pub(super) fn compile<'c>(
         policy: &'c Value,
         scope: Scope,
+        purpose: Purpose,
         problems: &'c mut Vec<Problem>,
     ) -> Self {
         let mut compiler = Compiler {
             scope,
+            purpose,
             problems,
             conditions: 0,
             path: Vec::new(),
@@ -60,21 +97,33 @@ impl Policy {
         Self(expression)
     }
 
-    pub(super) fn takes_attributes(&self, event: &Event) -> bool {
-        self.0.holds(&|test| {
+    pub(super) fn takes_attributes(
+        &self,
+        event: &Event,
+        budget: &mut Budget,
+    ) -> Result<bool, Exhausted> {
+        self.0.holds(&mut |test| {
+            budget.spend(event.extensions.len() / 4)?;
             let value = event.attribute(&test.place);
             let leaf = value.as_deref().map(Leaf::Attribute);
-            test.holds_for(leaf.as_ref())
+            test.holds_for(leaf.iter(), budget)
         })
     }
 
     /// Whether the policy takes an event. `values` has the event's values for `scope`.
-    pub(super) fn takes_values(&self, scope: Scope, values: &Values<'_>) -> bool {
-        let is_read = scope != Scope::Data || values.unread().is_none();
-        is_read
-            && self
-                .0
-                .holds(&|test| test.holds_in(values.at(scope, &test.place)))
+    pub(super) fn takes_values(
+        &self,
+        scope: Scope,
+        values: &Values<'_>,
+        budget: &mut Budget,
+    ) -> Result<bool, Exhausted> {
+        if scope == Scope::Data && values.unread().is_some() {
+            return Ok(false);
+        }
+        self.0.holds(&mut |test| {
+            let found = values.at(scope, &test.place).iter();
+            test.holds_for(found.map(|(_, leaf)| leaf), budget)
+        })
     }
 
     /// Visits the conditions on each property.
@@ -94,12 +143,21 @@ impl Policy {
 }
 
 impl Expression {
-    fn holds(&self, test: &impl Fn(&Test) -> bool) -> bool {
-        match self {
-            Self::All(parts) => parts.iter().all(|part| part.holds(test)),
-            Self::Any(parts) => parts.iter().any(|part| part.holds(test)),
-            Self::Test(own) => test(own),
+    fn holds(
+        &self,
+        test: &mut impl FnMut(&Test) -> Result<bool, Exhausted>,
+    ) -> Result<bool, Exhausted> {
+        let (parts, decisive) = match self {
+            Self::All(parts) => (parts, false),
+            Self::Any(parts) => (parts, true),
+            Self::Test(own) => return test(own),
+        };
+        for part in parts {
+            if part.holds(test)? == decisive {
+                return Ok(decisive);
+            }
         }
+        Ok(!decisive)
     }
 
     fn cheapest_tests(
@@ -131,15 +189,23 @@ impl Expression {
 }
 
 impl Test {
-    fn holds_for(&self, leaf: Option<&Leaf<'_>>) -> bool {
-        let taken = leaf.is_some_and(|leaf| self.takes(leaf));
-        taken || (!leaf.is_some_and(Leaf::is_present) && self.takes_absence())
-    }
-
-    fn holds_in(&self, found: &[Found<'_>]) -> bool {
-        let mut leaves = found.iter().map(|(_, leaf)| leaf);
-        let taken = leaves.clone().any(|leaf| self.takes(leaf));
-        taken || (!leaves.any(Leaf::is_present) && self.takes_absence())
+    /// Whether the test holds for the values at its place.
+    fn holds_for<'v, 'e: 'v>(
+        &self,
+        leaves: impl Iterator<Item = &'v Leaf<'e>>,
+        budget: &mut Budget,
+    ) -> Result<bool, Exhausted> {
+        // For the lookup of the place, and the search for `Absent`.
+        budget.spend(4 + self.place.len() / 16 + self.conditions.len() / 8)?;
+        let mut is_present = false;
+        for leaf in leaves {
+            budget.spend(self.cost.of(leaf.text().map_or(0, str::len)))?;
+            if self.takes(leaf) {
+                return Ok(true);
+            }
+            is_present |= leaf.is_present();
+        }
+        Ok(!is_present && self.takes_absence())
     }
 
     fn takes(&self, leaf: &Leaf<'_>) -> bool {
@@ -155,6 +221,7 @@ impl Test {
 
 struct Compiler<'a> {
     scope: Scope,
+    purpose: Purpose,
     problems: &'a mut Vec<Problem>,
     /// Conditions so far.
     conditions: usize,
@@ -252,8 +319,15 @@ impl<'a> Compiler<'a> {
             });
         let conditions: Box<[Condition]> = conditions.collect();
         self.conditions += conditions.iter().map(Condition::weight).sum::<usize>();
+        // Each test has a copy of its path, so none is built for a policy that will not run.
+        let is_refused =
+            self.conditions > limit::FILTER_CONDITIONS_MAX || !self.problems.is_empty();
+        if is_refused || self.purpose == Purpose::Check {
+            return nothing();
+        }
         Expression::Test(Test {
             place: self.path.join(".").into(),
+            cost: conditions.iter().map(Condition::cost).sum(),
             conditions,
         })
     }

@@ -1,7 +1,7 @@
 //! Tag filters: any tag in common with the event.
 
 use crate::event::{Attribute, Event};
-use crate::filter::check_terms;
+use crate::filter::{Budget, Exhausted, check_terms};
 use crate::problem::Problem;
 
 /// The tags of a filter, sorted.
@@ -18,9 +18,12 @@ impl Tags {
 
     /// Whether one of the event's `tags` (separated by commas, white space around them ignored,
     /// case kept) is a tag of the filter. An untagged event has none.
-    pub(super) fn take(&self, event: &Event) -> bool {
-        let tags = event.extension("tags").map(Attribute::text);
-        tags.is_some_and(|tags| tags.split(',').any(|tag| self.has(tag.trim())))
+    pub(super) fn take(&self, event: &Event, budget: &mut Budget) -> Result<bool, Exhausted> {
+        let Some(tags) = event.extension("tags").map(Attribute::text) else {
+            return Ok(false);
+        };
+        budget.spend(2 * tags.len())?;
+        Ok(tags.split(',').any(|tag| self.has(tag.trim())))
     }
 
     /// The tags.

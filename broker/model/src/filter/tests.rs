@@ -147,7 +147,8 @@ fn data_is_asked_for_only_when_needed() {
     let filter = compile(&json!({"tags": ["a"]})).unwrap();
     assert!(!filter.needs_data());
     let unasked = || -> Values<'static> { panic!("tags do not need the data") };
-    assert!(!filter.takes_with(&event(json!({})), unasked));
+    let taken = filter.takes_with(&event(json!({})), unasked, &mut Budget::unlimited());
+    assert_eq!(taken, Ok(false));
     assert!(
         compile(&json!({"match": {"a": [1]}, "scope": "data"}))
             .unwrap()
@@ -301,7 +302,8 @@ fn values_are_read_once_for_all_filters() {
     let event = event(json!({"data": {"a": [1, {"b": 2}]}}));
     let places = Places::of([&one, &two]);
     let values = places.read(&event);
-    assert!(one.takes_with(&event, || &values) && !two.takes_with(&event, || &values));
+    let takes = |filter: &Filter| filter.takes_with(&event, || &values, &mut Budget::unlimited());
+    assert_eq!((takes(&one), takes(&two)), (Ok(true), Ok(false)));
 }
 
 proptest! {
@@ -351,8 +353,19 @@ fn speed_of_asking_filters() {
         let start = std::time::Instant::now();
         for _ in 0..rounds {
             let event = std::hint::black_box(&event);
-            std::hint::black_box(compiled.takes_with(event, || &values));
+            let taken = compiled.takes_with(event, || &values, &mut Budget::unlimited());
+            std::hint::black_box(taken.unwrap());
         }
         println!("{} ns: {filter}", start.elapsed().as_nanos() / rounds);
     }
+}
+
+#[test]
+fn a_stored_filter_with_a_long_path_still_runs() {
+    let name = "k".repeat(limit::FILTER_PATH_BYTES_MAX + 1);
+    let config = json!({"scope": "data", "match": {&name: [1]}});
+    let config: FilterConfig = serde_json::from_value(config).unwrap();
+    assert!(config.path_problem().is_some() && config.problems().is_empty());
+    let filter = Filter::compile(&config).unwrap();
+    assert!(filter.takes(&event(json!({"data": {name: 1}}))));
 }

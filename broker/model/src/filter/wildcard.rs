@@ -1,5 +1,6 @@
 //! Texts in which `*` stands for any text, the empty one too.
 
+use crate::filter::budget::Cost;
 use crate::limit;
 
 /// A pattern, taken apart at its wildcards.
@@ -38,6 +39,16 @@ impl Wildcard {
             middle,
             last,
         })
+    }
+
+    /// The cost of [`Wildcard::matches`].
+    pub(super) fn cost(&self) -> Cost {
+        let (first, last) = self.ends();
+        let searches = self.middle.iter().map(|part| 3 + part.len() / 4);
+        Cost {
+            steps: 1 + (first.len() + last.len()) / 64 + searches.sum::<usize>(),
+            scans: usize::from(!self.middle.is_empty()),
+        }
     }
 
     /// The prefix and the suffix that every matching text has.

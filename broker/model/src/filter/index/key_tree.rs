@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::event::Event;
 use crate::filter::keys::{self, Keys, Word};
+use crate::filter::{Budget, Exhausted};
 
 /// Patterns that begin with the same words share them.
 #[derive(Debug, Default)]
@@ -63,21 +64,27 @@ impl KeyTree {
 
     /// Adds the filters with a pattern that takes the event's `routingkey`. Each word of the key is
     /// looked at once, from all nodes that the words before it lead to.
-    pub(super) fn find(&self, event: &Event, found: &mut Vec<usize>) {
+    pub(super) fn find(
+        &self,
+        event: &Event,
+        found: &mut Vec<usize>,
+        budget: &mut Budget,
+    ) -> Result<(), Exhausted> {
         let key = keys::key_of(event);
         let Some(key) = key.filter(|_| !self.is_empty()) else {
-            return;
+            return Ok(());
         };
         let mut reached = Vec::new();
         self.reach(0, &mut reached);
         for word in keys::words(&key) {
             let mut next = Vec::new();
             for at in reached {
-                let node = &self.nodes[at];
+                let (node, before) = (&self.nodes[at], next.len());
                 let stays = node.is_many.then_some(at);
                 let literal = node.literals.get(word).copied();
                 let all = [stays, literal, node.one].into_iter().flatten();
                 all.for_each(|to| self.reach(to, &mut next));
+                budget.spend(4 * (1 + next.len() - before))?;
             }
             next.sort_unstable();
             next.dedup();
@@ -86,6 +93,7 @@ impl KeyTree {
         for node in reached {
             found.extend(&self.nodes[node].filters);
         }
+        Ok(())
     }
 
     /// Adds `node` to `reached`, and the nodes that follow it by a `#` that matches no word.

@@ -12,7 +12,7 @@ use crate::filter::data::Values;
 use crate::filter::index::key_tree::KeyTree;
 use crate::filter::index::listed::{Listed, mark};
 use crate::filter::index::policies::Policies;
-use crate::filter::{Filter, Rule, Scope};
+use crate::filter::{Budget, Exhausted, Filter, Rule, Scope};
 
 /// Fewer filters than this are tried one after the other, which takes less time than a search.
 const INDEXED_MIN: usize = 16;
@@ -66,33 +66,40 @@ impl Index {
     /// Numbers of the filters that may take the event, in order: all others do not. `values` reads
     /// the event's values, and is called only if a filter needs them.
     ///
+    /// # Errors
+    /// When the budget runs out.
+    ///
     /// # Panics
     /// When `values` was read for other filters.
     pub fn candidates<'e, V: Borrow<Values<'e>>>(
         &self,
         event: &Event,
         values: impl FnOnce() -> V,
-    ) -> Cow<'_, [usize]> {
+        budget: &mut Budget,
+    ) -> Result<Cow<'_, [usize]>, Exhausted> {
         if self.listed.has_no_marks() && self.keys.is_empty() {
-            return Cow::Borrowed(self.listed.always());
+            return Ok(Cow::Borrowed(self.listed.always()));
         }
         let mut marks = Vec::new();
         if let Some(tags) = event.extension("tags").map(Attribute::text) {
+            budget.spend(2 * tags.len())?;
             marks.extend(tags.split(',').map(|tag| tag_mark(tag.trim())));
         }
-        self.attributes.mark_attributes(event, &mut marks);
+        self.attributes.mark_attributes(event, &mut marks, budget)?;
         if !self.data.is_empty() || !self.message.is_empty() {
             let values = values();
             let values = values.borrow();
-            self.data.mark_values(values.all(Scope::Data), &mut marks);
+            self.data
+                .mark_values(values.all(Scope::Data), &mut marks, budget)?;
             let own = values.all(Scope::Message);
-            self.message.mark_values(own, &mut marks);
+            self.message.mark_values(own, &mut marks, budget)?;
         }
         let mut found = self.listed.find(marks);
-        self.keys.find(event, &mut found);
+        self.keys.find(event, &mut found, budget)?;
+        budget.spend(found.len())?;
         found.sort_unstable();
         found.dedup();
-        Cow::Owned(found)
+        Ok(Cow::Owned(found))
     }
 }
 

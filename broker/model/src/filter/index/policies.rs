@@ -7,7 +7,7 @@ use crate::filter::condition::Leaf;
 use crate::filter::index::clue::{Clue, Shape, TextForms};
 use crate::filter::index::listed::{Listed, mark};
 use crate::filter::policy::{Policy, Test};
-use crate::filter::{Filter, Scope};
+use crate::filter::{Budget, Exhausted, Filter, Scope};
 
 /// The attributes that every event may have.
 const CORE_ATTRIBUTES: [&str; 8] = [
@@ -69,18 +69,24 @@ impl Policies {
     }
 
     /// Adds the marks of an event's attributes.
-    pub(super) fn mark_attributes(&self, event: &Event, marks: &mut Vec<u64>) {
+    pub(super) fn mark_attributes(
+        &self,
+        event: &Event,
+        marks: &mut Vec<u64>,
+        budget: &mut Budget,
+    ) -> Result<(), Exhausted> {
         if self.is_empty() {
-            return;
+            return Ok(());
         }
         let extensions = event.extensions.iter().map(|(name, _)| name.as_str());
         for name in CORE_ATTRIBUTES.into_iter().chain(extensions) {
             if let Some(shapes) = self.0.get(name)
                 && let Some(text) = event.attribute(name)
             {
-                mark_leaf(name, shapes, &Leaf::Attribute(&text), marks);
+                mark_leaf(name, shapes, &Leaf::Attribute(&text), marks, budget)?;
             }
         }
+        Ok(())
     }
 
     /// Adds the marks of values that were read, each with its place.
@@ -88,12 +94,14 @@ impl Policies {
         &self,
         values: impl Iterator<Item = (&'v str, &'v Leaf<'e>)>,
         marks: &mut Vec<u64>,
-    ) {
+        budget: &mut Budget,
+    ) -> Result<(), Exhausted> {
         for (place, leaf) in values {
             if let Some(shapes) = self.0.get(place) {
-                mark_leaf(place, shapes, leaf, marks);
+                mark_leaf(place, shapes, leaf, marks, budget)?;
             }
         }
+        Ok(())
     }
 }
 
@@ -118,7 +126,15 @@ fn count(test: &Test, asked: &mut BTreeMap<u64, usize>) {
     }
 }
 
-fn mark_leaf(place: &str, shapes: &BTreeSet<Shape>, leaf: &Leaf<'_>, marks: &mut Vec<u64>) {
+fn mark_leaf(
+    place: &str,
+    shapes: &BTreeSet<Shape>,
+    leaf: &Leaf<'_>,
+    marks: &mut Vec<u64>,
+    budget: &mut Budget,
+) -> Result<(), Exhausted> {
+    // Each mark hashes the place.
+    budget.spend((2 + shapes.len()) * (4 + place.len() / 16))?;
     let mut add = |clue: Clue<'_>| marks.push(mark(&(place, clue)));
     add(Clue::Value);
     if *leaf == Leaf::Null {
@@ -138,4 +154,5 @@ fn mark_leaf(place: &str, shapes: &BTreeSet<Shape>, leaf: &Leaf<'_>, marks: &mut
             }
         }
     }
+    Ok(())
 }

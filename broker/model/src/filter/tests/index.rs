@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::naive::{data, policy};
 use super::{cases, compile, event, event_with};
 use crate::event::Event;
-use crate::filter::{Filter, Index, Places};
+use crate::filter::{Budget, Filter, Index, Places};
 
 /// Checks that the candidates are in order and miss no filter that takes the event; gives how many
 /// there are.
@@ -14,11 +14,12 @@ fn check(filters: &[Filter], event: &Event) -> usize {
     let places = Places::of(filters);
     let values = places.read(event);
     let index = Index::new(filters.iter().map(Some));
-    let candidates = index.candidates(event, || &values);
+    let budget = &mut Budget::unlimited();
+    let candidates = index.candidates(event, || &values, budget).unwrap();
     assert!(candidates.is_sorted_by(|one, next| one < next));
     for (number, filter) in filters.iter().enumerate() {
         let is_candidate = candidates.binary_search(&number).is_ok();
-        let takes = filter.takes_with(event, || &values);
+        let takes = filter.takes_with(event, || &values, budget).unwrap();
         assert!(is_candidate || !takes, "{filter:?} is missed for {event:?}");
     }
     candidates.len()
@@ -93,7 +94,10 @@ fn a_filter_that_takes_everything_is_always_tried() {
     let index = Index::new(filters);
     let event = event(json!({"tags": "3"}));
     let places = Places::default();
-    let candidates = index.candidates(&event, || places.read(&event));
+    let budget = &mut Budget::unlimited();
+    let candidates = index
+        .candidates(&event, || places.read(&event), budget)
+        .unwrap();
     let expected: Vec<usize> = (0..200).filter(|at| at % 2 == 1 || *at == 6).collect();
     assert_eq!(*candidates, expected);
 }
