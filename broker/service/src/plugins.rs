@@ -206,27 +206,18 @@ impl Service {
     /// A bug: the schema was checked when the version was put.
     pub(crate) async fn config_problems(
         &self,
-        version: &PluginVersion,
+        version: &Arc<PluginVersion>,
         config: &JsonDocument,
     ) -> Result<Vec<Problem>, Denied> {
-        let schema = version.description.config_schema.0.clone();
-        let schema = schema::compile_elsewhere(schema).await?;
-        let schema = schema.map_err(|problem| {
-            let (plugin, detail) = (&version.name, problem.detail);
-            tracing::warn!(%plugin, detail, "a stored config_schema does not compile");
-            Denied::bug("a stored config_schema does not compile")
-        })?;
-        let (config, bytes) = (config.0.clone(), config.0.to_string().len());
-        let check = move || schema.violations(&config, bytes, true);
-        self.schemas().elsewhere(check).await
+        schema::config_problems(self.account(), Arc::clone(version), config.0.clone()).await
     }
 
     async fn inspect(&self, component: Bytes) -> Result<Inspection, Denied> {
         let inspection = self.router().inspect(component).await?;
         let config_schema = inspection.description.config_schema.0.clone();
-        match schema::compile_elsewhere(config_schema).await? {
-            Ok(_) => Ok(inspection),
-            Err(problem) => {
+        match schema::problem(self.account(), config_schema).await? {
+            None => Ok(inspection),
+            Some(problem) => {
                 let detail = problem.detail;
                 let detail = format!("the config_schema of the component cannot be used: {detail}");
                 Err(InvalidComponent::Invalid(detail).into())

@@ -66,7 +66,7 @@ impl Service {
             self.authorize(principal, Action::Use, plugin).await?;
         }
         Denied::check(config.problems())?;
-        check_schema(&config).await?;
+        self.check_new_schema(&name, &config).await?;
         let topology = self.fresh().await?;
         if let Some(plugin) = admission {
             let checked = self.check_admission(principal, &topology, &name, plugin);
@@ -80,6 +80,20 @@ impl Service {
             expect,
         };
         self.put(principal, command).await
+    }
+
+    /// Checks the schema of a configuration. A topic may keep a stored schema that exceeds the
+    /// limits for new ones.
+    async fn check_new_schema(&self, name: &Name, config: &TopicConfig) -> Result<(), Denied> {
+        let Some(document) = &config.schema else {
+            return Ok(());
+        };
+        let route = self.fresh().await?.topics.get(name).cloned();
+        if route.is_some_and(|route| route.topic.settings.config.schema == config.schema) {
+            return Ok(());
+        }
+        let found = schema::problem(self.account(), document.0.clone()).await?;
+        Denied::check(problem::below("/schema", found.into_iter().collect()))
     }
 
     /// Checks the plugin that is to admit events to a topic, and its purity if it is another one
@@ -139,14 +153,4 @@ impl Service {
 fn version(topology: &Topology, name: &Name) -> Option<Revision> {
     let route = topology.topics.get(name)?;
     Some(route.topic.settings.version)
-}
-
-async fn check_schema(config: &TopicConfig) -> Result<(), Denied> {
-    let Some(document) = &config.schema else {
-        return Ok(());
-    };
-    match schema::compile_elsewhere(document.0.clone()).await? {
-        Ok(_) => Ok(()),
-        Err(found) => Denied::check(problem::below("/schema", vec![found])),
-    }
 }

@@ -1,16 +1,21 @@
 //! The checks of a topic on incoming events: its admission plugin, its size limit and its schema.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use millrace_model::catalog::{Topic, TopicRoute, Topology};
 use millrace_model::router::Scope;
 use millrace_model::topic::SchemaMode;
-use millrace_model::{Event, PlanRequest, Problem};
+use millrace_model::{Event, PlanRequest, Problem, problem};
 
 use super::Going;
 use crate::event::{Taken, lacks_key, too_large};
-use crate::schema::Schema;
+use crate::schema::{Budget, Schema};
 use crate::{Denied, Incoming, Refused, Service, schema};
+
+/// After so long, a request's checks give their slot in the lane to the next request. If its client
+/// has left, they end there.
+const TURN: Duration = Duration::from_millis(20);
 
 impl Service {
     /// Runs the topic's admission plugin and then checks the topic's rules, so that the rules hold
@@ -83,37 +88,78 @@ impl Service {
         let data = |taken: &Taken| taken.event.data.bytes().len();
         let bytes: usize = events.iter().flatten().map(data).sum();
         if schema.is_quick(bytes) {
-            self.check_schema(topic, &schema, &mut events);
+            let mut budget = Budget::new(bytes);
+            for slot in &mut events {
+                self.check_schema(topic, &schema, slot, &mut budget);
+            }
             return Ok(events);
         }
-        let (own, topic) = (self.clone(), Arc::clone(topic));
-        let check = move || {
-            own.check_schema(&topic, &schema, &mut events);
-            events
+        let (own, of) = (self.clone(), Arc::clone(topic));
+        let check = move |mut slot, budget: &mut Budget| {
+            own.check_schema(&of, &schema, &mut slot, budget);
+            slot
         };
-        self.schemas().elsewhere(check).await
+        self.in_turns(topic, events, bytes, check).await
     }
 
-    /// Refuses events whose data breaks the topic's schema.
-    fn check_schema(&self, topic: &Topic, schema: &Schema, events: &mut [Result<Taken, Refused>]) {
-        for slot in events {
-            let Ok(taken) = slot else { continue };
-            if let Some(denied) = self.violation(topic, schema, &taken.event) {
-                let id = Some(std::mem::take(&mut taken.event.id));
-                *slot = Err(Refused { id, denied });
-            }
+    /// Runs `check` on each item in the lane of the topic's account. The items have so many `bytes`
+    /// of data together.
+    async fn in_turns<T: Send + 'static, R: Send + 'static>(
+        &self,
+        topic: &Topic,
+        items: Vec<T>,
+        bytes: usize,
+        check: impl Fn(T, &mut Budget) -> R + Send + 'static,
+    ) -> Result<Vec<R>, Denied> {
+        let account = schema::owner(topic, self.account());
+        let mut done = Vec::with_capacity(items.len());
+        let mut state = (items.into_iter(), Budget::new(bytes), check);
+        while state.0.len() > 0 {
+            let turn = move || {
+                let (began, (items, budget, check)) = (Instant::now(), &mut state);
+                for item in items {
+                    done.push(check(item, budget));
+                    if began.elapsed() >= TURN {
+                        break;
+                    }
+                }
+                (state, done)
+            };
+            (state, done) = schema::in_lane(account, turn).await?;
+        }
+        Ok(done)
+    }
+
+    /// Refuses an event whose data breaks the topic's schema.
+    fn check_schema(
+        &self,
+        topic: &Topic,
+        schema: &Schema,
+        slot: &mut Result<Taken, Refused>,
+        budget: &mut Budget,
+    ) {
+        let Ok(taken) = slot else { return };
+        if let Some(denied) = self.violation(topic, schema, &taken.event, budget) {
+            let id = Some(std::mem::take(&mut taken.event.id));
+            *slot = Err(Refused { id, denied });
         }
     }
 
     /// Why the topic's schema refuses an event. Where the topic only warns, a violation is counted
     /// and logged.
-    fn violation(&self, topic: &Topic, schema: &Schema, event: &Event) -> Option<Denied> {
-        let problems = schema::data_problems(schema, event);
+    fn violation(
+        &self,
+        topic: &Topic,
+        schema: &Schema,
+        event: &Event,
+        budget: &mut Budget,
+    ) -> Option<Denied> {
+        let problems = schema.data_problems(event, budget);
         let Problem {
             pointer, detail, ..
         } = problems.first()?;
         if topic.settings.config.schema_mode == SchemaMode::Warn {
-            let (topic, event) = (&topic.name, &event.id);
+            let (topic, event) = (&topic.name, problem::excerpt(event.id.as_str()));
             tracing::warn!(%topic, event, pointer, detail, "data breaks the schema of its topic");
             self.flow().warned();
             return None;
@@ -133,21 +179,19 @@ impl Service {
             let config = &topic.settings.config;
             (config.event_bytes_max(), config.key_required)
         };
-        let (own, topic) = (self.clone(), Arc::clone(topic));
+        let (own, of) = (self.clone(), Arc::clone(topic));
         let (events, sizes) = (Arc::clone(&going.events), Arc::clone(&going.bytes));
-        let refusal = move |event: &Event, bytes: usize| {
+        let refusal = move |at: usize, budget: &mut Budget| {
+            let (event, bytes) = (&events[at], sizes[at]);
             if bytes > most {
                 return Some(too_large(bytes, most));
             }
             if key_required && event.partition_key().is_none() {
                 return Some(lacks_key());
             }
-            own.violation(&topic, schema.as_ref()?, event)
+            own.violation(&of, schema.as_ref()?, event, budget)
         };
-        let check = move || {
-            let all = events.iter().zip(&*sizes);
-            all.map(|(event, bytes)| refusal(event, *bytes)).collect()
-        };
-        self.schemas().elsewhere(check).await
+        let (all, bytes) = ((0..going.events.len()).collect(), going.bytes.iter().sum());
+        self.in_turns(topic, all, bytes, refusal).await
     }
 }

@@ -1,25 +1,13 @@
-//! References in schemas, and how often a schema looks at data. Through references, many subschemas
-//! can look at one place of the data: twice as many with each level. Else a schema of a hundred
-//! bytes could hold up a thread for years, or take all of its stack.
+//! Restricts the references of a schema to those whose cost can be computed in advance.
 
 use jsonschema::Draft;
-use jsonschema::uri::EncodedString;
 use millrace_model::{Problem, problem};
 use serde_json::{Map, Value};
 
-use super::{DATA_KEYWORDS, INVALID, MAPS, find};
-
-/// The deepest nesting of subschemas during a check. A stack has room for twice as many.
-const DEPTH_MAX: usize = 500;
-
-/// How many property names or `enum` values count as one look.
-const NAMES: usize = 16;
-
-/// Bytes of a text that count as one look, when an error has a copy of the text.
-const COPIED_BYTES: usize = 256;
+use super::keywords::{DATA_KEYWORDS, INVALID, MAPS, find, place};
 
 /// Whether a schema has references. Those that are there lead to places of the schema itself, so
-/// that [`looks`] can follow them.
+/// that estimates can follow them.
 ///
 /// # Errors
 /// What is wrong with them.
@@ -89,132 +77,4 @@ fn text<'s>(keywords: &'s Map<String, Value>, keyword: &str) -> Option<&'s str> 
 
 fn invalid(pointer: &str, keyword: &str, detail: &str) -> Problem {
     Problem::new(problem::child(pointer, keyword), INVALID, detail)
-}
-
-/// How often the subschemas of a schema look at `data` and what is in it, or `None` if that is more
-/// than `most` times, or too deep. Subschemas that the validator would skip after an error count
-/// too, and so do the parts of the schema that errors copy.
-pub(super) fn looks(schema: &Value, data: &Value, most: usize) -> Option<usize> {
-    let mut counter = Counter { schema, left: most };
-    let is_whole = counter.look(schema, data, 0);
-    is_whole.then_some(most - counter.left)
-}
-
-struct Counter<'s> {
-    schema: &'s Value,
-    left: usize,
-}
-
-impl<'s> Counter<'s> {
-    /// Counts the looks of a subschema. False when there are too many.
-    fn look(&mut self, schema: &'s Value, data: &Value, depth: usize) -> bool {
-        if depth == DEPTH_MAX || !self.spend(1) {
-            return false;
-        }
-        let Value::Object(keywords) = schema else {
-            return true;
-        };
-        let mut unevaluated = ["unevaluatedItems", "unevaluatedProperties"].iter();
-        // These look again at what others have looked at.
-        let looks_twice = unevaluated.any(|it| keywords.contains_key(*it));
-        (0..=usize::from(looks_twice)).all(|_| {
-            let mut keywords = keywords.iter();
-            keywords.all(|(keyword, part)| self.apply((keyword.as_str(), part), data, depth + 1))
-        })
-    }
-
-    fn apply(&mut self, (keyword, part): (&str, &'s Value), data: &Value, depth: usize) -> bool {
-        match keyword {
-            "$ref" => {
-                let part = target(self.schema, part);
-                part.is_some_and(|part| self.look(part, data, depth))
-            }
-            "allOf" | "anyOf" | "oneOf" | "if" | "then" | "else" => self.each(part, data, depth),
-            "not" => self.copy(part) && self.look(part, data, depth),
-            "required" | "dependentRequired" | "pattern" => self.copy(part),
-            "dependentSchemas" | "dependencies" => {
-                members(part).all(|(_, part)| self.each(part, data, depth))
-            }
-            "properties" => {
-                let mut members = members(data);
-                self.spend(len(part) / NAMES)
-                    && members.all(|(name, data)| {
-                        let part = part.get(name);
-                        part.is_none_or(|part| self.look(part, data, depth))
-                    })
-            }
-            "enum" => self.spend(len(part) / NAMES),
-            "patternProperties" => members(data)
-                .all(|(_, data)| members(part).all(|(_, part)| self.look(part, data, depth))),
-            "additionalProperties" | "unevaluatedProperties" => {
-                members(data).all(|(_, data)| self.look(part, data, depth))
-            }
-            "propertyNames" => members(data).all(|_| self.look(part, &Value::Null, depth)),
-            "items" | "prefixItems" | "additionalItems" | "unevaluatedItems" | "contains" => {
-                let mut elements = data.as_array().into_iter().flatten();
-                match part {
-                    // One for each place.
-                    Value::Array(parts) => parts
-                        .iter()
-                        .zip(elements)
-                        .all(|(part, data)| self.look(part, data, depth)),
-                    part => elements.all(|data| self.look(part, data, depth)),
-                }
-            }
-            _ => true,
-        }
-    }
-
-    /// Counts a part of the schema that an error would copy.
-    fn copy(&mut self, part: &Value) -> bool {
-        match part {
-            Value::String(text) => self.spend(1 + text.len() / COPIED_BYTES),
-            Value::Array(items) => items.iter().all(|item| self.copy(item)),
-            Value::Object(members) => members.values().all(|member| self.copy(member)),
-            _ => self.spend(1),
-        }
-    }
-
-    /// Counts so many looks. False when there are too many.
-    fn spend(&mut self, looks: usize) -> bool {
-        let left = self.left.checked_sub(looks);
-        self.left = left.unwrap_or(0);
-        left.is_some()
-    }
-
-    /// Counts the looks of one subschema, or of a list of them.
-    fn each(&mut self, part: &'s Value, data: &Value, depth: usize) -> bool {
-        match part {
-            Value::Array(parts) => parts.iter().all(|part| self.look(part, data, depth)),
-            part => self.look(part, data, depth),
-        }
-    }
-}
-
-/// How many items or members there are.
-fn len(value: &Value) -> usize {
-    match value {
-        Value::Array(items) => items.len(),
-        Value::Object(members) => members.len(),
-        _ => 0,
-    }
-}
-
-fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    value.as_object().into_iter().flatten()
-}
-
-/// The subschema that a reference leads to.
-fn target<'s>(schema: &'s Value, reference: &Value) -> Option<&'s Value> {
-    schema.pointer(&place(reference.as_str()?)?)
-}
-
-/// The JSON pointer of a reference into the same schema.
-fn place(reference: &str) -> Option<String> {
-    let pointer = reference.strip_prefix('#')?;
-    match EncodedString::new(pointer) {
-        Some(encoded) => Some(encoded.decode().to_string_lossy().into_owned()),
-        // The validator would decode a pointer that is encoded in part, and arrive elsewhere.
-        None => (!pointer.contains('%')).then(|| pointer.to_owned()),
-    }
 }
