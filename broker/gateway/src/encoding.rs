@@ -1,29 +1,44 @@
 //! Content codings (RFC 9110, 8.4): bodies of requests may come in gzip or zstd, and large answers
 //! go out in gzip to clients that take it.
 
+mod input;
 mod zstd;
 
 use std::io::{self, Read as _, Write as _};
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use flate2::Compression;
-use flate2::read::MultiGzDecoder;
+use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, ETAG, HeaderName, VARY};
 use http::{HeaderMap, HeaderValue};
+use millrace_lane::Lane;
+use millrace_model::Account;
 use millrace_service::Permit;
 use tokio::sync::Semaphore;
 
 use crate::Gateway;
 use crate::problem::Failure;
 use crate::response::{Response, WASM};
+use input::{Input, RATION_BYTES};
 use zstd::ZstdReader;
 
 /// What bodies may be encoded with.
 const TAKEN: HeaderValue = HeaderValue::from_static("gzip, zstd");
 
-/// Bodies are decoded in steps of so many bytes, between which others are served.
+/// Bodies are decoded in steps of at most so many bytes of output, between which others are served.
 const STEP_BYTES: usize = 64 * 1024;
+
+/// Most bytes of gzip that may give next to no output: headers, and empty blocks and members.
+const IDLE_BYTES_MAX: usize = 128 * 1024;
+
+/// A body that has taken so long to decode goes on in [`LANE`]. Ordinary bodies end sooner.
+const INLINE_TIME_MAX: Duration = Duration::from_millis(50);
+
+/// Slow bodies of all accounts take turns here, one step at a time.
+static LANE: LazyLock<Lane> = LazyLock::new(Lane::default);
 
 /// Answers of fewer bytes are not encoded: the bandwidth saved is not worth the CPU time.
 const ENCODED_BYTES_MIN: usize = 16 * 1024;
@@ -101,22 +116,86 @@ pub(crate) async fn decode(
         } else {
             0
         };
-    let mut reader: Box<dyn io::Read + Send> = match coding {
-        Coding::Gzip => Box::new(MultiGzDecoder::new(encoded.reader())),
-        Coding::Zstd => Box::new(ZstdReader::new(encoded)),
-    };
-    let mut text = Vec::new();
+    let mut decoding = Box::new(Decoding::new(coding, encoded));
+    let mut inline_time = Duration::ZERO;
     loop {
-        permit.grow_to(own + text.len() + STEP_BYTES)?;
-        let mut step = (&mut reader).take(STEP_BYTES as u64);
-        let read = step.read_to_end(&mut text);
-        if read.map_err(|error| malformed(&error))? == 0 {
-            return Ok(text.into());
+        permit.grow_to(own + decoding.text.len() + STEP_BYTES)?;
+        let is_done;
+        if inline_time < INLINE_TIME_MAX {
+            let began = Instant::now();
+            is_done = decoding.step();
+            inline_time += began.elapsed();
+        } else {
+            let step = LANE.run(Account::DEFAULT, move || (decoding.step(), decoding));
+            (is_done, decoding) = step
+                .await
+                .map_err(|_| Failure::internal("a decoder panicked"))?;
         }
-        if text.len() > limit {
+        if decoding.text.len() > limit {
             return Err(too_large(limit, code));
         }
+        if is_done.map_err(|error| malformed(&error))? {
+            return Ok(decoding.text.into());
+        }
         tokio::task::yield_now().await;
+    }
+}
+
+/// A body that is decoded step by step.
+struct Decoding {
+    decoder: Decoder,
+    text: Vec<u8>,
+    /// Bytes of input that gave next to no output.
+    idle_bytes: usize,
+}
+
+enum Decoder {
+    Gzip(MultiGzDecoder<Input>),
+    Zstd(ZstdReader),
+}
+
+impl Decoding {
+    fn new(coding: Coding, encoded: Bytes) -> Self {
+        let input = Input::new(encoded);
+        let decoder = match coding {
+            Coding::Gzip => Decoder::Gzip(MultiGzDecoder::new(input)),
+            Coding::Zstd => Decoder::Zstd(ZstdReader::new(input)),
+        };
+        Self {
+            decoder,
+            text: Vec::new(),
+            idle_bytes: 0,
+        }
+    }
+
+    /// Decodes one ration of input, or [`STEP_BYTES`] of output. Returns whether the body ended.
+    fn step(&mut self) -> io::Result<bool> {
+        let reader: &mut dyn io::Read = match &mut self.decoder {
+            Decoder::Gzip(reader) => {
+                reader.get_mut().renew();
+                reader
+            }
+            Decoder::Zstd(reader) => {
+                reader.frames.renew();
+                reader
+            }
+        };
+        let before = self.text.len();
+        match io::Read::take(reader, STEP_BYTES as u64).read_to_end(&mut self.text) {
+            Ok(bytes) => return Ok(bytes < STEP_BYTES),
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+            Err(_) => {}
+        }
+        // zstd holds back a whole window, so its output says nothing about its progress.
+        let is_gzip = matches!(self.decoder, Decoder::Gzip(_));
+        if is_gzip && self.text.len() - before < RATION_BYTES / 64 {
+            self.idle_bytes += RATION_BYTES;
+        }
+        if self.idle_bytes > IDLE_BYTES_MAX {
+            let cause = format!("more than {IDLE_BYTES_MAX} bytes of it decode to nothing");
+            return Err(io::Error::other(cause));
+        }
+        Ok(false)
     }
 }
 

@@ -7,6 +7,7 @@ mod words;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, ETAG};
 use http::{HeaderValue, StatusCode};
+use millrace_model::depth::Census;
 use millrace_model::event::media_type;
 use millrace_model::{Name, Problem, Revision, exact, limit, problem};
 use millrace_service::{Charge, Denied};
@@ -17,6 +18,12 @@ use serde_path_to_error::{Path, Segment};
 use crate::call::Call;
 use crate::problem::Failure;
 use crate::response::{Body, Charged, JSON, Response};
+
+/// Configurations up to so many bytes are not charged for their parsed values.
+const UNCHARGED_BYTES_MAX: usize = 16 * 1024;
+
+/// The most that parsed values are charged, so that any configuration fits into an idle node.
+const TREE_CHARGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Reads the body of a request: at most [`limit::CONFIG_BYTES_MAX`], and JSON if it has a
 /// `Content-Type`. An empty one counts as `{}`.
@@ -79,7 +86,7 @@ pub(crate) async fn config<T: DeserializeOwned>(
     name: &Name,
     read_only: &[&str],
 ) -> Result<T, Failure> {
-    parse_config(&read(call).await?, name, read_only)
+    parse_config(&read_document(call).await?, name, read_only)
 }
 
 /// As [`config`], for a body that was read already.
@@ -102,8 +109,18 @@ pub(crate) fn parse_config<T: DeserializeOwned>(
 /// # Errors
 /// Those of [`body`], and 400 `invalid_value` at a number that no 64-bit integer or double holds.
 pub(crate) async fn exact_body<T: DeserializeOwned>(call: &mut Call) -> Result<T, Failure> {
-    let body = read(call).await?;
+    let body = read_document(call).await?;
     if_exact(parse(&body)?, &body)
+}
+
+/// Reads a body that may hold free JSON, and charges the request for its parsed values.
+async fn read_document(call: &mut Call) -> Result<Bytes, Failure> {
+    let body = read(call).await?;
+    if body.len() > UNCHARGED_BYTES_MAX {
+        let tree = Census::of(&body).tree_bytes().min(TREE_CHARGE_BYTES_MAX);
+        call.permit.grow_to(body.len() + tree)?;
+    }
+    Ok(body)
 }
 
 /// What was parsed from `text`, unless a number was rounded on the way.

@@ -46,7 +46,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
         .put_schedule(call.principal, name, config, &precondition);
     let put = put.await?;
     let version = put.thing.settings.version;
-    let schedule = call.service().scheduled(put.thing);
+    let schedule = call.service().scheduled(put.thing).await;
     let status = json::put_status(put.is_new);
     Ok(json::versioned(status, version, &shown(&schedule)))
 }

@@ -13,8 +13,8 @@ use crate::subscription::Destination;
 #[serde(deny_unknown_fields)]
 pub struct ScheduleConfig {
     /// When events are published, as cron has it: minute, hour, day of the month, month and day of
-    /// the week, as in `0 9 * * MON-FRI`. A sixth field in front is the second. Either this or
-    /// `every_seconds`.
+    /// the week, as in `0 9 * * MON-FRI`. A sixth field in front is the second, and a seventh at
+    /// the end the year. At most 1,024 bytes. Either this or `every_seconds`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cron: Option<String>,

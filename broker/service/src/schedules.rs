@@ -31,8 +31,12 @@ impl Service {
     ) -> Result<Vec<Scheduled>, Denied> {
         self.authorize(principal, Action::List, Resource::Schedule(span.prefix))
             .await?;
-        let found = span.of(&self.fresh().await?.schedules).into_iter();
-        Ok(found.map(|schedule| self.scheduled(schedule)).collect())
+        let found = span.of(&self.fresh().await?.schedules);
+        let mut all = Vec::with_capacity(found.len());
+        for schedule in found {
+            all.push(self.scheduled(schedule).await);
+        }
+        Ok(all)
     }
 
     /// Shows a schedule.
@@ -45,7 +49,7 @@ impl Service {
         let topology = self.fresh().await?;
         let found = topology.schedules.get(name).cloned();
         let missing = || catalog::missing("schedule", name, Refusal::ScheduleNotFound);
-        Ok(self.scheduled(found.ok_or_else(missing)?))
+        Ok(self.scheduled(found.ok_or_else(missing)?).await)
     }
 
     /// Creates, changes or confirms a schedule.
@@ -64,13 +68,20 @@ impl Service {
             .await?;
         self.authorize_for(principal, config.to.as_ref()).await?;
         Denied::check(config.problems())?;
-        let times = Times::of(&config).map_err(|problem| Denied::Problems(vec![problem]))?;
+        let topology = self.fresh().await?;
+        // A schedule may keep a stored expression that exceeds the limits for new ones.
+        let stored = topology.schedules.get(&name);
+        if stored.is_none_or(|stored| stored.settings.config.cron != config.cron) {
+            let problem = config.cron.as_deref().and_then(times::length_problem);
+            Denied::check(problem.into_iter().collect())?;
+        }
+        let times = Times::read(self.account(), &config).await;
+        let times = times.map_err(|problem| Denied::Problems(vec![problem]))?;
         let now = self.clock().now();
         if times.after(now).is_none() {
             let detail = "no day has this date: the schedule would never publish";
             return Err(Denied::problem("/cron", "invalid_schedule", detail));
         }
-        let topology = self.fresh().await?;
         let event = event::at(&name, &config.event, now);
         let event = event.and_then(|event| checked(&topology, &config.to, Incoming::new(event)));
         event.map_err(|denied| denied.below("/event"))?;
@@ -100,10 +111,10 @@ impl Service {
     }
 
     /// The schedule with the time of its next event.
-    #[must_use]
-    pub fn scheduled(&self, schedule: Arc<Schedule>) -> Scheduled {
+    pub async fn scheduled(&self, schedule: Arc<Schedule>) -> Scheduled {
         let config = &schedule.settings.config;
-        let times = Times::of(config).ok().filter(|_| config.enabled);
+        let times = Times::read(self.account(), config).await;
+        let times = times.ok().filter(|_| config.enabled);
         let next = times.and_then(|times| times.after(self.clock().now()));
         (schedule, next)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::HOST;
 use millrace_gateway::Visit;
-use millrace_model::{DeduplicationKey, digest};
+use millrace_model::{DeduplicationKey, digest, document};
 use millrace_service::{Principal, Service};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -95,7 +95,9 @@ impl Call {
     pub(crate) fn input<T: DeserializeOwned>(&self) -> Result<T, Fault> {
         let read = match &self.input {
             Input::Json(text) if text.is_empty() => serde_json::from_str("{}"),
-            Input::Json(text) => serde_json::from_slice(text),
+            Input::Json(text) => {
+                document::check_values(text).and_then(|()| serde_json::from_slice(text))
+            }
             Input::Form(parameters) => T::deserialize(parameters),
         };
         read.map_err(|error| Fault::new(&Kind::MALFORMED, error.to_string()))

@@ -1,6 +1,7 @@
 //! Errors as AWS tells them.
 
 use http::StatusCode;
+use millrace_model::problem::excerpt;
 use millrace_service::Denied;
 
 /// A kind of error: SDKs make an exception class of each.
@@ -140,7 +141,7 @@ impl Fault {
     pub(crate) fn new(kind: &'static Kind, message: impl Into<String>) -> Self {
         Self {
             kind,
-            message: message.into(),
+            message: excerpt(message.into()),
             problem: "invalid_value".to_owned(),
         }
     }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use millrace_model::problem::excerpt;
 use percent_encoding::percent_decode;
 use serde_json::{Map, Value};
 
@@ -54,8 +55,9 @@ pub(crate) fn read(parameters: &[u8]) -> Result<Map<String, Value>, String> {
         if count >= PARAMETERS_MAX {
             return Err(format!("a request has at most {PARAMETERS_MAX} parameters"));
         }
-        let parts: Vec<_> = name.split('.').collect();
+        let parts: Vec<_> = name.split('.').take(PARTS_MAX + 1).collect();
         if parts.len() > PARTS_MAX {
+            let name = excerpt(&*name);
             return Err(format!("the parameter {name:?} has too many parts"));
         }
         let mut node = &mut root;

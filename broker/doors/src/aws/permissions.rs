@@ -6,7 +6,7 @@
 
 use millrace_model::access::{PolicyOwner, ResourcePolicyConfig, clouds};
 use millrace_model::catalog::ResourcePolicy;
-use millrace_model::document;
+use millrace_model::{document, limit};
 use millrace_service::{Precondition, Tag};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -78,6 +78,12 @@ impl Guarded<'_> {
 
     fn convert(&self, text: String) -> Result<ResourcePolicyConfig, Fault> {
         let wrong = self.words.wrong;
+        let (most, bytes) = (limit::RESOURCE_POLICY_BYTES_MAX, text.len());
+        if bytes > most {
+            return Err(wrong(&format!(
+                "a policy has at most {most} bytes, got {bytes}"
+            )));
+        }
         let document =
             document::value(text.as_bytes()).map_err(|_| wrong("failed to parse JSON"))?;
         let account = &self.call.settings.account;

@@ -1,5 +1,6 @@
 //! Errors as CMQ tells them: a code, and a message that begins with a second, finer one.
 
+use millrace_model::problem::excerpt;
 use millrace_service::Denied;
 use serde::Serialize;
 
@@ -172,8 +173,8 @@ impl Fault {
         Self {
             kind,
             problem: "invalid_value".to_owned(),
-            name: name.to_owned(),
-            advice: advice.into(),
+            name: excerpt(name),
+            advice: excerpt(advice.into()),
             failed: Vec::new(),
         }
     }

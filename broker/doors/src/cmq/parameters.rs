@@ -35,6 +35,7 @@ impl Parameters {
             let mut parts = pair.splitn(2, |it| *it == b'=');
             let mut part = || decode(parts.next().unwrap_or_default());
             let name = part().ok_or_else(|| not_text("a name"))?;
+            check_name(&name)?;
             let value = part().ok_or_else(|| not_text(&name))?;
             if all.texts.contains_key(&name) {
                 let advice = "send it once, or with numbers: name.1, name.2";
@@ -51,7 +52,7 @@ impl Parameters {
     /// When it is none, or has too many members.
     pub(super) fn of_json(text: &[u8]) -> Result<Self, Fault> {
         let mut all = Self::default();
-        let value = document::value(text).map_err(|error| {
+        let value = document::parameter(text).map_err(|error| {
             Fault::of("the body", &Kind::MALFORMED, format!("no JSON: {error}"))
         })?;
         if !value.is_object() {
@@ -63,10 +64,7 @@ impl Parameters {
     }
 
     fn flatten(&mut self, name: String, value: Value) -> Result<(), Fault> {
-        if name.len() > NAME_BYTES_MAX {
-            let advice = format!("names of parameters have at most {NAME_BYTES_MAX} bytes");
-            return Err(Fault::new(&Kind::REQUEST, advice));
-        }
+        check_name(&name)?;
         let below = |part: &str| match name.as_str() {
             "" => part.to_owned(),
             name => format!("{name}.{part}"),
@@ -203,6 +201,14 @@ impl Parameters {
         }
         name
     }
+}
+
+fn check_name(name: &str) -> Result<(), Fault> {
+    if name.len() > NAME_BYTES_MAX {
+        let advice = format!("names of parameters have at most {NAME_BYTES_MAX} bytes");
+        return Err(Fault::new(&Kind::REQUEST, advice));
+    }
+    Ok(())
 }
 
 fn decode(text: &[u8]) -> Option<String> {

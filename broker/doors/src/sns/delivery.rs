@@ -228,7 +228,7 @@ pub(super) fn read_topic(text: &str) -> Result<String, String> {
     let policy: OfTopic = serde_json::from_str(text).map_err(wrong)?;
     let retries = policy.http.default_healthy_retry_policy;
     retries.map_or(Ok(()), Retries::check)?;
-    let mut shown = document::value(text.as_bytes()).map_err(wrong)?;
+    let mut shown = document::parameter(text.as_bytes()).map_err(wrong)?;
     if let Some(http) = shown.get_mut("http").and_then(Value::as_object_mut) {
         http.retain(|_, value| !value.is_null());
         let overrides = http.entry("disableSubscriptionOverrides");

@@ -42,7 +42,7 @@ const STEPS: f64 = 100_000.0;
 /// # Errors
 /// A message that says why the policy is invalid.
 pub(super) fn filter(text: &str, scope: &str) -> Result<Option<FilterConfig>, String> {
-    let policy = document::value(text.as_bytes())
+    let policy = document::parameter(text.as_bytes())
         .map_err(|error| format!("failed to parse JSON. {error}"))?;
     let Value::Object(members) = policy else {
         return Err("Filter is not an object".to_owned());

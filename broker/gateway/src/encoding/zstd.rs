@@ -2,9 +2,11 @@
 
 use std::io::{self, Read};
 
-use bytes::{Buf as _, Bytes};
+use bytes::Buf as _;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
+
+use super::input::Input;
 
 /// Largest window of a frame, in bytes: what RFC 9659 has every decoder of `Content-Encoding: zstd`
 /// take.
@@ -12,12 +14,13 @@ pub(super) const WINDOW_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Reads what zstd frames hold.
 pub(super) struct ZstdReader {
-    frames: Bytes,
+    /// The ration is checked between blocks and frames: the decoder cannot pause inside of one.
+    pub(super) frames: Input,
     decoder: FrameDecoder,
 }
 
 impl ZstdReader {
-    pub(super) fn new(frames: Bytes) -> Self {
+    pub(super) fn new(frames: Input) -> Self {
         let mut decoder = FrameDecoder::new();
         decoder.set_max_window_size(WINDOW_BYTES_MAX as u64);
         Self { frames, decoder }
@@ -33,15 +36,15 @@ impl ZstdReader {
         {
             return Err(io::Error::other("a frame has another checksum"));
         }
-        while !self.frames.is_empty() {
-            match self.decoder.init((&mut self.frames).reader()) {
+        while self.frames.ration()? > 0 {
+            match self.decoder.init((&mut self.frames.rest).reader()) {
                 Ok(()) => return Ok(true),
                 Err(E::ReadFrameHeaderError(R::SkipFrame { length, .. })) => {
                     let length = usize::try_from(length).unwrap_or(usize::MAX);
-                    if length > self.frames.len() {
+                    if length > self.frames.rest.len() {
                         return Err(io::ErrorKind::UnexpectedEof.into());
                     }
-                    self.frames.advance(length);
+                    self.frames.rest.advance(length);
                 }
                 Err(error) => return Err(io::Error::other(error)),
             }
@@ -57,10 +60,11 @@ impl Read for ZstdReader {
                 return self.decoder.read(buffer);
             }
             if !self.decoder.is_finished() {
+                self.frames.ration()?;
                 let block = BlockDecodingStrategy::UptoBlocks(1);
                 let decoded = self
                     .decoder
-                    .decode_blocks((&mut self.frames).reader(), block);
+                    .decode_blocks((&mut self.frames.rest).reader(), block);
                 decoded.map_err(io::Error::other)?;
             } else if !self.next_frame()? {
                 return Ok(0);

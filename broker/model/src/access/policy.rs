@@ -56,12 +56,20 @@ impl PolicyConfig {
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = check(String::from("/statements"), self.statements.len());
-        for (at, statement) in self.statements.iter().enumerate() {
+        // The items of a list that is too long are not examined: each resource meets each action.
+        let most = limit::POLICY_ITEMS_MAX;
+        for (at, statement) in self.statements.iter().enumerate().take(most) {
             let of = |list| format!("/statements/{at}/{list}");
             problems.extend(check(of("actions"), statement.actions.len()));
             problems.extend(check(of("resources"), statement.resources.len()));
-            let of_no_use = statement.resources.iter().enumerate();
-            let of_no_use = of_no_use.filter(|(_, thing)| !thing.suits(&statement.actions));
+            let resources = statement.resources.iter().enumerate().take(most);
+            problems.extend(resources.clone().filter_map(|(index, pattern)| {
+                let (most, bytes) = (limit::POLICY_PATTERN_BYTES_MAX, pattern.to_string().len());
+                let detail = format!("must have at most {most} bytes, got {bytes}");
+                let pointer = format!("{}/{index}", of("resources"));
+                (bytes > most).then(|| Problem::new(pointer, "out_of_range", detail))
+            }));
+            let of_no_use = resources.filter(|(_, thing)| !thing.suits(&statement.actions));
             problems.extend(of_no_use.map(|(index, thing)| {
                 let detail = format!("no action of the statement is about {thing}");
                 let pointer = format!("{}/{index}", of("resources"));

@@ -12,7 +12,7 @@ use std::time::Duration;
 use millrace_model::catalog::Schedule;
 use millrace_model::schedule::Missed;
 use millrace_model::subscription::Destination;
-use millrace_model::{DeduplicationKey, Event, GroupId, Name, Revision, Timestamp};
+use millrace_model::{Account, DeduplicationKey, Event, GroupId, Name, Revision, Timestamp};
 use tokio::task::AbortHandle;
 
 use super::event;
@@ -140,7 +140,8 @@ fn accepted(published: &Published) -> Result<(), Denied> {
 /// Publishes the events of a schedule, one after the other.
 async fn publish_all(service: Service, schedule: Arc<Schedule>) {
     let config = &schedule.settings.config;
-    let Ok(times) = Times::of(config) else {
+    let account = Account::split(schedule.name.as_str()).0;
+    let Ok(times) = Times::read(account.unwrap_or_default(), config).await else {
         return tracing::error!(schedule = %schedule.name, "a schedule cannot be read");
     };
     let mut done = schedule.settings.updated_at;

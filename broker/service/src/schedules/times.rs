@@ -1,11 +1,14 @@
 //! When a schedule is due.
 
+use std::sync::LazyLock;
+
 use croner::Cron;
 use croner::parser::CronParser;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp as Time, ZonedDateTime};
+use millrace_lane::Lane;
 use millrace_model::schedule::{Missed, ScheduleConfig};
-use millrace_model::{Problem, Timestamp};
+use millrace_model::{Account, Problem, Timestamp, limit};
 
 /// Events that are late by less are published whatever the schedule says of missed ones: it takes
 /// so long to notice that a leader is gone, and to elect another one.
@@ -13,6 +16,30 @@ const LATE_MS: u64 = 60_000;
 
 /// How far back missed events are looked for, in milliseconds: a day.
 pub(super) const MISSED_MS: u64 = 86_400_000;
+
+/// A `cron` without a year and of at most so many bytes is parsed on a serving thread.
+const INLINE_BYTES_MAX: usize = 64;
+
+static LANE: LazyLock<Lane> = LazyLock::new(Lane::default);
+
+/// The year field of a cron expression, if it has one.
+fn year(cron: &str) -> Option<&str> {
+    cron.split_whitespace().nth(6)
+}
+
+/// The limit that the `cron` of a new schedule exceeds, if any.
+pub(super) fn length_problem(cron: &str) -> Option<Problem> {
+    let (most, year_most) = (limit::CRON_BYTES_MAX, limit::CRON_YEAR_BYTES_MAX);
+    let detail = if cron.len() > most {
+        format!("must have at most {most} bytes, got {}", cron.len())
+    } else {
+        let bytes = year(cron)
+            .map(str::len)
+            .filter(|bytes| *bytes > year_most)?;
+        format!("the year must have at most {year_most} bytes, got {bytes}")
+    };
+    Some(Problem::new("/cron", "invalid_schedule", detail))
+}
 
 /// The times of a schedule.
 pub(super) enum Times {
@@ -22,11 +49,28 @@ pub(super) enum Times {
 }
 
 impl Times {
+    /// As [`Times::of`]. An expression that may take long is parsed in the lane of `account`.
+    pub(super) async fn read(account: Account, config: &ScheduleConfig) -> Result<Self, Problem> {
+        let cron = config.cron.as_deref().unwrap_or_default();
+        if cron.len() <= INLINE_BYTES_MAX && year(cron).is_none() {
+            return Self::of(config);
+        }
+        let config = config.clone();
+        let times = LANE.run(account, move || Self::of(&config)).await;
+        times.unwrap_or_else(|_| {
+            Err(Problem::new(
+                "/cron",
+                "invalid_schedule",
+                "cannot be parsed",
+            ))
+        })
+    }
+
     /// The times that a configuration names.
     ///
     /// # Errors
     /// What is wrong with the text of `cron`, or with the time zone.
-    pub(super) fn of(config: &ScheduleConfig) -> Result<Self, Problem> {
+    fn of(config: &ScheduleConfig) -> Result<Self, Problem> {
         if let Some(seconds) = config.every_seconds {
             return Ok(Self::Every(seconds.max(1) * 1_000));
         }

@@ -11,6 +11,7 @@ use super::{Conditions, Document, List, effect, is_address, networks, no_conditi
 use super::{parsed, refused};
 use crate::access::{Effect, PolicyOwner, ResourceStatement};
 use crate::account::Account;
+use crate::limit;
 
 /// A statement of the policy of a queue or topic.
 #[derive(Deserialize)]
@@ -28,6 +29,7 @@ struct OfResource {
 }
 
 /// Whom a statement names.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Whom {
     /// Everybody.
     All,
@@ -100,6 +102,12 @@ impl Reader<'_> {
         if principals.is_empty() {
             return Ok(None);
         }
+        let most = limit::POLICY_ITEMS_MAX;
+        if principals.len() > most {
+            return Err(format!(
+                "a statement names at most {most} principals and source topics"
+            ));
+        }
         Ok(Some(ResourceStatement {
             effect,
             principals: parsed(&principals)?,
@@ -162,6 +170,10 @@ impl Reader<'_> {
         let all = conditions.iter();
         let all = all.flat_map(|(operator, keys)| keys.iter().map(move |it| (operator, it)));
         for (operator, (key, values)) in all {
+            let most = limit::POLICY_CONDITION_VALUES_MAX;
+            if values.0.len() > most {
+                return Err(format!("the condition {key} has more than {most} values"));
+            }
             let is_first = asked.from.is_empty();
             if is_address(operator, key) && is_first {
                 asked.from = networks(values)?;
@@ -194,7 +206,7 @@ impl Reader<'_> {
     }
 
     /// The topics for which both conditions hold; `None` without conditions. A topic of another
-    /// account gets the account as a prefix.
+    /// account gets the account as a prefix. The search ends when a statement cannot hold more.
     fn topics(&self, sources: Sources<'_>) -> Option<BTreeSet<String>> {
         let all = sources.accounts.map(|_| vec![("*", "*")]);
         let mut topics = BTreeSet::new();
@@ -203,25 +215,32 @@ impl Reader<'_> {
                 Some(listed) => listed.iter().map(String::as_str).collect(),
                 None => vec![self.account, pattern],
             };
-            for account in accounts.into_iter().filter(|it| is_like(pattern, it)) {
-                if account == self.account {
-                    topics.insert(name.to_owned());
-                } else if is_account(account) {
-                    topics.insert(format!("{account}:{name}"));
+            for account in accounts {
+                let is_own = account == self.account;
+                if !(is_own || is_account(account)) || !is_like(pattern, account) {
+                    continue;
+                }
+                topics.insert(if is_own {
+                    name.to_owned()
+                } else {
+                    format!("{account}:{name}")
+                });
+                if topics.len() > limit::POLICY_ITEMS_MAX {
+                    return Some(topics);
                 }
             }
         }
         Some(topics)
     }
 
-    fn whom(&self, principal: &Value) -> Result<Vec<Whom>, String> {
+    fn whom(&self, principal: &Value) -> Result<BTreeSet<Whom>, String> {
         let Value::Object(kinds) = principal else {
             return match principal.as_str() {
-                Some("*") => Ok(vec![Whom::All]),
+                Some("*") => Ok([Whom::All].into()),
                 _ => Err(no_equal(&principal.to_string())),
             };
         };
-        let mut whom = Vec::new();
+        let mut whom = BTreeSet::new();
         for (kind, names) in kinds {
             let names = List::<String>::deserialize(names).map_err(|_| no_equal(kind))?;
             for name in &names.0 {
