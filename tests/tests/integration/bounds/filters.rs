@@ -1,0 +1,96 @@
+//! Budgets of filters: when they are compiled, and when they run.
+
+use std::time::Duration;
+
+use serde_json::{Map, Value, json};
+
+use super::monitor::Monitored;
+use crate::scene::{counter, drain, eventually, publish, queue, subscribe, topic};
+
+fn on_data(policy: impl Into<Value>) -> Value {
+    json!({"to": {"queue": "q"}, "filter": {"scope": "data", "match": policy.into()}})
+}
+
+fn node() -> Monitored {
+    let node = Monitored::start();
+    topic(&node.client, "t");
+    queue(&node.client, "q");
+    node
+}
+
+/// 256 conditions on `a`, of which the last takes `x255y`. Each searches all of a value.
+fn wildcards() -> Value {
+    let conditions = (0..256).map(|at| json!({ "wildcard": format!("*x{at}*y*") }));
+    on_data(json!({"a": conditions.collect::<Vec<_>>()}))
+}
+
+#[test]
+fn a_long_name_is_not_copied_for_each_condition() {
+    let node = node();
+    let put = |config: &Value| node.client.put("/v1/topics/t/subscriptions/s", config);
+    for (members, condition, cause) in [
+        (20_000, json!(1), "at most 256 conditions"),
+        (20_000, json!([]), "must be a string"),
+        (256, json!(1), "at most 1024 bytes"),
+    ] {
+        let inner = (0..members).map(|at| (format!("{at:x}"), json!([condition])));
+        let config = on_data(json!({"k".repeat(200_000): inner.collect::<Map<_, _>>()}));
+        let response = node.in_little_memory(|| put(&config)).with(422);
+        assert!(response.text().contains(cause), "{}", response.text());
+        assert!(response.body.len() < 64 * 1024);
+    }
+    put(&on_data(json!({"k".repeat(1_000): {"k".repeat(24): [1]}}))).refused(422, "out_of_range");
+    put(&on_data(json!({"k".repeat(1_000): {"k".repeat(23): [1]}}))).expect(201);
+}
+
+#[test]
+fn an_event_over_the_filter_budget_is_refused_alone_while_others_are_served() {
+    let node = node();
+    let client = &node.client;
+    subscribe(client, "t", "s", &wildcards());
+    topic(client, "other");
+    let event = |id: &str, values: Vec<&str>| json!({"specversion": "1.0", "id": id, "source": "/s", "type": "t", "data": {"a": values}});
+    let mut expensive = vec!["y"; 1_000];
+    expensive.push("x255y");
+    let batch = json!([
+        event("over", vec!["yyyyyyyy"; 60_000]),
+        event("expensive", expensive),
+        event("cheap", vec!["x0y"]),
+    ]);
+    let headers = [("content-type", "application/cloudevents-batch+json")];
+    let body = batch.to_string();
+    let heavy = || client.send("POST", "/v1/topics/t/messages", &headers, body.as_bytes());
+    let response = node.serves_meanwhile(heavy, || client.get("/v1/topics/other").expect(200));
+    let results = &response.json()["messages"];
+    assert_eq!(
+        results[0]["error"]["code"], "filters_too_expensive",
+        "{results}"
+    );
+    assert_eq!(counter(client, "q", "ready"), 2, "{results}");
+}
+
+#[test]
+fn a_stored_event_over_the_filter_budget_is_parked() {
+    let node = Monitored::start();
+    let client = &node.client;
+    client
+        .put("/v1/topics/t", &json!({"retention_bytes": 10_000_000}))
+        .expect(201);
+    queue(client, "q");
+    // Long operands make each comparison count for many steps.
+    let conditions = vec![json!({"equals-ignore-case": "x".repeat(1_000)}); 255];
+    let mut config = on_data(json!({"a": ([conditions, vec![json!("z")]].concat())}));
+    config["run"] = json!("from_events");
+    subscribe(client, "t", "s", &config);
+    publish(client, "t", &json!({"a": vec!["y"; 1_000]}));
+    publish(client, "t", &json!({"a": "z"}));
+    eventually("the next event", Duration::from_secs(60), || {
+        counter(client, "q", "ready") == 1
+    });
+    assert_eq!(drain(client, "q"), [json!({"a": "z"})]);
+    let parked = client
+        .get("/v1/topics/t/subscriptions/s/parked")
+        .with(200)
+        .json();
+    assert_eq!(parked["items"][0]["code"], "filters_too_expensive");
+}
