@@ -130,6 +130,13 @@ impl Queue {
         self.moving.map_or(self.group, |moving| moving.from)
     }
 
+    /// Whether the retention of the queue ends before a message with this delay is due.
+    #[must_use]
+    pub fn drops_before(&self, delay_ms: u64) -> bool {
+        let kept = self.settings.config.retention_seconds;
+        kept.is_some_and(|seconds| delay_ms >= seconds * 1_000)
+    }
+
     /// Whether the queue takes what subscriptions of a topic bring. Topics of another account need
     /// its policy for that.
     #[must_use]

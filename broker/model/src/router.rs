@@ -156,6 +156,9 @@ pub enum Scope {
     Redrive(Arc<Subscription>),
     /// This one, which runs over the events that the topic keeps.
     Follow(Arc<Subscription>),
+    /// As `Follow`, for events whose earlier plans were not applied. They were counted then, and
+    /// count in no score or tally again.
+    Repeat(Arc<Subscription>),
 }
 
 /// Events on which a subscription is compared with itself under another plugin.

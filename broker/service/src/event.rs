@@ -229,7 +229,7 @@ pub(crate) fn lacks_key() -> Denied {
 /// receive it.
 pub(crate) fn outlives(queue: &Queue, delay_ms: Option<u64>) -> Option<Denied> {
     let kept = queue.settings.config.retention_seconds?;
-    if delay_ms? < kept * 1_000 {
+    if !queue.drops_before(delay_ms?) {
         return None;
     }
     let detail = format!(

@@ -282,7 +282,9 @@ impl Ledger for Space {
 impl Router for Space {
     fn plan(&self, mut request: PlanRequest) -> BoxFuture<'_, Result<Vec<Plan>, PlanError>> {
         let only: &mut [_] = match &mut request.scope {
-            Scope::Redrive(one) | Scope::Follow(one) => std::slice::from_mut(one),
+            Scope::Redrive(one) | Scope::Follow(one) | Scope::Repeat(one) => {
+                std::slice::from_mut(one)
+            }
             Scope::Topic => &mut [],
         };
         self.whole(&mut request.topology, &mut request.route, only);

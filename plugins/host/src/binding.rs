@@ -30,6 +30,7 @@ use crate::shared::Shared;
 use crate::stats::Stats;
 
 /// The result of a plugin for one event.
+#[derive(Clone)]
 pub(crate) struct Verdict {
     /// A decision, or why the plugin failed on it.
     pub(crate) said: Result<Decision, Failure>,

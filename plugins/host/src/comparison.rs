@@ -7,15 +7,15 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use millrace_model::Event;
 use millrace_model::score::{DeploymentId, Score, Tally};
-use millrace_model::{Event, Timestamp};
 use tokio::time::Instant;
 
 use crate::binding::{Binding, Verdict};
 use crate::contract::{AttributeEdit, Output, Payload};
 use crate::edit;
-use crate::failure::Failure;
 use crate::instance::Decision;
+use crate::outputs::OutputCheck;
 use crate::score::Counted;
 use crate::shared::Shared;
 
@@ -32,15 +32,11 @@ pub(crate) struct Comparison {
     score: Counted,
 }
 
-/// What a version said of an event.
-type Said = Result<Decision, Failure>;
-
 /// A run of the version that decided.
 struct Decided {
     events: Vec<Event>,
-    accepted_at: Timestamp,
-    /// Decision or failure, and the fuel, of each event.
-    said: Vec<(Said, u64)>,
+    verdicts: Vec<Verdict>,
+    check: OutputCheck,
 }
 
 impl Comparison {
@@ -72,19 +68,16 @@ impl Comparison {
         self: &Arc<Self>,
         decider: &Arc<Binding>,
         events: &[&Event],
-        accepted_at: Timestamp,
         verdicts: &[Verdict],
+        check: OutputCheck,
     ) {
         let Some(room) = self.other.shared.side_lane.take(events) else {
             return self.count(|score| score.skipped += events.len() as u64);
         };
         let decided = Decided {
             events: events.iter().map(|event| (*event).clone()).collect(),
-            accepted_at,
-            said: verdicts
-                .iter()
-                .map(|verdict| (verdict.said.clone(), verdict.fuel))
-                .collect(),
+            verdicts: verdicts.to_vec(),
+            check,
         };
         let (comparison, decider) = (Arc::clone(self), Arc::clone(decider));
         tokio::spawn(async move {
@@ -101,49 +94,71 @@ impl Comparison {
         let began = Instant::now();
         let events: Vec<&Event> = decided.events.iter().collect();
         let room = shared.room();
-        let run = self.other.run(&events, decided.accepted_at, &room);
+        let run = self.other.run(&events, decided.check.accepted_at, &room);
         match run.await {
-            Ok(verdicts) => self.judge(decider, decided.said, verdicts),
+            Ok(verdicts) => self.judge(decider, &decided, &verdicts).await,
             Err(_) => self.count(|score| score.skipped += events.len() as u64),
         }
         tokio::time::sleep(rest(began.elapsed())).await;
     }
 
-    fn judge(&self, decider: &Binding, decided: Vec<(Said, u64)>, others: Vec<Verdict>) {
-        let new = match self.is_shadow {
-            true => &*self.other,
-            false => decider,
-        };
-        let names = new.destinations();
-        self.count(|score| {
-            score.is_impure |= new.remembers();
-            for ((said, fuel), other) in decided.into_iter().zip(others) {
-                let (decider, follower) = match self.is_shadow {
-                    true => (&mut score.from, &mut score.to),
-                    false => (&mut score.to, &mut score.from),
-                };
-                tally(decider, &said, fuel);
-                tally(follower, &other.said, other.fuel);
-                score.events += 1;
-                score.drifted += u64::from(differs(&said, &other.said, names));
+    async fn judge(&self, decider: &Binding, decided: &Decided, others: &[Verdict]) {
+        let mut run = Score::default();
+        for ((event, own), other) in decided.events.iter().zip(&decided.verdicts).zip(others) {
+            let both = if self.is_shadow {
+                (own, other)
+            } else {
+                (other, own)
+            };
+            // Without a decision the event is refused, or planned again.
+            if !matches!(own.said, Ok(Decision::NoRoom)) {
+                self.compare(&mut run, event, both, &decided.check);
             }
-        });
+            // Checking may copy megabytes for each event.
+            tokio::task::yield_now().await;
+        }
+        let new = if self.is_shadow {
+            &*self.other
+        } else {
+            decider
+        };
+        run.is_impure = new.remembers();
+        self.count(|score| score.add(&run));
     }
 
     /// Counts an event that both versions have handled, each with a state of its own; or only the
     /// present one.
-    pub(crate) fn count_both(&self, present: &Verdict, new: Option<&Verdict>) {
+    pub(crate) fn count_both(
+        &self,
+        event: &Event,
+        (present, new): (&Verdict, Option<&Verdict>),
+        check: &OutputCheck,
+    ) {
+        let mut run = Score::default();
+        match new {
+            Some(new) => self.compare(&mut run, event, (present, new), check),
+            None => run.skipped = 1,
+        }
+        self.count(|score| score.add(&run));
+    }
+
+    /// Adds one event to a score. A decision that cannot be carried out counts as a failure, and
+    /// failures are no drift.
+    fn compare(
+        &self,
+        score: &mut Score,
+        event: &Event,
+        (present, new): (&Verdict, &Verdict),
+        check: &OutputCheck,
+    ) {
+        let from = tally(&mut score.from, event, present, check);
+        let to = tally(&mut score.to, event, new, check);
         let names = self.other.destinations();
-        self.count(|score| {
-            let Some(new) = new else {
-                score.skipped += 1;
-                return;
-            };
-            tally(&mut score.from, &present.said, present.fuel);
-            tally(&mut score.to, &new.said, new.fuel);
-            score.events += 1;
-            score.drifted += u64::from(differs(&present.said, &new.said, names));
-        });
+        let drifts = from
+            .zip(to)
+            .is_some_and(|(from, to)| !is_same(from, to, names));
+        score.events += 1;
+        score.drifted += u64::from(drifts);
     }
 
     fn count(&self, count: impl FnOnce(&mut Score)) {
@@ -155,14 +170,18 @@ fn rest(took: Duration) -> Duration {
     took * REST
 }
 
-fn tally(tally: &mut Tally, said: &Said, fuel: u64) {
-    tally.failed += u64::from(said.is_err());
-    tally.fuel.count(fuel);
-}
-
-/// Whether two versions routed an event differently. Failures have a figure of their own.
-fn differs(one: &Said, other: &Said, names: &[String]) -> bool {
-    matches!((one, other), (Ok(one), Ok(other)) if !is_same(one, other, names))
+/// Counts the verdict of one version. Returns its decision, unless the version failed.
+fn tally<'v>(
+    tally: &mut Tally,
+    event: &Event,
+    verdict: &'v Verdict,
+    check: &OutputCheck,
+) -> Option<&'v Decision> {
+    let decision = verdict.said.as_ref().ok();
+    let decision = decision.filter(|decision| check.passes(event, decision));
+    tally.failed += u64::from(decision.is_none());
+    tally.fuel.count(verdict.fuel);
+    decision
 }
 
 /// Whether two versions send an event to the same destinations, in the same form. `names` are all

@@ -6,10 +6,9 @@ use millrace_model::Name;
 use millrace_model::command::{Delivery, Park};
 use millrace_model::decision::{self, Verdict as Word};
 use millrace_model::event::Event;
-use millrace_model::limit::{DURATION_SECONDS_MAX, ROW_BYTES};
+use millrace_model::limit::ROW_BYTES;
 use millrace_model::router::{Explained, PlanError, Rejection, Scope};
 use millrace_model::subscription::OnFailure;
-use millrace_model::time::Timestamp;
 
 use crate::binding::Verdict;
 use crate::contract::Output;
@@ -17,19 +16,10 @@ use crate::draft::Traveller;
 use crate::edit;
 use crate::failure::{Failure, QUEUE_GONE};
 use crate::instance::Decision;
+use crate::outputs::Prepared;
 use crate::planner::{Here, Planner};
-use crate::ready_route::Ready;
 use crate::sight::Sight;
 use crate::targets::Target;
-
-/// An output that is known to be good.
-struct Prepared<'r> {
-    targets: Vec<&'r Target>,
-    changed: Option<(Event, bytes::Bytes)>,
-    delay_ms: Option<u64>,
-    /// The fingerprint of the output that the topic keeps ([`decision::Edited::form`]).
-    form: u64,
-}
 
 impl Planner<'_> {
     /// A subscription without a plugin, or one that is paused.
@@ -88,7 +78,7 @@ impl Planner<'_> {
         }
         let targets = match here.ready.targets.chosen(&names) {
             Ok(targets) => targets,
-            Err(failure) => return self.fail(here, failure),
+            Err(failure) => return self.fail_output(here, failure),
         };
         for target in &targets {
             self.hand_over(here.traveller, target, &here.ready.subscription.name)?;
@@ -107,7 +97,7 @@ impl Planner<'_> {
     fn send_outputs(&mut self, here: Here<'_>, outputs: Vec<Output>) -> Result<(), PlanError> {
         let prepared = match self.prepare(here, outputs)? {
             Ok(prepared) => prepared,
-            Err(failure) => return self.fail(here, failure),
+            Err(failure) => return self.fail_output(here, failure),
         };
         let edited_bytes = prepared.iter().map(Prepared::stored_bytes).sum();
         let (mut all, mut forms, mut kept) = (Vec::new(), Vec::new(), Vec::new());
@@ -149,8 +139,10 @@ impl Planner<'_> {
         let mut all = Vec::new();
         for (place, output) in (1..).zip(outputs) {
             let id = is_split.then(|| edit::piece_id(event, here.names(), place));
-            let prepared = prepare(here.ready, event, output, (place, id));
-            let notified = |it: Prepared<'h>| it.notified(here.ready, event, request.accepted_at);
+            let prepared = Prepared::new(&here.ready.targets, event, output, (place, id));
+            let notified = |it: Prepared<'h>| {
+                it.notified(here.ready.notification(), event, request.accepted_at)
+            };
             let prepared = prepared.map(|it| if keeps { it.formed() } else { it });
             let prepared = match prepared.and_then(notified) {
                 Ok(prepared) => prepared,
@@ -221,11 +213,24 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Handles a decision that cannot be carried out. If a plugin made it, it is a failure of that
+    /// plugin, which its binding has not seen.
+    fn fail_output(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
+        let event = here.traveller.event(&self.request.events);
+        let counts = failure.code != QUEUE_GONE && !self.is_repeat();
+        if let Some(binding) = here.ready.binding_for(event).filter(|_| counts) {
+            binding.stats().failed(&failure.code);
+        }
+        self.fail(here, failure)
+    }
+
     /// Handles an event that a plugin failed on, as the subscription wants it.
     fn fail(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
         // A failure at a later topic does not undo the state writes of the first plugin.
         let is_first = match &self.request.scope {
-            Scope::Follow(own) | Scope::Redrive(own) => own.id == here.ready.subscription.id,
+            Scope::Follow(own) | Scope::Repeat(own) | Scope::Redrive(own) => {
+                own.id == here.ready.subscription.id
+            }
             Scope::Topic => true,
         };
         if failure.is_shared && is_first && !matches!(self.request.scope, Scope::Topic) {
@@ -294,7 +299,9 @@ impl Planner<'_> {
     /// Notes what the subscription did: for the topic, if it keeps events, and for the publisher,
     /// if the request asks for an explanation.
     fn note(&mut self, here: Here<'_>, note: Note<'_>) -> Result<(), PlanError> {
-        here.count(&self.request.events, note.outcome);
+        if !self.is_repeat() {
+            here.count(&self.request.events, note.outcome);
+        }
         self.is_taken |= note.outcome != Word::Filtered;
         if self.counts() {
             here.ready.tally.decided(note.outcome);
@@ -414,65 +421,6 @@ impl<'h> Here<'h> {
             binding.stats().decided(outcome);
         }
     }
-}
-
-impl Prepared<'_> {
-    /// Sets `form` from the plugin's output. This comes before `notified`, because a notification
-    /// has a timestamp and would differ each time.
-    fn formed(self) -> Self {
-        let changed = self.changed.as_ref();
-        let form = changed.map_or(0, |(_, stored)| decision::Edited::form(stored));
-        Self { form, ..self }
-    }
-
-    /// Wraps the output in the subscription's notification, if it has one.
-    fn notified(
-        mut self,
-        ready: &Ready,
-        event: &Event,
-        accepted_at: Timestamp,
-    ) -> Result<Self, Failure> {
-        let own = self.changed.as_ref().map_or(event, |(event, _)| event);
-        let notification = ready.notification();
-        if let Some(formed) = notification.and_then(|it| it.form(own, accepted_at)) {
-            let stored = edit::stored(&formed)?;
-            self.changed = Some((formed, stored));
-        }
-        Ok(self)
-    }
-
-    fn stored_bytes(&self) -> usize {
-        self.changed.as_ref().map_or(0, |(_, stored)| stored.len())
-    }
-}
-
-/// Prepares the output at `place`, from 1 on. `id` is its own id if the event has several outputs.
-/// If the first output leaves the event unchanged, it *is* the event, and keeps the event's id.
-fn prepare<'r>(
-    ready: &'r Ready,
-    event: &Event,
-    output: Output,
-    (place, id): (usize, Option<String>),
-) -> Result<Prepared<'r>, Failure> {
-    let targets = ready.targets.chosen(&output.to)?;
-    let delay_ms = output.delay_ms;
-    if delay_ms.is_some_and(|ms| ms > DURATION_SECONDS_MAX * 1000) {
-        let detail = "the plugin delays an event for more than a hundred years";
-        return Err(Failure::contract(detail));
-    }
-    let changed = if place == 1 && edit::is_untouched(&output) {
-        None
-    } else {
-        let event = edit::edited(event, output, id)?;
-        let stored = edit::stored(&event)?;
-        Some((event, stored))
-    };
-    Ok(Prepared {
-        targets,
-        changed,
-        delay_ms,
-        form: 0,
-    })
 }
 
 /// About how much memory a note takes.

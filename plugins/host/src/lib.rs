@@ -73,6 +73,7 @@ mod log_ring;
 mod log_writer;
 mod migration;
 mod order;
+mod outputs;
 mod owner;
 mod pace;
 mod planner;

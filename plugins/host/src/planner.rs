@@ -8,6 +8,7 @@ use std::vec;
 
 use crate::binding::{Binding, Verdict};
 use crate::draft::{Draft, Traveller};
+use crate::outputs::OutputCheck;
 use crate::pace::Pace;
 use crate::ready_route::{Ready, ReadyRoute, Routes};
 use crate::room::Room;
@@ -85,9 +86,14 @@ impl<'p> Planner<'p> {
         }
     }
 
-    /// Whether the events come for the first time, rather than out of a parked list.
+    /// Whether the events come for the first time, rather than again or out of a parked list.
     pub(crate) fn counts(&self) -> bool {
-        !matches!(self.request.scope, Scope::Redrive(_))
+        matches!(self.request.scope, Scope::Topic | Scope::Follow(_))
+    }
+
+    /// Whether the events were planned, and counted, before.
+    pub(crate) fn is_repeat(&self) -> bool {
+        matches!(self.request.scope, Scope::Repeat(_))
     }
 
     /// Plans all events.
@@ -137,7 +143,7 @@ impl<'p> Planner<'p> {
         let route = self.routes.get(shared, &request.route, topology)?;
         match &request.scope {
             Scope::Topic => self.stop(&route, &travellers).await,
-            Scope::Redrive(only) => {
+            Scope::Redrive(only) | Scope::Repeat(only) => {
                 let route = route.with_only(shared, only, topology)?;
                 self.stop(&Arc::new(route), &travellers).await
             }
@@ -278,9 +284,11 @@ impl<'p> Planner<'p> {
             .await?;
         let request = self.request;
         let event = |place: &usize| travellers[*place].event(&request.events);
+        let is_scored = !self.is_repeat();
         let runs = taken.into_iter().map(async |(at, places)| {
             let ready = &route.subscriptions[at];
-            if let Some(both) = SideBySide::of(ready, request.memory.as_ref()) {
+            let check = || is_scored.then(|| output_check(request, route, ready));
+            if let Some(both) = SideBySide::of(ready, request.memory.as_ref(), check) {
                 let events: Vec<&Event> = places.iter().map(event).collect();
                 let verdicts = decide_both(&both, &events, request.accepted_at, answers).await?;
                 let said: Vec<_> = places.into_iter().zip(verdicts).collect();
@@ -301,8 +309,10 @@ impl<'p> Planner<'p> {
                 let with = (request.accepted_at, request.memory.as_ref());
                 let verdicts = decide(binding, &events, with, answers).await?;
                 let comparison = ready.comparison.as_ref();
-                if let Some(it) = comparison.filter(|it| it.is_shadow() == is_shadowed) {
-                    it.add(binding, &events, request.accepted_at, &verdicts);
+                if let Some(it) = comparison.filter(|it| it.is_shadow() == is_shadowed)
+                    && let Some(check) = check()
+                {
+                    it.add(binding, &events, &verdicts, check);
                 }
                 Ok::<Vec<_>, PlanError>(places.into_iter().zip(verdicts).collect())
             };
@@ -372,6 +382,17 @@ pub(crate) async fn decide(
     end(&span, &verdicts);
     binding.audit(events, accepted_at, &verdicts);
     Ok(verdicts)
+}
+
+/// What the decisions of a subscription's plugins are checked against for its score.
+fn output_check(request: &PlanRequest, route: &ReadyRoute, ready: &Ready) -> OutputCheck {
+    OutputCheck {
+        topology: Arc::clone(&request.topology),
+        topic: route.topic().clone(),
+        subscription: Arc::clone(&ready.subscription),
+        targets: ready.targets.clone(),
+        accepted_at: request.accepted_at,
+    }
 }
 
 /// Runs a stateful plugin beside the version that is tried, in one span.

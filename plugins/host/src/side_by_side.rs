@@ -13,6 +13,7 @@ use millrace_model::time::Timestamp;
 use crate::binding::{Binding, Verdict};
 use crate::comparison::Comparison;
 use crate::instance::Decision;
+use crate::outputs::OutputCheck;
 use crate::ready_route::Ready;
 use crate::room::Room;
 
@@ -25,11 +26,17 @@ pub(crate) struct SideBySide<'r> {
     comparison: &'r Comparison,
     memory: &'r Arc<dyn Memory>,
     copy: Arc<dyn Memory>,
+    /// `None` if the events do not count in the score.
+    check: Option<OutputCheck>,
 }
 
 impl<'r> SideBySide<'r> {
     /// The versions of a subscription, if its plugin remembers and another one is tried.
-    pub(crate) fn of(ready: &'r Ready, memory: Option<&'r Arc<dyn Memory>>) -> Option<Self> {
+    pub(crate) fn of(
+        ready: &'r Ready,
+        memory: Option<&'r Arc<dyn Memory>>,
+        check: impl FnOnce() -> Option<OutputCheck>,
+    ) -> Option<Self> {
         let memory = memory?;
         Some(Self {
             ready,
@@ -38,6 +45,7 @@ impl<'r> SideBySide<'r> {
             comparison: ready.comparison.as_ref()?,
             memory,
             copy: memory.beside()?,
+            check: check(),
         })
     }
 
@@ -81,7 +89,10 @@ impl<'r> SideBySide<'r> {
             // A version that decides nothing holds up nobody.
             Err(_) => None,
         };
-        self.comparison.count_both(&present, new.as_ref());
+        if let Some(check) = &self.check {
+            let verdicts = (&present, new.as_ref());
+            self.comparison.count_both(event[0], verdicts, check);
+        }
         Ok(match new.filter(|_| decides) {
             Some(new) => with_state(new, present),
             None => present,

@@ -2,6 +2,7 @@
 
 mod batches;
 mod expired;
+mod guards;
 mod partial_steps;
 
 use std::time::Duration;
@@ -29,9 +30,14 @@ fn get(client: &Client, path: &str) -> Value {
 fn publish_batch(client: &Client, kind: &str, ids: impl IntoIterator<Item = u64>) {
     let events = ids.into_iter().map(|id| {
         json!({"specversion": "1.0", "id": id.to_string(), "source": "/s", "type": kind,
-            "data": {"number": id}})
+            "datacontenttype": "application/json", "data": {"number": id}})
     });
-    let body = Value::from_iter(events).to_string();
+    publish_events(client, &events.collect());
+}
+
+/// Publishes a list of CloudEvents to the topic `t`.
+fn publish_events(client: &Client, events: &Value) {
+    let body = events.to_string();
     let headers = [("content-type", "application/cloudevents-batch+json")];
     let response = client.send("POST", "/v1/topics/t/messages", &headers, body.as_bytes());
     response.expect(200);
@@ -47,4 +53,14 @@ fn deploy(client: &Client, mut deployment: Value) {
     let permissions = client.post(&at("permissions"), &deployment["plugin"]);
     deployment["accept"] = permissions.with(200).json()["added"].take();
     client.post(&at("deployments"), &deployment).expect(201);
+}
+
+/// The score of the newest deployment, as soon as so many events were compared.
+fn score_of(client: &Client, events: u64) -> Value {
+    let mut score = Value::Null;
+    eventually("the score", PATIENCE, || {
+        score = get(client, "deployments/latest")["score"].take();
+        score["events"].as_u64() >= Some(events)
+    });
+    score
 }

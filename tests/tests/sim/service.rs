@@ -77,7 +77,7 @@ struct Plugins;
 
 impl Router for Plugins {
     fn plan(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Plan>, PlanError>> {
-        if let Scope::Follow(subscription) = &request.scope {
+        if let Scope::Follow(subscription) | Scope::Repeat(subscription) = &request.scope {
             let subscription = Arc::clone(subscription);
             return Box::pin(counter::plan(request, subscription));
         }

@@ -32,10 +32,12 @@ impl Router for TestPlanner {
                 let subscription = match &request.scope {
                     Scope::Topic if subscription.is_follower() => continue,
                     Scope::Topic => subscription,
-                    Scope::Redrive(only) | Scope::Follow(only) if only.id == subscription.id => {
+                    Scope::Redrive(only) | Scope::Follow(only) | Scope::Repeat(only)
+                        if only.id == subscription.id =>
+                    {
                         only
                     }
-                    Scope::Redrive(_) | Scope::Follow(_) => continue,
+                    Scope::Redrive(_) | Scope::Follow(_) | Scope::Repeat(_) => continue,
                 };
                 follow(&request, subscription, event, &mut plan);
             }

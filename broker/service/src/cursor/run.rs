@@ -5,7 +5,7 @@
 //! planned for another place, so a new leader goes on from there, and two that both think they lead
 //! do nothing twice.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,6 +70,8 @@ struct Known {
     /// Where the subscription is, unless the group has to be asked.
     cursor: Option<Cursor>,
     tried: Tried,
+    /// Events that were planned, and so counted in scores and tallies, but not applied.
+    counted: BTreeSet<u64>,
     /// What a version that is tried has changed in its copy of the state, and the step of the
     /// cursor that this belongs to. At any other step the copy begins anew.
     copied: Option<(u64, Changes)>,
@@ -199,6 +201,7 @@ impl Service {
         let reached = known.cursor.as_ref().unwrap_or(here.cursor);
         let changed = memory.and_then(|memory| memory.changed_beside(reached.next));
         known.copied = changed.map(|changed| (reached.step, changed));
+        known.counted = known.counted.split_off(&reached.next);
         known.cursor.take_if(|cursor| cursor.obstacle.is_some());
         stepped
     }
@@ -211,7 +214,8 @@ impl Service {
         known: &mut Known,
     ) -> Result<Option<Duration>, Denied> {
         let cursor = here.cursor;
-        let step = self.plan_step((here, memory), events, &mut known.tried);
+        let earlier = (&mut known.tried, &mut known.counted);
+        let step = self.plan_step((here, memory), events, earlier);
         let step = step.await?;
         let Advance { upto, obstacle, .. } = &step.command;
         // Each step removes some expired values, which may be what the plugin needs to go on.

@@ -1,6 +1,7 @@
 //! The next step of a subscription over the events of its topic: their plans, and the command that
 //! follows these.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -74,12 +75,13 @@ impl Tried {
 
 impl Service {
     /// Makes the command that takes a subscription over these events, which are the next ones. It
-    /// ends before an event that the plugin gets again, and when it is large enough.
+    /// ends before an event that the plugin gets again, and when it is large enough. `counted`
+    /// has the events that scores and tallies have counted, and gets those that they count now.
     pub(super) async fn plan_step(
         &self,
         (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
         events: &[(KeptEvent, Bytes)],
-        tried: &mut Tried,
+        (tried, counted): (&mut Tried, &mut BTreeSet<u64>),
     ) -> Result<Proposal<Advance>, Denied> {
         let config = &here.subscription.settings.config;
         let copy = || memory.and_then(|memory| memory.copy_changes());
@@ -96,14 +98,26 @@ impl Service {
             since: here.route.since,
             obstacle: None,
         };
-        let go_together = |one: &_, next: &_| !has_copy && (!heeds_time || at(one) == at(next));
+        let repeats = counted.clone();
+        let is_repeat = |event: &(KeptEvent, Bytes)| repeats.contains(&event.0.sequence);
+        let go_together = |one: &_, next: &_| {
+            !has_copy && (!heeds_time || at(one) == at(next)) && is_repeat(one) == is_repeat(next)
+        };
         for together in events.chunk_by(go_together) {
             let first = together[0].0.sequence;
             if let Some(mut copy) = copy() {
                 copy.save(first);
             }
-            let planned = self.plan_together((here, memory), together, &mut step.since);
+            let subscription = Arc::clone(here.subscription);
+            let scope = if is_repeat(&together[0]) {
+                Scope::Repeat(subscription)
+            } else {
+                Scope::Follow(subscription)
+            };
+            let planned = self.plan_together((here, memory), scope, together, &mut step.since);
             let planned = planned.await?;
+            let decided = planned.iter().filter(|it| it.plan.is_some());
+            counted.extend(decided.map(|it| it.sequence));
             if let Some(mut copy) = copy().filter(|_| planned.iter().any(|it| it.is_last)) {
                 // A failed event leaves nothing in either state.
                 copy.roll_back(first);
@@ -114,6 +128,10 @@ impl Service {
                 break;
             }
         }
+        if step.obstacle.is_some() {
+            // Each retry of a failed event counts, so that a guard ends a version that is stuck.
+            counted.remove(&tried.sequence);
+        }
         Ok(step.finish(here))
     }
 
@@ -121,6 +139,7 @@ impl Service {
     async fn plan_together(
         &self,
         (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
+        scope: Scope,
         events: &[(KeptEvent, Bytes)],
         since: &mut Revision,
     ) -> Result<Vec<Planned>, Denied> {
@@ -138,7 +157,6 @@ impl Service {
         let accepted_at = events.first().map(|(event, _)| event.accepted_at);
         let events: Arc<[Event]> = readable.into();
         let place = (here.topology, here.route);
-        let scope = Scope::Follow(Arc::clone(subscription));
         let accepted = (Arc::clone(&events), accepted_at.unwrap_or_default());
         let lent = memory.map(StepMemory::lend);
         let plans = self.plan_anew(place, scope, accepted, lent).await?;

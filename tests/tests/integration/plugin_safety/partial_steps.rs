@@ -3,7 +3,8 @@
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, deploy, get, publish_batch};
+use super::{PATIENCE, deploy, get, publish_batch, score_of};
+use crate::hostile::moody;
 use crate::scene::{
     eventually, queue_with, receive, settle, shipped, subscribe, topic, upload_version,
 };
@@ -71,4 +72,28 @@ fn a_tried_version_keeps_its_own_count_over_a_full_queue() {
     publish_batch(&client, "order", 1..=15);
     assert_eq!(consume(&client, "count"), Vec::from_iter(1..=15));
     assert_eq!(get(&client, "state")["items"][0]["value"], "15");
+    assert_eq!(score_of(&client, 15)["events"], 15);
+}
+
+#[test]
+fn a_stateless_shadow_is_scored_once_for_each_event() {
+    let broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "t");
+    queue_with(&client, "q", &json!({"max_entries": 5}));
+    for version in ["1", "2"] {
+        upload_version(&client, "moody", version, &moody()).expect(201);
+    }
+    let config = json!({
+        "run": "from_events", "plugin": {"name": "moody", "version": "1"},
+        "to": {"destinations": {"good": {"queue": "q"}}},
+    });
+    subscribe(&client, "t", "s", &config);
+    let shadow = json!({"plugin": {"name": "moody", "version": "2"}, "mode": "shadow"});
+    deploy(&client, shadow);
+    publish_batch(&client, "order", 1..=15);
+    assert_eq!(consume(&client, "id"), Vec::from_iter(1..=15));
+    assert_eq!(score_of(&client, 15)["events"], 15);
+    let metrics = client.get("/metrics").with(200).text();
+    assert!(metrics.contains("outcome=\"delivered\"} 15\n"), "{metrics}");
 }
