@@ -60,7 +60,7 @@ impl Service {
     ///
     /// # Errors
     /// As [`Service::cursor`]; `out_of_range` when the part is still to come, or ends before it
-    /// begins.
+    /// begins; `account_full`.
     pub async fn replay(
         &self,
         principal: Principal,
@@ -74,10 +74,14 @@ impl Service {
         let route = catalog::topic(&topology, topic)?;
         let found = catalog::subscription(route, name)?;
         check_run(found)?;
+        self.authorize_start(principal, route, order.from).await?;
         let (from, last) = self.beginning(route, order.from).await?;
         Denied::check_range("/from/sequence", from, 0, last + 1)?;
         if let Some(to) = order.to {
             Denied::check_range("/to", to, from, last.max(from))?;
+        }
+        if from <= last {
+            self.check_stored()?;
         }
         self.note(principal, Action::Redrive, resource).await?;
         let replay = Replay {

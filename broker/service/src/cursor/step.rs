@@ -96,8 +96,11 @@ impl Service {
             bytes: 0,
             upto: here.cursor.next - 1,
             since: here.route.since,
-            obstacle: None,
+            obstacle: self.storage_obstacle(&here.route.topic.name, is_past(here, events)),
         };
+        if step.obstacle.is_some() {
+            return Ok(step.finish(here));
+        }
         let repeats = counted.clone();
         let is_repeat = |event: &(KeptEvent, Bytes)| repeats.contains(&event.0.sequence);
         let go_together = |one: &_, next: &_| {
@@ -248,6 +251,13 @@ impl Step {
             payloads: self.payloads,
         }
     }
+}
+
+/// Whether the next events are replayed, or are older than the subscription.
+fn is_past(here: Here<'_>, events: &[(KeptEvent, Bytes)]) -> bool {
+    let created_at = here.subscription.settings.created_at;
+    let is_older = |(event, _): &(KeptEvent, Bytes)| event.accepted_at < created_at;
+    here.cursor.replay.is_some() || events.first().is_some_and(is_older)
 }
 
 /// Whether it matters to the subscription, or to those of a topic behind it, when an event was
