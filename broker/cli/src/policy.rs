@@ -61,6 +61,11 @@ enum PolicyVerb {
         /// The policy, as JSON or a file of it
         #[arg(value_name = "JSON|FILE")]
         document: JsonArg,
+        /// Your account as the policy writes it; resources of other accounts keep their number
+        ///
+        /// Without this option, it is the one number that is no other account of the broker.
+        #[arg(long, value_name = "NUMBER")]
+        own_account: Option<String>,
     },
 }
 
@@ -186,9 +191,15 @@ pub(crate) async fn run(args: PolicyArgs) -> Result<()> {
             let deleted = edit::delete(client, out, endpoint(&name), &name).await;
             deleted.map_err(|error| failure::in_use(error, USERS))
         }
-        PolicyVerb::Convert { document } => {
+        PolicyVerb::Convert {
+            document,
+            own_account,
+        } => {
             let endpoint = endpoint("convert");
-            let document = json!({ "document": document.0 });
+            let mut document = json!({ "document": document.0 });
+            if let Some(account) = own_account {
+                document["own_account"] = account.into();
+            }
             let policy = client.post(endpoint, &document).await?;
             output::write_json(&policy["statements"])
         }

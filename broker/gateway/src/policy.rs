@@ -63,14 +63,23 @@ pub(crate) struct ConvertBody {
     /// The policy as AWS IAM or Tencent Cloud CAM has it.
     #[schema(value_type = Object)]
     document: JsonDocument,
+    /// Your account as the policy writes it; resources of other accounts keep their number. When
+    /// absent, it is the one number that is no other account of this broker.
+    #[serde(default)]
+    #[schema(nullable = false)]
+    own_account: Option<String>,
 }
 
 /// Says what a policy of another cloud is here.
 pub(crate) async fn convert(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let body = json::read_up_to(&mut call, limit::RESOURCE_POLICY_BYTES_MAX).await?;
-    let ConvertBody { document } = json::parse(&body)?;
-    let policy = clouds::policy(&document.0);
+    let body: ConvertBody = json::parse(&body)?;
+    let accounts = clouds::Accounts {
+        own: body.own_account.as_deref(),
+        known: &|number| call.service().other_account(number),
+    };
+    let policy = clouds::policy(&body.document.0, &accounts);
     let policy = policy.map_err(|why| Denied::problem("/document", "invalid_value", why))?;
     Ok(json::answer(StatusCode::OK, &policy))
 }

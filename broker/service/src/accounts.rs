@@ -229,6 +229,20 @@ impl Service {
         Ok(())
     }
 
+    /// The account that clients of other APIs know by this number, if it exists and is not the
+    /// account of the request.
+    #[must_use]
+    pub fn other_account(&self, number: account::Account) -> Option<account::Account> {
+        let is_alias = self.default_alias().get() == Some(&number);
+        let account = if is_alias {
+            account::Account::DEFAULT
+        } else {
+            number
+        };
+        let exists = account.is_default() || self.whole().account(account).is_some();
+        (exists && account != self.account()).then_some(account)
+    }
+
     fn check_number(&self, name: &Name) -> Result<(), Denied> {
         let number = name.as_str().parse::<account::Account>();
         let number = number.map_err(|why| wrong_number(why.to_string()))?;

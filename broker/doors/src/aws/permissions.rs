@@ -115,8 +115,9 @@ impl Guarded<'_> {
     pub(crate) fn shown(&self, policy: &ResourcePolicy) -> Option<String> {
         let config = &policy.settings.config;
         let text = config.document.clone()?;
-        let read = self.convert(text.clone()).ok()?;
-        (read.statements == config.statements).then_some(text)
+        let document = document::value(text.as_bytes()).ok()?;
+        let account = &self.call.settings.account;
+        clouds::is_source_of(&document, &self.owner, account, &config.statements).then_some(text)
     }
 
     /// `AddPermission`.

@@ -2,9 +2,9 @@
 //! queues and topics (`resource`).
 //!
 //! A feature without an equivalent is refused with an error that names it, so that a converted
-//! policy never allows more. The one account that a user policy names is taken for the user's own:
-//! accounts of a cloud have other numbers than those of the broker.
+//! policy never allows more.
 
+mod accounts;
 mod actions;
 mod resource;
 
@@ -21,7 +21,8 @@ use serde_json::Value;
 use super::{Effect, PolicyConfig, Statement};
 use actions::actions;
 
-pub use resource::resource_statements;
+pub use accounts::Accounts;
+pub use resource::{is_source_of, resource_statements};
 
 /// A policy of either cloud. A field that is not here is refused by its name.
 #[derive(Deserialize)]
@@ -75,12 +76,12 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for List<T> {
 ///
 /// # Errors
 /// A message that names the feature for which the broker has no equivalent.
-pub fn policy(document: &Value) -> Result<PolicyConfig, String> {
+pub fn policy(document: &Value, accounts: &Accounts<'_>) -> Result<PolicyConfig, String> {
     let document = Document::<OfUser>::deserialize(document);
     let document = document.map_err(|why| refused(&why.to_string()))?;
-    let all = document.statement.0.iter().map(OfUser::convert);
+    let all = document.statement.0.iter().map(|it| it.convert(accounts));
     let all = all.collect::<Result<Vec<_>, _>>()?;
-    check_one_account(&document.statement.0)?;
+    check_one_account(&document.statement.0, accounts)?;
     let statements: Vec<_> = all.into_iter().flatten().collect();
     match statements.is_empty() {
         true => Err("the policy says nothing about SQS, SNS or CMQ".to_owned()),
@@ -88,22 +89,25 @@ pub fn policy(document: &Value) -> Result<PolicyConfig, String> {
     }
 }
 
-/// Refuses statements about things of several accounts. The conversion drops the account, so rights
-/// to the things of a partner would become rights to the user's own things.
-fn check_one_account(statements: &[OfUser]) -> Result<(), String> {
+/// Refuses a policy in which several accounts could be the user's own. Rights to the resources of a
+/// partner would become rights to the user's own resources.
+fn check_one_account(statements: &[OfUser], accounts: &Accounts<'_>) -> Result<(), String> {
     let resources = statements.iter().flat_map(|it| &it.resource.0);
     let ours = resources.filter(|text| things(text).is_ok_and(|found| !found.is_empty()));
-    let accounts = ours.filter_map(|text| text.split(':').nth(4));
-    let accounts: BTreeSet<_> = accounts
-        .filter(|it| !it.is_empty() && !it.contains('*'))
-        .collect();
-    match accounts.len() {
+    let numbers = ours.map(|text| account_of(text));
+    let own: BTreeSet<_> = numbers.filter(|it| accounts.is_own(it)).collect();
+    match own.len() {
         0 | 1 => Ok(()),
         _ => Err(format!(
-            "the policy names several accounts, {accounts:?}: convert the statements about your \
-             own account, and write the things of others as in `queue/123456789012:orders`"
+            "the policy names several accounts, {own:?}: say which is yours with `own_account` \
+             (`--own-account`)"
         )),
     }
+}
+
+/// The account in a resource of a cloud; empty if it has none.
+fn account_of(resource: &str) -> &str {
+    resource.split(':').nth(4).unwrap_or("")
 }
 
 /// Turns an error of the JSON parser into a message that names the unsupported field.
@@ -124,15 +128,21 @@ fn refused(why: &str) -> String {
 
 impl OfUser {
     /// Converts the statement; `None` if it is about other services.
-    fn convert(&self) -> Result<Option<Statement>, String> {
-        let actions: BTreeSet<_> = self.action.0.iter().flat_map(|it| actions(it)).collect();
+    fn convert(&self, accounts: &Accounts<'_>) -> Result<Option<Statement>, String> {
+        let effect = effect(&self.effect)?;
+        let actions = actions(&self.action.0, effect)?;
         let mut resources = BTreeSet::new();
         for resource in &self.resource.0 {
-            resources.extend(things(resource)?);
+            for pattern in things(resource)? {
+                resources.insert(match accounts.other(account_of(resource))? {
+                    Some(account) => pattern.replacen('/', &format!("/{account}:"), 1),
+                    None => pattern,
+                });
+            }
         }
         resources.retain(|thing| actions.iter().any(|action| is_about(action, thing)));
         let statement = Statement {
-            effect: effect(&self.effect)?,
+            effect,
             from: self.networks()?,
             actions: parsed(&actions)?,
             resources: parsed(&resources)?,
@@ -243,7 +253,11 @@ mod tests {
     use super::*;
 
     fn statements(document: &Value) -> Result<Value, String> {
-        let policy = policy(document)?;
+        let accounts = Accounts {
+            own: None,
+            known: &|_| None,
+        };
+        let policy = policy(document, &accounts)?;
         assert!(policy.problems().is_empty(), "{policy:?}");
         Ok(json!(policy.statements))
     }

@@ -1,5 +1,9 @@
 //! Maps the actions of AWS and Tencent Cloud to the actions of the broker.
 
+use std::collections::BTreeSet;
+
+use crate::access::Effect;
+
 /// Actions of the other service, each with the actions here that say the same. Names are compared
 /// without case, as both clouds do.
 const ACTIONS: &[(&str, &[(&str, &str)])] = &[
@@ -88,19 +92,74 @@ const ACTIONS: &[(&str, &[(&str, &str)])] = &[
     ),
 ];
 
-/// The broker's actions for `sqs:SendMessage`, `sqs:Get*` or `name/cmqqueue:SendMessage`; empty for
-/// an action of another service.
-pub(super) fn actions(text: &str) -> Vec<String> {
+/// Actions of a cloud that are only a part of their action here. Allowing one must not allow the
+/// whole.
+const PARTS: [&str; 7] = [
+    "CancelMessageMoveTask",
+    "ConfirmSubscription",
+    "RemovePermission",
+    "TagQueue",
+    "TagResource",
+    "UntagQueue",
+    "UntagResource",
+];
+
+/// Actions that no cloud can name, each after the action whose deny it would get around.
+const EQUIVALENTS: [(&str, &str); 3] = [
+    ("queue:ack", "queue:reject"),
+    ("queue:extend", "queue:nack"),
+    ("queue:receive", "queue:peek"),
+];
+
+/// The pattern after the service in `sqs:SendMessage`, `sqs:Get*` or `name/cmqqueue:SendMessage`,
+/// and the rows of [`ACTIONS`] that it names.
+fn lookup(text: &str) -> (String, Vec<(&'static str, &'static str)>) {
     let text = text.trim_start_matches("name/").to_lowercase();
     let (service, pattern) = text.split_once(':').unwrap_or(("*", &text));
     let services = ACTIONS.iter().filter(|(name, _)| is_like(service, name));
-    let known = services.flat_map(|(_, actions)| actions.iter());
+    let known = services.flat_map(|(_, actions)| actions.iter().copied());
+    let named = known.filter(|(name, _)| is_like(pattern, &name.to_lowercase()));
+    (pattern.to_owned(), named.collect())
+}
+
+/// The broker's actions that an action of a cloud touches; empty for one of another service.
+pub(super) fn touched(text: &str) -> Vec<String> {
+    let (pattern, named) = lookup(text);
+    let ours = named.into_iter().map(|(_, ours)| ours);
     if pattern == "*" {
-        let kinds = known.filter_map(|(_, ours)| ours.split_once(':'));
+        let kinds = ours.filter_map(|ours| ours.split_once(':'));
         return kinds.map(|(kind, _)| format!("{kind}:*")).collect();
     }
-    let named = known.filter(|(name, _)| is_like(pattern, &name.to_lowercase()));
-    named.map(|(_, ours)| (*ours).to_owned()).collect()
+    ours.map(str::to_owned).collect()
+}
+
+/// The broker's actions for those of one statement. An allow gives no more than it does in the
+/// cloud, and a deny takes no less.
+///
+/// # Errors
+/// A message that names an action which cannot be allowed alone.
+pub(super) fn actions(texts: &[String], effect: Effect) -> Result<BTreeSet<String>, String> {
+    if effect == Effect::Deny {
+        let mut all: BTreeSet<_> = texts.iter().flat_map(|text| touched(text)).collect();
+        for (denied, equivalent) in EQUIVALENTS {
+            if all.contains(denied) {
+                all.insert(equivalent.to_owned());
+            }
+        }
+        return Ok(all);
+    }
+    let named: BTreeSet<_> = texts.iter().flat_map(|text| lookup(text).1).collect();
+    let whole = named.iter().filter(|(name, _)| !PARTS.contains(name));
+    let all: BTreeSet<_> = whole.map(|(_, ours)| (*ours).to_owned()).collect();
+    // A confirmation needs its token and no right, so nothing is lost without it.
+    let mut needed = named.iter().filter(|it| it.0 != "ConfirmSubscription");
+    match needed.find(|(_, ours)| !all.contains(*ours)) {
+        Some((name, ours)) => Err(format!(
+            "{name} alone has no equal here, since it is a part of {ours}: leave it out, or put it \
+             into the statement that allows the other part"
+        )),
+        None => Ok(all),
+    }
 }
 
 /// Whether a glob pattern with `*` and `?` matches a text, byte by byte. On a mismatch only the

@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::actions::{actions, is_like};
+use super::actions::{actions, is_like, touched};
 use super::{Conditions, Document, List, effect, is_address, networks, no_condition};
 use super::{parsed, refused};
 use crate::access::{Effect, PolicyOwner, ResourceStatement};
@@ -69,6 +69,8 @@ struct Sources<'a> {
 struct Reader<'a> {
     owner: &'a PolicyOwner,
     account: &'a str,
+    /// Whether actions are mapped as in release 0.1.0, whose policies are still stored.
+    is_legacy: bool,
 }
 
 /// The statements that say the same as the `Policy` of a queue of SQS or a topic of SNS, which
@@ -82,24 +84,50 @@ pub fn resource_statements(
     owner: &PolicyOwner,
     account: &str,
 ) -> Result<Vec<ResourceStatement>, String> {
-    let document = Document::<OfResource>::deserialize(document);
-    let document = document.map_err(|why| refused(&why.to_string()))?;
-    let reader = Reader { owner, account };
-    let all = document.statement.0.iter().map(|it| reader.convert(it));
-    all.filter_map(Result::transpose).collect()
+    let reader = Reader {
+        owner,
+        account,
+        is_legacy: false,
+    };
+    reader.statements(document)
+}
+
+/// Whether stored statements were converted from this document.
+#[must_use]
+pub fn is_source_of(
+    document: &Value,
+    owner: &PolicyOwner,
+    account: &str,
+    stored: &[ResourceStatement],
+) -> bool {
+    [false, true].into_iter().any(|is_legacy| {
+        let reader = Reader {
+            owner,
+            account,
+            is_legacy,
+        };
+        reader.statements(document).is_ok_and(|it| it == stored)
+    })
 }
 
 impl Reader<'_> {
+    fn statements(&self, document: &Value) -> Result<Vec<ResourceStatement>, String> {
+        let document = Document::<OfResource>::deserialize(document);
+        let document = document.map_err(|why| refused(&why.to_string()))?;
+        let all = document.statement.0.iter().map(|it| self.convert(it));
+        all.filter_map(Result::transpose).collect()
+    }
+
     /// None for a statement that means nobody.
     fn convert(&self, statement: &OfResource) -> Result<Option<ResourceStatement>, String> {
         self.check_resource(statement)?;
         let effect = effect(&statement.effect)?;
-        let actions = self.actions(&statement.action)?;
+        let actions = self.actions(&statement.action, effect)?;
         let asked = self.asked(&statement.condition, effect)?;
         let whom = self.whom(&statement.principal)?;
         let principals = whom.iter().flat_map(|it| it.principals(effect, &asked));
         let principals: BTreeSet<_> = principals.filter(|_| !asked.never).collect();
-        if principals.is_empty() {
+        if principals.is_empty() || actions.is_empty() {
             return Ok(None);
         }
         let most = limit::POLICY_ITEMS_MAX;
@@ -145,7 +173,7 @@ impl Reader<'_> {
         }
     }
 
-    fn actions(&self, given: &List<String>) -> Result<BTreeSet<String>, String> {
+    fn actions(&self, given: &List<String>, effect: Effect) -> Result<BTreeSet<String>, String> {
         let kinds = self.owner.kinds();
         let is_own = |word: &String| {
             let kind = word.split(':').next();
@@ -153,7 +181,7 @@ impl Reader<'_> {
         };
         let mut all = BTreeSet::new();
         for text in &given.0 {
-            let own: Vec<_> = actions(text).into_iter().filter(is_own).collect();
+            let own: Vec<_> = touched(text).into_iter().filter(is_own).collect();
             if own.is_empty() {
                 let service = self.service();
                 return Err(format!(
@@ -161,6 +189,10 @@ impl Reader<'_> {
                 ));
             }
             all.extend(own);
+        }
+        if !self.is_legacy {
+            all = actions(&given.0, effect)?;
+            all.retain(is_own);
         }
         Ok(all)
     }
@@ -323,150 +355,4 @@ impl Whom {
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use serde_json::json;
-
-    use super::*;
-    use crate::name::Name;
-
-    const OWN: &str = "000000000000";
-
-    /// The statements for a queue called `work`, of one statement with these fields in place of
-    /// those that let everybody send.
-    fn with(fields: &Value) -> Result<Value, String> {
-        let mut statement = json!({
-            "Sid": "x", "Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage",
-            "Resource": "arn:aws:sqs:eu-west-1:000000000000:work",
-        });
-        let fields = fields.as_object().unwrap().clone();
-        statement.as_object_mut().unwrap().extend(fields);
-        let owner = PolicyOwner::Queue(Name::new("work").unwrap());
-        let document = json!({ "Version": "2012-10-17", "Statement": statement });
-        resource_statements(&document, &owner, OWN).map(|it| json!(it))
-    }
-
-    fn principals(fields: &Value) -> Value {
-        let mut statements = with(fields).unwrap();
-        statements[0]["principals"].take()
-    }
-
-    #[test]
-    fn a_policy_of_a_queue_says_the_same_here() {
-        let condition = json!({ "IpAddress": { "aws:SourceIp": "10.0.0.0/8" } });
-        let fields = json!({
-            "Effect": "Deny",
-            "Principal": { "AWS": [
-                "arn:aws:iam::000000000000:user/teams/ann", "arn:aws:iam::111111111111:user/bob",
-            ] },
-            "Action": ["SQS:Receive*", "sqs:DeleteMessage"],
-            "Condition": condition,
-        });
-        let expected = json!([{
-            "effect": "deny",
-            "principals": ["user/111111111111:bob", "user/ann"],
-            "actions": ["queue:ack", "queue:receive"],
-            "from": ["10.0.0.0/8"],
-        }]);
-        assert_eq!(with(&fields), Ok(expected));
-        assert_eq!(
-            with(&json!({ "Action": "*" })).unwrap()[0]["actions"],
-            json!(["queue:*"])
-        );
-    }
-
-    #[test]
-    fn accounts_are_left_to_their_own_policies() {
-        let own = json!({ "AWS": OWN });
-        assert_eq!(with(&json!({ "Principal": own })), Ok(json!([])));
-        let denied = json!({ "Principal": own, "Effect": "Deny" });
-        assert_eq!(principals(&denied), json!(["*"]));
-        let other = json!({ "Principal": { "AWS": "arn:aws:iam::111111111111:root" } });
-        assert_eq!(principals(&other), json!(["account/111111111111"]));
-        let owner = json!({ "StringEquals": { "AWS:SourceOwner": OWN } });
-        assert_eq!(with(&json!({ "Condition": owner })), Ok(json!([])));
-    }
-
-    #[test]
-    fn topics_are_let_in_by_their_arns() {
-        let service = json!({ "Service": "sns.amazonaws.com" });
-        assert_eq!(
-            principals(&json!({ "Principal": service })),
-            json!(["topic/*"])
-        );
-        let arns = [
-            "arn:aws:sns:x:000000000000:news-*",
-            "arn:aws:sns:x:111111111111:sales",
-            "arn:aws:s3:::pictures",
-        ];
-        let condition = json!({ "ArnLike": { "aws:SourceArn": arns } });
-        for principal in [service, json!("*")] {
-            let fields = json!({ "Principal": principal, "Condition": condition });
-            assert_eq!(
-                principals(&fields),
-                json!(["topic/111111111111:sales", "topic/news-*"])
-            );
-        }
-        let s3 = json!({ "Service": "s3.amazonaws.com" });
-        assert_eq!(with(&json!({ "Principal": s3 })), Ok(json!([])));
-    }
-
-    #[test]
-    fn the_source_account_is_the_account_of_the_topic() {
-        const OTHER: &str = "111111111111";
-        let let_in = |account: &str, arns: &[&str]| {
-            let mut condition = json!({ "StringEquals": { "aws:SourceAccount": account } });
-            if !arns.is_empty() {
-                condition["ArnLike"] = json!({ "aws:SourceArn": arns });
-            }
-            principals(&json!({ "Condition": condition }))
-        };
-        let both = [
-            "arn:aws:sns:x:000000000000:news",
-            "arn:aws:sns:x:111111111111:sales",
-        ];
-        assert_eq!(let_in(OWN, &both), json!(["topic/news"]));
-        let sales = json!(["topic/111111111111:sales"]);
-        assert_eq!(let_in(OTHER, &both), sales);
-        assert_eq!(let_in(OTHER, &["arn:aws:sns:*:*:sales"]), sales);
-        assert_eq!(let_in(OWN, &[]), json!(["topic/*"]));
-        assert_eq!(let_in(OTHER, &[]), json!(["topic/111111111111:*"]));
-    }
-
-    #[test]
-    fn what_has_no_equal_is_refused_by_its_name() {
-        for (fields, word) in [
-            (json!({ "NotPrincipal": "*" }), "NotPrincipal"),
-            (json!({ "Action": "sqs:Fly" }), "sqs:Fly"),
-            (json!({ "Action": "sns:Publish" }), "sns:Publish"),
-            (
-                json!({ "Resource": "arn:aws:sqs:x:000000000000:other" }),
-                "other",
-            ),
-            (json!({ "Principal": { "Federated": "x" } }), "Federated"),
-            (
-                json!({ "Principal": { "AWS": "arn:aws:iam::000000000000:user/*" } }),
-                "user/*",
-            ),
-            (
-                json!({ "Principal": { "AWS": "arn:aws:iam::000000000000:role/x" } }),
-                "role/x",
-            ),
-            (
-                json!({ "Condition": { "Bool": { "aws:SecureTransport": "false" } } }),
-                "SecureTransport",
-            ),
-            (
-                json!({
-                    "Effect": "Deny",
-                    "Condition": { "ArnEquals": { "aws:SourceArn": "arn:aws:sns:x:1:y" } }
-                }),
-                "SourceArn",
-            ),
-        ] {
-            let why = with(&fields).expect_err("no equal");
-            assert!(why.contains(word), "{why}");
-        }
-    }
-}
+mod tests;

@@ -1,0 +1,147 @@
+//! The conversion of policies of queues and topics.
+
+#![allow(clippy::unwrap_used)]
+
+use serde_json::json;
+
+use super::*;
+use crate::name::Name;
+
+const OWN: &str = "000000000000";
+
+/// The statements for a queue called `work`, of one statement with these fields in place of
+/// those that let everybody send.
+fn with(fields: &Value) -> Result<Value, String> {
+    let mut statement = json!({
+        "Sid": "x", "Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage",
+        "Resource": "arn:aws:sqs:eu-west-1:000000000000:work",
+    });
+    let fields = fields.as_object().unwrap().clone();
+    statement.as_object_mut().unwrap().extend(fields);
+    let owner = PolicyOwner::Queue(Name::new("work").unwrap());
+    let document = json!({ "Version": "2012-10-17", "Statement": statement });
+    resource_statements(&document, &owner, OWN).map(|it| json!(it))
+}
+
+fn principals(fields: &Value) -> Value {
+    let mut statements = with(fields).unwrap();
+    statements[0]["principals"].take()
+}
+
+#[test]
+fn a_policy_of_a_queue_says_the_same_here() {
+    let condition = json!({ "IpAddress": { "aws:SourceIp": "10.0.0.0/8" } });
+    let fields = json!({
+        "Effect": "Deny",
+        "Principal": { "AWS": [
+            "arn:aws:iam::000000000000:user/teams/ann", "arn:aws:iam::111111111111:user/bob",
+        ] },
+        "Action": ["SQS:Receive*", "sqs:DeleteMessage"],
+        "Condition": condition,
+    });
+    let expected = json!([{
+        "effect": "deny",
+        "principals": ["user/111111111111:bob", "user/ann"],
+        "actions": ["queue:ack", "queue:peek", "queue:receive", "queue:reject"],
+        "from": ["10.0.0.0/8"],
+    }]);
+    assert_eq!(with(&fields), Ok(expected));
+    assert_eq!(
+        with(&json!({ "Action": "*", "Effect": "Deny" })).unwrap()[0]["actions"],
+        json!(["queue:*"])
+    );
+}
+
+#[test]
+fn accounts_are_left_to_their_own_policies() {
+    let own = json!({ "AWS": OWN });
+    assert_eq!(with(&json!({ "Principal": own })), Ok(json!([])));
+    let denied = json!({ "Principal": own, "Effect": "Deny" });
+    assert_eq!(principals(&denied), json!(["*"]));
+    let other = json!({ "Principal": { "AWS": "arn:aws:iam::111111111111:root" } });
+    assert_eq!(principals(&other), json!(["account/111111111111"]));
+    let owner = json!({ "StringEquals": { "AWS:SourceOwner": OWN } });
+    assert_eq!(with(&json!({ "Condition": owner })), Ok(json!([])));
+}
+
+#[test]
+fn topics_are_let_in_by_their_arns() {
+    let service = json!({ "Service": "sns.amazonaws.com" });
+    assert_eq!(
+        principals(&json!({ "Principal": service })),
+        json!(["topic/*"])
+    );
+    let arns = [
+        "arn:aws:sns:x:000000000000:news-*",
+        "arn:aws:sns:x:111111111111:sales",
+        "arn:aws:s3:::pictures",
+    ];
+    let condition = json!({ "ArnLike": { "aws:SourceArn": arns } });
+    for principal in [service, json!("*")] {
+        let fields = json!({ "Principal": principal, "Condition": condition });
+        assert_eq!(
+            principals(&fields),
+            json!(["topic/111111111111:sales", "topic/news-*"])
+        );
+    }
+    let s3 = json!({ "Service": "s3.amazonaws.com" });
+    assert_eq!(with(&json!({ "Principal": s3 })), Ok(json!([])));
+}
+
+#[test]
+fn the_source_account_is_the_account_of_the_topic() {
+    const OTHER: &str = "111111111111";
+    let let_in = |account: &str, arns: &[&str]| {
+        let mut condition = json!({ "StringEquals": { "aws:SourceAccount": account } });
+        if !arns.is_empty() {
+            condition["ArnLike"] = json!({ "aws:SourceArn": arns });
+        }
+        principals(&json!({ "Condition": condition }))
+    };
+    let both = [
+        "arn:aws:sns:x:000000000000:news",
+        "arn:aws:sns:x:111111111111:sales",
+    ];
+    assert_eq!(let_in(OWN, &both), json!(["topic/news"]));
+    let sales = json!(["topic/111111111111:sales"]);
+    assert_eq!(let_in(OTHER, &both), sales);
+    assert_eq!(let_in(OTHER, &["arn:aws:sns:*:*:sales"]), sales);
+    assert_eq!(let_in(OWN, &[]), json!(["topic/*"]));
+    assert_eq!(let_in(OTHER, &[]), json!(["topic/111111111111:*"]));
+}
+
+#[test]
+fn what_has_no_equal_is_refused_by_its_name() {
+    for (fields, word) in [
+        (json!({ "NotPrincipal": "*" }), "NotPrincipal"),
+        (json!({ "Action": "sqs:Fly" }), "sqs:Fly"),
+        (json!({ "Action": "sns:Publish" }), "sns:Publish"),
+        (
+            json!({ "Resource": "arn:aws:sqs:x:000000000000:other" }),
+            "other",
+        ),
+        (json!({ "Principal": { "Federated": "x" } }), "Federated"),
+        (
+            json!({ "Principal": { "AWS": "arn:aws:iam::000000000000:user/*" } }),
+            "user/*",
+        ),
+        (
+            json!({ "Principal": { "AWS": "arn:aws:iam::000000000000:role/x" } }),
+            "role/x",
+        ),
+        (
+            json!({ "Condition": { "Bool": { "aws:SecureTransport": "false" } } }),
+            "SecureTransport",
+        ),
+        (
+            json!({
+                "Effect": "Deny",
+                "Condition": { "ArnEquals": { "aws:SourceArn": "arn:aws:sns:x:1:y" } }
+            }),
+            "SourceArn",
+        ),
+    ] {
+        let why = with(&fields).expect_err("no equal");
+        assert!(why.contains(word), "{why}");
+    }
+}
