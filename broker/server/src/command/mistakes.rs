@@ -197,7 +197,7 @@ const FLAGS: &[(&[&str], &str)] = &[
 const COMMANDS: &[(&[&str], &str)] = &[
     (
         &["receive"],
-        "consume get fetch pull poll read recv pop dequeue receive-message listen tail consumer",
+        "consume get fetch pull poll read recv pop dequeue receive-message listen consumer",
     ),
     (&["send"], "send-message enqueue put push add msg message"),
     (
@@ -265,7 +265,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
         &["queue purge", "purge"],
         "clear empty flush truncate purge purge-queue",
     ),
-    (&["queue peek", "peek"], "browse peek look"),
+    (&["queue peek", "peek"], "browse peek look tail"),
     (
         &["queue redrive", "redrive"],
         "replay retry redrive start-message-move-task dlq dead-letter dead-letters",
@@ -357,6 +357,11 @@ fn rows<'a>(table: &'a [(&'a [&'a str], &'a str)], word: &'a str) -> impl Iterat
 
 fn flag(command: &Command, word: &str) -> Option<String> {
     rows(FLAGS, word).find_map(|meant| {
+        // Users of `--tail` or `--watch` expect to look at events, not to consume them.
+        if meant == "--follow" && command.get_name() == "receive" {
+            let tip = "'millrace queue peek' shows events; '--follow' consumes and deletes them";
+            return Some(tip.to_owned());
+        }
         let mut arguments = command.get_arguments();
         match meant.strip_prefix("--") {
             Some(option) => arguments

@@ -43,6 +43,8 @@ fn words_of_other_brokers_lead_to_ours() {
         ("millrace queue list --json", "'--output json'"),
         ("millrace serve --json", "'--log-format json'"),
         ("millrace receive q -n 5", "'--max'"),
+        ("millrace receive q --tail", "'millrace queue peek' shows"),
+        ("millrace tail q", "'millrace queue peek'"),
         ("millrace queue create -n q", "<NAME> without a flag"),
         ("millrace queue create q --fifo", "'--kind fifo'"),
         ("millrace subscription create t s --to-queue q", "'--to'"),
