@@ -19,7 +19,8 @@ pub(crate) fn warn_if_public(data: &Path) {
     let is_public = |directory: &Path| {
         fs::metadata(directory).is_ok_and(|it| it.permissions().mode() & Mode::XOTH.bits() != 0)
     };
-    if is_public(data) && is_public(&data.join("log")) {
+    let log = fs::canonicalize(data.join("log"));
+    if log.is_ok_and(|log| log.ancestors().all(is_public)) {
         tracing::warn!(
             data = %data.display(),
             "other users of this machine can read the data directory; restrict it with `chmod 700`"

@@ -64,11 +64,13 @@ fn data_backups_and_restored_data_are_private() {
 
 #[test]
 fn a_public_data_directory_keeps_working_with_a_warning() {
-    let mut broker = Broker::start();
+    // Not in `TMPDIR`, which may be private itself.
+    let folder = tempfile::tempdir_in("/tmp").expect("a directory");
+    let mut broker = Broker::start_in(&folder.path().join("data"));
     queue(&broker.client(), "q");
     send(&broker.client(), "q", &json!(1));
     assert!(broker.stop().success());
-    for directory in [broker.data(), &broker.data().join("log")] {
+    for directory in [folder.path(), broker.data(), &broker.data().join("log")] {
         fs::set_permissions(directory, Permissions::from_mode(0o755)).expect("ours");
     }
     broker.restart();
