@@ -22,7 +22,7 @@
 //!
 //! An array that is posted to `…/messages` is a batch of events, whose `specversion`, `source` and
 //! `type` have defaults. `${endpoint}` is the URL of a listener of the session, and `GET endpoint`
-//! lists the requests that it has received.
+//! lists the requests that it has received. `${long}` is a word of 1,100 letters.
 
 mod pattern;
 mod signature;
@@ -70,7 +70,7 @@ impl Session {
             clock: Vec::new(),
             components: components.to_owned(),
             endpoint: Endpoint::answering(204),
-            saved: BTreeMap::new(),
+            saved: BTreeMap::from([("long".to_owned(), json!("a".repeat(1_100)))]),
         }
     }
 

@@ -35,6 +35,7 @@ const GATE_DELAY: Duration = Duration::from_secs(5);
 fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     let _alone = alone();
     let mut upgrade = Upgrade::begin("upgrade from the release");
+    upgrade.run_script(1, "lenient.txt");
     upgrade.restart(1, Version::New);
     // The old leader gets every kind of command from a new node, and then the other way round.
     upgrade.lead(2);
@@ -62,6 +63,7 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
 fn a_cluster_that_is_held_at_the_format_of_the_release_can_go_back() {
     let _alone = alone();
     let mut upgrade = Upgrade::begin("upgrade and back to the release");
+    upgrade.run_script(1, "lenient.txt");
     upgrade.restart(1, Version::Held);
     upgrade.restart(2, Version::Held);
     // The old node applies every kind of command that a new leader proposes.

@@ -71,6 +71,7 @@ fn populate(source: &Path, scripts: &Path) -> (Fixture, Session) {
             .arg(fixture.path("")),
     );
     let (mut broker, mut session) = fixture.open(POPULATED, &["--groups", "3"]);
+    session.run(&read(scripts, "lenient.txt"));
     session.run(&read(scripts, "populate.txt"));
     broker.kill();
     let has_last = |part| !files_with(&fixture, &["only-in-the-log".into()], &[part]).is_empty();

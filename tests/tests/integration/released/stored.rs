@@ -1,5 +1,6 @@
 //! The data directory and the backup of each release open whole, and everything in them works.
 
+use std::fs;
 use std::path::Path;
 
 use millrace_tests::{Broker, Session, differences};
@@ -17,31 +18,26 @@ fn the_log_of_a_release_replays_to_the_same_rows() {
     }
 }
 
+/// One test, so that the plugins are compiled once.
 #[test]
-fn the_data_of_a_killed_release_works_at_its_own_format() {
+fn the_data_and_the_backup_of_a_release_work_at_its_format_and_at_the_newest() {
     for release in releases() {
-        verify(&release, &Fixture::unpack(&release), Format::Held);
-    }
-}
-
-#[test]
-fn the_data_of_a_killed_release_works_at_the_newest_format() {
-    for release in releases() {
-        verify(&release, &Fixture::unpack(&release), Format::Raised);
-    }
-}
-
-#[test]
-fn the_backup_of_a_release_works_at_its_own_format() {
-    for release in releases() {
-        verify(&release, &restored(&release), Format::Held);
-    }
-}
-
-#[test]
-fn the_backup_of_a_release_works_at_the_newest_format() {
-    for release in releases() {
-        verify(&release, &restored(&release), Format::Raised);
+        let mut previous: Option<Fixture> = None;
+        for is_restored in [false, true] {
+            for format in [Format::Held, Format::Raised] {
+                println!("{release:?}: {format:?}, from the backup: {is_restored}");
+                let fixture = Fixture::unpack(&release);
+                if is_restored {
+                    fixture.restore();
+                }
+                if let Some(previous) = &previous {
+                    let cache = "data/compiled";
+                    fs::rename(previous.path(cache), fixture.path(cache)).unwrap();
+                }
+                verify(&release, &fixture, format);
+                previous = Some(fixture);
+            }
+        }
     }
 }
 
@@ -58,7 +54,7 @@ fn a_changed_value_is_a_difference_and_an_added_field_is_not() {
     assert_eq!(compare(json!([])), ["/items has 0 items, not 1"]);
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum Format {
     Held,
     Raised,
@@ -66,12 +62,6 @@ enum Format {
 
 fn manifest(release: &Path) -> Value {
     serde_json::from_str(&read(release, "manifest.json")).unwrap()
-}
-
-fn restored(release: &Path) -> Fixture {
-    let fixture = Fixture::unpack(release);
-    fixture.restore();
-    fixture
 }
 
 /// Runs the scripts that the release has recorded, and audits what they leave.
