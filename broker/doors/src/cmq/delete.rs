@@ -1,6 +1,7 @@
 //! Deletes messages that were received: only the newest receipt of a message counts, and only while
 //! nobody else can receive the message.
 
+use millrace_model::problem::excerpt;
 use millrace_model::{Receipt, Refusal};
 use millrace_service::{Denied, Settling};
 
@@ -32,7 +33,7 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
         Failed {
             code: fault.kind.code,
             message: fault.message(),
-            receipt_handle: handles[place as usize].to_owned(),
+            receipt_handle: excerpt(handles[place as usize]),
         }
     });
     let mut fault = Fault::new(kind, "errorList has the reasons");
