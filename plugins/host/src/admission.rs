@@ -23,7 +23,9 @@ pub(crate) async fn run(
     routes: &Routes,
     request: &PlanRequest,
 ) -> Result<Vec<Admitted>, PlanError> {
-    let route = routes.get(shared, &request.route, &request.topology)?;
+    let route = routes
+        .get(shared, &request.route, &request.topology)
+        .await?;
     let events: Vec<&Event> = request.events.iter().collect();
     let Some(binding) = &route.admission else {
         return Ok(iter::repeat_n(Ok(None), events.len()).collect());

@@ -140,7 +140,7 @@ impl<'p> Planner<'p> {
     async fn first_stop(&mut self, travellers: Vec<Traveller>) -> Result<(), PlanError> {
         let request = self.request;
         let (shared, topology) = (self.shared, &request.topology);
-        let route = self.routes.get(shared, &request.route, topology)?;
+        let route = self.routes.get(shared, &request.route, topology).await?;
         match &request.scope {
             Scope::Topic => self.stop(&route, &travellers).await,
             Scope::Redrive(only) | Scope::Repeat(only) => {
@@ -174,7 +174,8 @@ impl<'p> Planner<'p> {
         };
         let route = self
             .routes
-            .get(self.shared, route, &self.request.topology)?;
+            .get(self.shared, route, &self.request.topology)
+            .await?;
         self.stop(&route, travellers).await
     }
 

@@ -1,8 +1,9 @@
 //! [`ReadyRoute`]: a topic's subscriptions, made ready for events.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
+use millrace_lane::Lane;
 use millrace_model::catalog::{Subscription, TopicRoute, Topology};
 use millrace_model::filter::{Filter, Index, Places};
 use millrace_model::id::{Revision, TopicId};
@@ -22,6 +23,11 @@ use crate::targets::Targets;
 /// Stands for the subscription in metrics and logs of a plugin that admits events to a topic. No
 /// subscription can have this name.
 const ADMISSION: &str = "(admission)";
+
+/// A topic with more subscriptions is made ready in [`LANE`]: all of its filters are indexed again.
+const INLINE_SUBSCRIPTIONS_MAX: usize = 16;
+
+static LANE: LazyLock<Lane> = LazyLock::new(Lane::default);
 
 /// A subscription with its filter compiled, its destinations resolved and its plugin bound.
 pub(crate) struct Ready {
@@ -64,8 +70,8 @@ pub(crate) struct ReadyRoute {
 }
 
 /// The routes in use. One for each topic: the newest that was asked for.
-#[derive(Default)]
-pub(crate) struct Routes(Mutex<HashMap<TopicId, Arc<ReadyRoute>>>);
+#[derive(Clone, Default)]
+pub(crate) struct Routes(Arc<Mutex<HashMap<TopicId, Arc<ReadyRoute>>>>);
 
 impl Routes {
     /// The route of a topic of `topology`. It is made once for each change of the topic or its
@@ -76,18 +82,40 @@ impl Routes {
     ///
     /// # Errors
     /// [`PlanError::Unavailable`] when a bound plugin is not in the catalog.
-    pub(crate) fn get(
+    pub(crate) async fn get(
+        &self,
+        shared: &Arc<Shared>,
+        route: &Arc<TopicRoute>,
+        topology: &Arc<Topology>,
+    ) -> Result<Arc<ReadyRoute>, PlanError> {
+        if route.subscriptions.len() <= INLINE_SUBSCRIPTIONS_MAX {
+            return self.get_or_make(shared, route, topology);
+        }
+        let known = self.known(route.topic.id);
+        if let Some(known) = known.filter(|known| Arc::ptr_eq(&known.route, route)) {
+            return Ok(known);
+        }
+        let (account, _) = millrace_model::Account::split(route.topic.name.as_str());
+        let (own, shared) = (self.clone(), Arc::clone(shared));
+        let (route, topology) = (Arc::clone(route), Arc::clone(topology));
+        let job = move || own.get_or_make(&shared, &route, &topology);
+        // Boxed: the first event after a change pays for it, and not every one.
+        let made = Box::pin(LANE.run(account.unwrap_or_default(), job)).await;
+        made.map_err(|_| PlanError::Unavailable("the subscriptions are not ready".to_owned()))?
+    }
+
+    fn known(&self, topic: TopicId) -> Option<Arc<ReadyRoute>> {
+        let routes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        routes.get(&topic).cloned()
+    }
+
+    fn get_or_make(
         &self,
         shared: &Arc<Shared>,
         route: &Arc<TopicRoute>,
         topology: &Topology,
     ) -> Result<Arc<ReadyRoute>, PlanError> {
-        let known = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&route.topic.id)
-            .cloned();
+        let known = self.known(route.topic.id);
         if let Some(known) = &known
             && Arc::ptr_eq(&known.route, route)
         {

@@ -94,3 +94,31 @@ fn a_stored_event_over_the_filter_budget_is_parked() {
         .json();
     assert_eq!(parked["items"][0]["code"], "filters_too_expensive");
 }
+
+#[test]
+fn long_key_patterns_are_indexed_in_little_memory_and_matched_whole() {
+    let node = node();
+    let key = |subscription: usize, at: usize, last: &str| {
+        format!("{subscription}.{at}{}.{last}", ".a".repeat(120))
+    };
+    for subscription in 0..20 {
+        let keys: Vec<_> = (0..256).map(|at| key(subscription, at, "z")).collect();
+        let config = json!({"to": {"queue": "q"}, "filter": {"keys": keys}});
+        subscribe(&node.client, "t", &format!("s{subscription}"), &config);
+    }
+    for last in ["y", "z"] {
+        let event = json!({"specversion": "1.0", "id": last, "source": "/s", "type": "t", "routingkey": key(7, 9, last), "data": last});
+        let (headers, body) = (
+            [("content-type", "application/cloudevents+json")],
+            event.to_string(),
+        );
+        let request = || {
+            node.client
+                .send("POST", "/v1/topics/t/messages", &headers, body.as_bytes())
+        };
+        let (response, cost) = node.measure(request);
+        response.expect(200);
+        assert!(cost.mib < 128, "{cost:?}");
+    }
+    assert_eq!(drain(&node.client, "q"), ["z"]);
+}

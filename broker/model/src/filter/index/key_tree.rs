@@ -6,6 +6,10 @@ use crate::event::Event;
 use crate::filter::keys::{self, Keys, Word};
 use crate::filter::{Budget, Exhausted};
 
+/// The words of a pattern that are indexed. The rest counts as `#`, which only adds candidates: a
+/// node takes two hundred times the memory of a short word.
+const INDEXED_WORDS_MAX: usize = 8;
+
 /// Patterns that begin with the same words share them.
 #[derive(Debug, Default)]
 pub(super) struct KeyTree {
@@ -39,7 +43,9 @@ impl KeyTree {
             self.nodes.push(Node::default());
         }
         for pattern in keys.patterns() {
-            let end = pattern.iter().fold(0, |node, word| self.after(node, word));
+            let rest = (pattern.len() > INDEXED_WORDS_MAX).then_some(&Word::Many);
+            let words = pattern.iter().take(INDEXED_WORDS_MAX).chain(rest);
+            let end = words.fold(0, |node, word| self.after(node, word));
             self.nodes[end].filters.push(filter);
         }
     }
@@ -62,7 +68,7 @@ impl KeyTree {
         to
     }
 
-    /// Adds the filters with a pattern that takes the event's `routingkey`. Each word of the key is
+    /// Adds the filters with a pattern that may take the event's `routingkey`. Each word of the key is
     /// looked at once, from all nodes that the words before it lead to.
     pub(super) fn find(
         &self,
