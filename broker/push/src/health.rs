@@ -125,6 +125,13 @@ impl Health {
         self.lock().failures >= FAILURES_MAX
     }
 
+    /// Whether the next probe should be a message further back in the queue. Every other one is,
+    /// once untried messages keep failing: they may be a run of bad ones.
+    pub(crate) fn should_look_ahead(&self) -> bool {
+        let failures = self.lock().first_failures;
+        failures > 0 && failures.is_multiple_of(2)
+    }
+
     /// Whether no request may be sent now.
     pub(crate) fn is_paused(&self) -> bool {
         self.lock().rests()

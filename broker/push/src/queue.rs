@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use http::Uri;
 use millrace_model::catalog::Queue;
+use millrace_model::ledger::Message;
 use millrace_model::push::{Push, PushFormat, Secret};
 use millrace_service::{Denied, Pace, ReceiveRequest, Received, Service};
 use millrace_trust::{Notary, open};
@@ -36,6 +37,9 @@ const KEYS_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// How often untried messages are looked for while only retries are paused.
 const UNTRIED_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How many messages ahead the probe of an endpoint that is away can look.
+const LOOK_AHEAD: u32 = 100;
 
 /// The state that the tasks of all queues share.
 pub(crate) struct Shared {
@@ -85,7 +89,7 @@ impl Pushed {
         let most = self.push.max_in_flight;
         let pushed = Arc::new(self);
         let places = Arc::new(Semaphore::new(most as usize));
-        let (done, to_settle) = mpsc::channel(most as usize);
+        let (done, to_settle) = mpsc::channel(most.max(LOOK_AHEAD) as usize);
         let service = pushed.shared.service.clone();
         let settler = settler::run(service, pushed.queue.name.to_string(), to_settle);
         let settler = tokio::spawn(settler);
@@ -93,7 +97,7 @@ impl Pushed {
             pushed.find_keys().await;
             let pace = pushed.agree().await;
             *pushed.pace.lock().await = pace;
-            while let Some((received, places)) = pushed.next(&places).await {
+            while let Some((received, places)) = pushed.next(&places, &done).await {
                 // At format 1 a request that misses the start of a pause is better than an attempt
                 // that is counted without one.
                 let must_post = !pushed.shared.service.has_uncounted_return();
@@ -102,7 +106,7 @@ impl Pushed {
                     pushed.post_all(received, places, &done);
                     pushed.pace.lock().await.spend(count);
                 } else {
-                    pushed.return_all(received, places, &done);
+                    pushed.return_all(received.messages, places, &done);
                 }
             }
         };
@@ -177,7 +181,13 @@ impl Pushed {
 
     /// Receives the next messages. Returns them with one permit for each request; `None` when
     /// `push` has changed.
-    async fn next(&self, places: &Arc<Semaphore>) -> Option<(Received, OwnedSemaphorePermit)> {
+    async fn next(
+        self: &Arc<Self>,
+        places: &Arc<Semaphore>,
+        done: &mpsc::Sender<Done>,
+    ) -> Option<(Received, OwnedSemaphorePermit)> {
+        // Should the return fail, the skipped messages lose an attempt: never their only one.
+        let mut may_look_ahead = !self.is_last(1);
         loop {
             let can_skip = self.shared.service.has_uncounted_return();
             self.health.rested(!can_skip).await;
@@ -186,12 +196,14 @@ impl Pushed {
                 pace.ready().await;
                 pace.room()
             };
-            let (places, most) = self.room(places, allowed).await;
+            let (mut places, most) = self.room(places, allowed).await;
             if !self.is_in_force() {
                 return None;
             }
             let retry_pause = self.health.retry_pause();
-            let pick = self.rotation().pick(!retry_pause.is_zero());
+            let looks_ahead = may_look_ahead && can_skip && self.health.should_look_ahead();
+            let most = if looks_ahead { LOOK_AHEAD } else { most };
+            let pick = self.rotation().pick(looks_ahead || !retry_pause.is_zero());
             let pick = if can_skip { pick } else { Pick::Next };
             let received = tokio::select! {
                 // First: nothing is leased during a pause.
@@ -201,13 +213,21 @@ impl Pushed {
                 received = self.receive(most, pick) => received,
             };
             match received {
-                Ok(received) => {
+                Ok(mut received) => {
                     let receipts = received.messages.iter().map(|it| it.lease.receipt);
                     let receipts: Vec<_> = receipts.collect();
                     self.rotation().received(pick, &receipts);
+                    if looks_ahead && receipts.len() > 1 {
+                        let untried = receipts.iter().rposition(|it| it.receive_count == 1);
+                        let probe = received.messages.remove(untried.unwrap_or(0));
+                        let skipped = std::mem::replace(&mut received.messages, vec![probe]);
+                        let none = places.split(0).expect("no permits can always be split off");
+                        self.return_all(skipped, none, done);
+                    }
                     if !receipts.is_empty() {
                         return Some((received, places));
                     }
+                    may_look_ahead &= !looks_ahead;
                     if !retry_pause.is_zero() {
                         tokio::time::sleep(retry_pause.min(UNTRIED_POLL_INTERVAL)).await;
                     }
@@ -291,16 +311,16 @@ impl Pushed {
         }
     }
 
-    /// Returns messages to their queue unposted. The queue's task waits for `places` before it ends.
+    /// Returns messages to their queue unposted, and then releases `places`.
     fn return_all(
         self: &Arc<Self>,
-        received: Received,
+        messages: Vec<Message>,
         places: OwnedSemaphorePermit,
         done: &mpsc::Sender<Done>,
     ) {
         let (pushed, done) = (Arc::clone(self), done.clone());
         tokio::spawn(async move {
-            for message in received.messages {
+            for message in messages {
                 pushed.settle(message.lease.receipt, None, &done).await;
             }
             drop(places);

@@ -58,8 +58,8 @@ impl Rotation {
     }
 
     /// Where the next receive should look.
-    pub(crate) fn pick(&self, are_retries_paused: bool) -> Pick {
-        if are_retries_paused || !self.owed.is_zero() {
+    pub(crate) fn pick(&self, untried_only: bool) -> Pick {
+        if untried_only || !self.owed.is_zero() {
             return Pick::Untried(self.tried_to);
         }
         self.round

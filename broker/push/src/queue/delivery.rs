@@ -125,7 +125,7 @@ impl Pushed {
     }
 
     /// Whether this is probably a message's last attempt. Only the state machine knows for sure.
-    fn is_last(&self, tries: u32) -> bool {
+    pub(super) fn is_last(&self, tries: u32) -> bool {
         let rule = self.queue.settings.config.dead_letter.as_ref();
         rule.is_some_and(|rule| tries >= rule.max_receives)
     }

@@ -6,7 +6,8 @@ use millrace_tests::Endpoint;
 use serde_json::json;
 
 use super::{
-    TIMEOUT, accepted, broker_at, event_ids, events, put_hook, refusing_bad, send_all, stored,
+    TIMEOUT, accepted, broker_at, event_ids, events, has_bad, put_hook, refusing_bad, send_all,
+    stored,
 };
 use crate::scene::{
     counter, eventually, publish, queue, queue_with, receive, send, subscribe, topic,
@@ -48,6 +49,28 @@ fn good_messages_pass_those_that_always_fail() {
         eventually(name, TIMEOUT, || accepted(endpoint).len() == 20);
         eventually("the bad ones stay", TIMEOUT, || stored(&client, name) == 6);
     }
+}
+
+#[test]
+fn a_long_run_of_bad_messages_is_not_taken_for_an_outage() {
+    let (broker, endpoint) = (broker_at(2), refusing_bad(502));
+    let client = broker.client();
+    put_hook(&client, "hook", &endpoint, json!({"retry_seconds": [600]}));
+    send_all(
+        &client,
+        "hook",
+        &[events("bad", 60), events("good", 3)].concat(),
+    );
+    eventually("a good one is accepted", TIMEOUT, || {
+        !accepted(&endpoint).is_empty()
+    });
+    let posted = endpoint.posted();
+    assert!(posted.iter().take_while(|it| has_bad(it)).count() < 60);
+    assert!(
+        posted
+            .iter()
+            .all(|it| it.headers["millrace-attempt"] == "1")
+    );
 }
 
 #[test]
