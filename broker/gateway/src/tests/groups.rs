@@ -89,3 +89,27 @@ async fn a_dead_letter_queue_and_its_source_stay_together() {
         door.put(&path, &rule("work")).await.expect(201);
     }
 }
+
+#[tokio::test]
+async fn only_a_publish_that_reaches_a_fifo_queue_elsewhere_waits_for_its_group() {
+    let door = door().await;
+    let fifo = json!({"kind": "fifo"});
+    door.put("/v1/queues/work-fifo", &fifo).await.expect(201);
+    let filter = json!({"match": {"type": ["ordered"]}});
+    let to = json!({"to": {"queue": "work-fifo"}, "filter": filter});
+    let path = "/v1/topics/orders/subscriptions/ordered";
+    door.put(path, &to).await.expect(201);
+    *door.ledger.relays_late.lock().unwrap() = true;
+    publish(&door, "to standard queues").await;
+
+    let event = json!({"specversion": "1.0", "id": "1", "source": "/t", "type": "ordered"});
+    let headers = [EVENT[0], ("idempotency-key", "once")];
+    let path = "/v1/topics/orders/messages";
+    let attempt = || door.call("POST", path, &headers, event.to_string());
+    assert_eq!(attempt().await.expect(504).code(), "outcome_unknown");
+    // The retry finds the stored result, and must not report success earlier than the first would.
+    attempt().await.expect(504);
+    *door.ledger.relays_late.lock().unwrap() = false;
+    attempt().await.expect(200);
+    assert_eq!(door.receive_of("work-fifo").await.len(), 1);
+}

@@ -63,6 +63,8 @@ pub(super) struct MemoryLedger {
     outage: Mutex<Option<Unavailable>>,
     /// How many publishes are still to be told that their plan is stale.
     stale: Mutex<usize>,
+    /// Whether every wait for deliveries between groups times out.
+    pub(super) relays_late: Mutex<bool>,
     /// Whether nobody hands over what moves.
     holds: Mutex<bool>,
     /// The old catalog that this node still has, until it asks for a fresh one or learns that its
@@ -83,6 +85,7 @@ impl MemoryLedger {
             arrived: Notify::new(),
             outage: Mutex::new(None),
             stale: Mutex::new(0),
+            relays_late: Mutex::new(false),
             holds: Mutex::new(false),
             behind: Mutex::new(None),
             backtests: Backtests::default(),
@@ -333,9 +336,16 @@ impl Ledger for MemoryLedger {
         Box::pin(async move { self.run(group, &proposal) })
     }
 
-    /// This ledger carries deliveries between groups within each commit.
+    /// This ledger carries deliveries between groups within each commit, unless it is told to fail.
     fn relayed(&self, _: GroupId, _: Relay) -> BoxFuture<'_, Result<(), Unavailable>> {
-        Box::pin(async { Ok(()) })
+        let is_late = *self.relays_late.lock().unwrap();
+        Box::pin(async move {
+            if is_late {
+                Err(Unavailable::OutcomeUnknown)
+            } else {
+                Ok(())
+            }
+        })
     }
 
     fn receive(
