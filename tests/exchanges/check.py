@@ -40,7 +40,7 @@ WORDS = {
     "TASK": f"(?:{behind('TaskHandle')})=*",
     "MOVED": behind("ApproximateNumberOfMessagesMoved"),
     "UUID": r"\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b",
-    "RECEIPT": r"\bAAAA[\w-]{28}(?![\w-])",
+    "RECEIPT": r"\bAAAA[\w-]{28}(?![\w-])|\b0000[0-9a-fA-F]{44}\b",
     "DIGEST": behind("MD5OfBody"),
     "TOKEN": r"\b[0-9a-f]{60,}\b|(?<=SimpleNotificationService-)\w+",
     "TIME": r"\b\d{4}-\d\d-\d\dT[\d:.]+Z|\b1[7-9]\d{8}(?:\d{3})?\b",
