@@ -55,7 +55,7 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     });
     upgrade.trial.goes_on(DELIVERIES);
     upgrade.assert_release_refused(2);
-    upgrade.trial.end();
+    upgrade.end();
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn a_cluster_that_is_held_at_the_format_of_the_release_can_go_back() {
         upgrade.restart(node, Version::Released);
     }
     upgrade.run_script(3, "used.txt");
-    upgrade.trial.end();
+    upgrade.end();
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -123,12 +123,22 @@ impl Upgrade {
         let cluster = Cluster::start_on(3, setting);
         let session = Session::new(&cluster.url(1), &files.path().join("components"));
         let trial = Trial::begin(name, cluster, seed());
+        // Keys that expire write log entries, and the nodes must stand still for the last audit.
+        let config = json!({"deduplication_seconds": 86_400});
+        let client = Client::new(&trial.cluster.url(1));
+        client.put("/v1/topics/crash", &config).expect(200);
         trial.goes_on(DELIVERIES);
         Self {
             trial,
             session,
             _files: files,
         }
+    }
+
+    /// Judges the history and the disks. A chosen leader keeps its groups meanwhile.
+    fn end(self) {
+        self.lead(1);
+        self.trial.end();
     }
 
     fn restart(&mut self, node: u64, version: Version) {
