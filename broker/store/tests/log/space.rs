@@ -202,11 +202,14 @@ fn a_log_that_is_hardly_used_takes_little_room_and_one_that_is_used_has_all_its_
     }
     let log = Log::open(dir.path(), growing()).unwrap();
     fill(&log.group(G), 3, 40, 1000);
-    eventually("spares", || sizes(dir.path()) == [64, 64, 256, 256]);
+    // The small spare is removed if the log idles before it is used, as on a busy machine.
+    let has_large = |count: usize| {
+        let (sizes, large) = (sizes(dir.path()), vec![256; count]);
+        matches!(sizes.strip_suffix(&large[..]), Some([64] | [64, 64]))
+    };
+    eventually("spares", || has_large(2));
     fill(&log.group(G), 41, 200, 1000);
-    eventually("spares again", || {
-        sizes(dir.path()) == [64, 64, 256, 256, 256]
-    });
+    eventually("spares again", || has_large(3));
     log.group(G).purge(id(1, 200)).unwrap();
     vote(&log.group(G), b"sync");
     log.group(G).flushed(200, &live(&[]));
