@@ -117,7 +117,7 @@ impl Service {
             let same = same.filter(|it| it.version == version);
             let task = same.unwrap_or_else(|| {
                 let names = (route.topic.name.clone(), follower.name.clone());
-                let running = run(self.clone(), names, Arc::clone(turns));
+                let running = run(self.clone(), names, version, Arc::clone(turns));
                 let task = tokio::spawn(running).abort_handle();
                 Running { version, task }
             });
@@ -245,8 +245,14 @@ fn rest(obstacle: Option<&Obstacle>) -> Option<Duration> {
     })
 }
 
-/// Runs one subscription for as long as it exists.
-async fn run(service: Service, (topic, name): (Name, Name), turns: Arc<Semaphore>) {
+/// Runs one version of a subscription. The next version gets a task of its own, so that what a task
+/// knows is neither used for another deployment nor lost in the middle of one.
+async fn run(
+    service: Service,
+    (topic, name): (Name, Name),
+    version: Revision,
+    turns: Arc<Semaphore>,
+) {
     let mut known = Known::default();
     let mut pause = PAUSE;
     loop {
@@ -254,7 +260,7 @@ async fn run(service: Service, (topic, name): (Name, Name), turns: Arc<Semaphore
         let route = topology.topics.get(&topic);
         let found = route.and_then(|route| {
             let subscription = route.subscriptions.get(&name)?;
-            Some((&topology, route, subscription))
+            (subscription.settings.version == version).then_some((&topology, route, subscription))
         });
         let Some(place) = found else { return };
         let taken = Denied::caught(service.take_on(place, &turns, &mut known));
