@@ -195,7 +195,8 @@ impl Session {
     fn pushed(&self) -> Value {
         let posted = self.endpoint.posted().into_iter().map(|posted| {
             let is_signed = signature::is_valid(&posted);
-            json!({"headers": posted.headers, "body": json_or_text(&posted.body), "signed": is_signed})
+            let body = json_or_text(&posted.body);
+            json!({"headers": posted.headers, "body": body, "signed": is_signed})
         });
         posted.collect()
     }

@@ -131,8 +131,8 @@ fn setting_types(shown: &Value) -> Facts {
 
 #[test]
 fn planted_changes_of_a_command_are_found_and_additions_are_not() {
-    let help = "Usage: millrace list [OPTIONS] <NAME>\n\nArguments:\n  <NAME>  A name\n\nOptions:\n  \
-        -n, --limit <N>  Rows [env: LIMIT=]\n      --all\n          Everything\n      \
+    let help = "Usage: millrace list [OPTIONS] <NAME>\n\nArguments:\n  <NAME>  A name\n\n\
+        Options:\n  -n, --limit <N>  Rows [env: LIMIT=]\n      --all\n          Everything\n      \
         --output <FORM>  Form [possible\n                       values: table, json]\n";
     let lost = |from, to| {
         lost(

@@ -1,5 +1,5 @@
-//! The facts of an OpenAPI document: operations, parameters, statuses, headers, media types, and the
-//! fields, types and values of schemas.
+//! The facts of an OpenAPI document: operations, parameters, statuses, headers, media types, and
+//! the fields, types and values of schemas.
 
 use std::collections::BTreeSet;
 
