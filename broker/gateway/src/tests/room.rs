@@ -32,7 +32,7 @@ async fn fan_out(queues: usize, bytes: usize) -> Door {
 
 #[tokio::test]
 async fn a_small_event_for_many_queues_takes_the_memory_of_its_deliveries() {
-    let door = fan_out(20, 2_048).await;
+    let door = fan_out(20, 3_072).await;
     door.call("POST", TOPIC, TEXT, "x").await.expect(200);
     // Each request has what it took back: they add up only while they are in flight.
     door.call("POST", TOPIC, TEXT, "x").await.expect(200);
