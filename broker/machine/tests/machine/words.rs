@@ -251,6 +251,7 @@ fn receipt(queue: QueueId, word: &str) -> Receipt {
 /// The command of group 0 that a line is, if it is one.
 pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
     let mut payloads = Vec::new();
+    let format = || FormatVersion(line.word(0).parse().unwrap());
     let command = match line.verb {
         "put-topic" => CatalogCommand::PutTopic {
             name: line.name(0),
@@ -334,12 +335,8 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
         "end-move" => CatalogCommand::EndMove {
             revision: Revision(line.word(0).parse().unwrap()),
         },
-        "start-at-version" => CatalogCommand::StartAtVersion {
-            to: FormatVersion(line.word(0).parse().unwrap()),
-        },
-        "raise-version" => CatalogCommand::RaiseVersion {
-            to: FormatVersion(line.word(0).parse().unwrap()),
-        },
+        "start-at-version" => CatalogCommand::StartAtVersion { to: format() },
+        "raise-version" => CatalogCommand::RaiseVersion { to: format() },
         _ => rights::command(line).or_else(|| alarms::command(line))?,
     };
     let command = match line.option("by") {

@@ -46,7 +46,7 @@ impl Shared {
             match mailer.send(to, &text).await {
                 Ok(()) => drop(mailed.insert(address, None)),
                 Err(it) if it.scope == Scope::Final => {
-                    drop(mailed.insert(address, Some(it.reason)))
+                    mailed.insert(address, Some(it.reason));
                 }
                 Err(it) => {
                     if it.scope == Scope::Server {

@@ -176,12 +176,12 @@ fn the_checks_of_one_request_share_a_budget_and_do_not_delay_another_account() {
     let light = || {
         client
             .post(&format!("{other}/messages"), &json!(1))
-            .expect(200)
+            .expect(200);
     };
     let refused = || {
         client
             .post(&format!("{other}/messages"), &json!("b"))
-            .expect(422)
+            .expect(422);
     };
     light();
     // A refused event needs no sync of the disk, which could outlast the heavy request.
