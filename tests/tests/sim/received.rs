@@ -2,6 +2,7 @@
 
 use millrace_model::Receipt;
 use millrace_model::ledger::Message;
+use millrace_store::simulation;
 use millrace_tests::{Fact, History};
 
 use crate::places::{AGAIN, COUNTED, DEAD, DEATHS, FOUR, RECEIVES_MAX, REFUSED, THREE, TIMES};
@@ -112,7 +113,8 @@ impl Scene {
     fn check_order(&self, queue: &str, message: &Message, asked_at: u64) {
         let receipt = message.lease.receipt;
         let mut sequence = receipt.sequence;
-        if receipt.receive_count > 1 {
+        // A lease that nobody saw is not counted, but its entry was handed out before.
+        if receipt.receive_count > 1 || simulation::was_returned(receipt.queue.0, sequence) {
             return;
         }
         let published = self.published.borrow();

@@ -5,7 +5,8 @@ use std::fmt::{Debug, Formatter};
 use std::future::{Future, Ready, ready};
 use std::time::Duration;
 
-use millrace_model::GroupId;
+use millrace_model::command::Verb;
+use millrace_model::{Batch, Command, GroupId};
 use millrace_store::log::GroupLog;
 use millrace_store::simulation;
 use openraft::OptionalSend;
@@ -30,6 +31,15 @@ fn here() -> u64 {
 /// one.
 pub(crate) fn note_applied(group: GroupId, term: u64, index: u64, body: Option<&[u8]>) {
     simulation::note_applied(group.0, index, term, body.map_or(0, crc32c::crc32c));
+    let batch = body.and_then(|body| Batch::decode(body).ok());
+    for item in batch.into_iter().flat_map(|(batch, _)| batch.items) {
+        let Command::Settle(settle) = item.command else {
+            continue;
+        };
+        for it in settle.items.iter().filter(|it| it.verb == Verb::Return) {
+            simulation::note_returned(settle.queue.0, it.receipt.sequence);
+        }
+    }
 }
 
 /// A new random id.

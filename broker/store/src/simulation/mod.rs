@@ -12,7 +12,7 @@ mod image;
 pub(crate) mod kv;
 mod pages;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -42,6 +42,8 @@ pub(crate) struct World {
     /// body.
     applied: BTreeMap<(u32, u64), (u64, u32)>,
     objections: Vec<String>,
+    /// Queue and sequence of each entry whose lease was returned uncounted.
+    returned: BTreeSet<(u32, u64)>,
 }
 
 /// The disk of one node.
@@ -71,6 +73,7 @@ static WORLD: Mutex<World> = Mutex::new(World {
     nodes: Vec::new(),
     applied: BTreeMap::new(),
     objections: Vec::new(),
+    returned: BTreeSet::new(),
 });
 
 pub(crate) fn world() -> MutexGuard<'static, World> {
@@ -98,6 +101,7 @@ pub fn begin(seed: u64) {
         nodes: Vec::new(),
         applied: BTreeMap::new(),
         objections: Vec::new(),
+        returned: BTreeSet::new(),
     };
 }
 
@@ -129,6 +133,16 @@ pub fn note_applied(group: u32, index: u64, term: u64, sum: u32) {
         );
         world.objections.push(what);
     }
+}
+
+/// Notes that the broker returned a lease of an entry without counting the receive.
+pub fn note_returned(queue: u32, sequence: u64) {
+    world().returned.insert((queue, sequence));
+}
+
+/// Whether [`note_returned`] was called for an entry.
+pub fn was_returned(queue: u32, sequence: u64) -> bool {
+    world().returned.contains(&(queue, sequence))
 }
 
 /// The errors since the last call.
