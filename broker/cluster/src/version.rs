@@ -65,8 +65,8 @@ pub(crate) async fn run(node: Arc<Node>, is_new: bool) {
     }
 }
 
-/// Raises the version of a cluster whose only member is this node, before the node serves. A failure,
-/// such as a full disk, is left to [`run`].
+/// Raises the version of a cluster whose only member is this node, before the node serves. A
+/// failure, such as a full disk, is left to [`run`].
 pub(crate) async fn raise_alone(node: &Node) {
     if !others(node).await.is_ok_and(|others| others.is_empty()) {
         return;

@@ -1,4 +1,5 @@
-//! `POST /v1/queues/{queue}/import` and `POST …/parked/import`: the write side of `millrace import`.
+//! `POST /v1/queues/{queue}/import` and `POST …/parked/import`: the write side of `millrace
+//! import`.
 
 use bytes::Bytes;
 use http::StatusCode;

@@ -24,7 +24,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How long requests that are under way may take when the node stops.
 const STOP_MAX: Duration = Duration::from_secs(5);
 
-/// Memory beyond [`limit::PUSH_BYTES_IN_FLIGHT_MAX`], for queues that have next to nothing in flight.
+/// Memory beyond [`limit::PUSH_BYTES_IN_FLIGHT_MAX`], for queues that have next to nothing in
+/// flight.
 const RESERVED_BYTES: usize = 256 * 1024 * 1024;
 
 /// Pushes the messages of the queues whose group this node leads.

@@ -180,8 +180,8 @@ impl Service {
         Ok(())
     }
 
-    /// The event that holds a transaction, if it still waits, and the id of its queue. A queue never
-    /// reuses a sequence, so the two name this event for good.
+    /// The event that holds a transaction, if it still waits, and the id of its queue. A queue
+    /// never reuses a sequence, so the two name this event for good.
     async fn held(&self, name: &str, sequence: u64) -> Result<Option<(QueueId, Event)>, Denied> {
         let held = self.located(name, |_, before| async move {
             match Box::pin(self.peeked(name, sequence)).await? {

@@ -340,7 +340,8 @@ async fn read<T: DeserializeOwned>(client: &mut Client, endpoint: &Endpoint) -> 
     serde_json::from_slice(&response.body).context("the source does not respond as Millrace does")
 }
 
-/// Marks an error as the source's, and replaces the client's advice, which names the target's flags.
+/// Marks an error as the source's, and replaces the client's advice, which names the target's
+/// flags.
 fn of_source(error: anyhow::Error) -> anyhow::Error {
     match error.downcast::<Problem>() {
         Ok(mut problem) => {

@@ -22,7 +22,8 @@ struct TopicFields {
     retention_bytes: Option<IgnoredAny>,
 }
 
-/// The fields of a queue's response that its stored configuration lacks, always or at their default.
+/// The fields of a queue's response that its stored configuration lacks, always or at their
+/// default.
 #[derive(Serialize)]
 pub(crate) struct ShownQueueFields {
     fifo: bool,

@@ -132,7 +132,8 @@ impl Machine<dyn Tables> {
         Ok(Step::Stored)
     }
 
-    /// Whether a dead letter was copied earlier as a leased message, and died when that lease ended.
+    /// Whether a dead letter was copied earlier as a leased message, and died when that lease
+    /// ended.
     fn was_copied_while_leased(&self, message: &CopiedMessage) -> Result<bool, Fault> {
         let Some((letter, digest)) = message.letter.as_ref().zip(message.digest) else {
             return Ok(false);
@@ -166,7 +167,8 @@ impl Machine<dyn Tables> {
     }
 
     /// Stores a value that only grows. Of two rows with one key, the later expiry wins, so the
-    /// expiry grows with the value: a queue that returns to a group replaces the mark it left there.
+    /// expiry grows with the value: a queue that returns to a group replaces the mark it left
+    /// there.
     fn raise_mark(
         &mut self,
         scope: KeyScope,

@@ -22,7 +22,8 @@ const PROBLEMS_BYTES_MAX: usize = 8 * 1024;
 /// threads that serve connections.
 const HERE_BYTES_MAX: usize = 32 * 1024;
 
-/// The same limit for the product of data bytes and schema weight, which bounds the work of a check.
+/// The same limit for the product of data bytes and schema weight, which bounds the work of a
+/// check.
 const HERE_WORK_MAX: usize = 1 << 23;
 
 /// Up to this product for a whole request, a schema cannot look at data too often, and its looks

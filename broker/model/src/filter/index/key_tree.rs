@@ -68,8 +68,8 @@ impl KeyTree {
         to
     }
 
-    /// Adds the filters with a pattern that may take the event's `routingkey`. Each word of the key is
-    /// looked at once, from all nodes that the words before it lead to.
+    /// Adds the filters with a pattern that may take the event's `routingkey`. Each word of the key
+    /// is looked at once, from all nodes that the words before it lead to.
     pub(super) fn find(
         &self,
         event: &Event,
