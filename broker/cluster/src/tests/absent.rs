@@ -133,19 +133,24 @@ async fn a_removed_node_learns_of_it_says_so_and_does_not_stand_for_election() {
 /// group 0 all the same, where that one went on to lead and nobody heard it but for its heartbeats.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_0_keeps_a_node_that_another_group_cannot_let_go_yet() {
-    let rig = Rig::with_groups(3, 2).await;
-    // Once more if another node was elected meanwhile.
-    let (leader, gone, group) = loop {
+    // A node that becomes leader finishes a change by itself. Then the test starts over.
+    let mut attempts = 0..5;
+    let (rig, leader, gone, group, refused) = loop {
+        attempts.next().expect("a change that stays half done");
+        let rig = Rig::with_groups(3, 2).await;
         let leader = rig.running[&1].status().groups[2].leader.unwrap_or(1);
         let gone = (1..=3).find(|node| *node != leader).unwrap();
         let group = Arc::clone(&rig.running[&leader].node.data()[1]);
         if half_remove(&group, gone).await {
-            break (leader, gone, group);
+            let remove = MemberChange::Remove { node: gone };
+            let result = rig.running[&leader].change_members(remove).await;
+            if group.is_leader() && is_half_done(&group) {
+                break (rig, leader, gone, group, result.unwrap_err());
+            }
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        rig.stop().await;
     };
     let remove = || rig.running[&leader].change_members(MemberChange::Remove { node: gone });
-    let refused = remove().await.unwrap_err();
     assert!(
         matches!(&refused, ChangeError::Conflict(reason) if reason.contains("under way")),
         "{refused:?}"
@@ -165,31 +170,27 @@ async fn group_0_keeps_a_node_that_another_group_cannot_let_go_yet() {
 }
 
 /// Does the first of two steps that take a vote away: whoever asked for it is gone before the
-/// second. False if the group is not led here.
+/// second. False if the group is not led here, or the step was refused or overtaken.
 async fn half_remove(group: &Group, node: u64) -> bool {
     let change = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
     let mut change = pin!(group.raft().change_membership(change, false));
     if (&mut change).now_or_never().is_some() {
         return false;
     }
-    let metrics = || group.raft().server_metrics().borrow_watched().clone();
-    let is_half_done = || {
-        let metrics = metrics();
-        metrics
-            .membership_config
-            .membership()
-            .get_joint_config()
-            .len()
-            > 1
-            && metrics.membership_config == metrics.committed_membership_config
-    };
     let start = Instant::now();
-    while !is_half_done() {
-        assert!(start.elapsed() < PATIENCE, "the first step is not done");
-        if !metrics().state.is_leader() {
+    while !is_half_done(group) {
+        if !group.is_leader() || start.elapsed() > PATIENCE / 4 {
             return false;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     true
+}
+
+/// Whether the group has committed a joint configuration.
+fn is_half_done(group: &Group) -> bool {
+    let metrics = group.raft().server_metrics().borrow_watched().clone();
+    let membership = metrics.membership_config.membership();
+    membership.get_joint_config().len() > 1
+        && metrics.membership_config == metrics.committed_membership_config
 }

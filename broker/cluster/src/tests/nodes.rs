@@ -192,27 +192,29 @@ async fn a_minority_refuses_fast_and_reads_nothing() {
     assert!(matches!(left.fresh().await, Err(Unavailable::NoQuorum)));
     let took = start.elapsed();
     assert!(took < Duration::from_secs(8), "{took:?}");
-    // Another node may have led one of the groups: its silence is noticed a little later.
-    while left.status().groups.iter().any(|it| it.leader.is_some()) {
-        assert!(
-            start.elapsed() < Duration::from_secs(20),
-            "{:?}",
-            left.status()
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    rig.wait("a reason for each group", || {
+        left.status().reasons.len() == 2
+    })
+    .await;
     let status = left.status();
-    assert!(
-        status.reasons[0].contains("no leader that a majority"),
-        "{:?}",
-        status.reasons
-    );
-    for group in status.groups {
-        assert_eq!(group.leader, None);
-        for member in group.members {
-            assert_eq!(member.reachable, Some(member.node == leader), "{member:?}");
+    for (group, reason) in status.groups.iter().zip(&status.reasons) {
+        // Another node may have led group 0. A follower keeps naming its last leader.
+        if let Some(lost) = group.leader {
+            assert_eq!((group.id, lost == leader), (GroupId::CATALOG, false));
+            assert_eq!(
+                *reason,
+                format!("node {lost} leads group 0 and cannot be reached")
+            );
+        } else {
+            assert!(reason.contains("no leader that a majority"), "{reason}");
         }
     }
+    rig.wait("both other nodes to count as unreachable", || {
+        let data = left.status().groups.remove(1);
+        let mut members = data.members.iter();
+        members.all(|member| member.reachable == Some(member.node == leader))
+    })
+    .await;
     rig.stop().await;
 }
 
