@@ -222,7 +222,7 @@ pub(crate) async fn list(
 
 fn read(file: &PathBuf) -> Result<Things> {
     let name = file.display();
-    let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {name}"))?;
+    let text = millrace_trust::text::read(file)?;
     let things: Things = serde_json::from_str(&text).map_err(|error| {
         Usage::new(format!(
             "{name} is not what `config export` prints: {error}"

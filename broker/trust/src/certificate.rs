@@ -4,11 +4,17 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject as _;
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::pem::{Error as PemError, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::ParsedCertificate;
+use rustls::sign::CertifiedKey;
+use rustls::{Error, RootCertStore};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
+use x509_parser::x509::X509Version;
+
+use crate::pem;
 
 /// What a certificate says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,9 +58,7 @@ pub fn certificates(file: &Path) -> Result<Vec<Certificate>, String> {
 
 /// The certificates of a file: one at least.
 pub(crate) fn chain(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let chain = CertificateDer::pem_file_iter(file)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-        .map_err(|error| format!("{}: {error}", file.display()))?;
+    let chain = pem::blocks::<CertificateDer<'static>>(file)?;
     if chain.is_empty() {
         let file = file.display();
         return Err(format!(
@@ -76,7 +80,39 @@ pub(crate) fn roots(file: &Path) -> Result<Arc<RootCertStore>, String> {
 
 /// The key of a file.
 pub(crate) fn key(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    PrivateKeyDer::from_pem_file(file).map_err(|error| format!("{}: {error}", file.display()))
+    let key = PrivateKeyDer::from_pem_slice(pem::read_key(file)?.as_bytes());
+    key.map_err(|error| match error {
+        PemError::NoItemsFound => {
+            let file = file.display();
+            format!("{file}: there is no private key in this file (PEM)")
+        }
+        error => pem::damaged(file, &error),
+    })
+}
+
+/// A certificate chain and the key of its first certificate. An error names the file at fault.
+pub(crate) fn identity(
+    certificate_file: &Path,
+    key_file: &Path,
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
+    let (chain, key) = (chain(certificate_file)?, key(key_file)?);
+    let (name, key_name) = (certificate_file.display(), key_file.display());
+    if parse(&chain[0]).is_some_and(|it| it.version() == X509Version::V1) {
+        return Err(format!(
+            "{name}: the certificate is of X.509 version 1: issue it again with a subjectAltName \
+             extension (`openssl x509 -req -extfile FILE`)"
+        ));
+    }
+    ParsedCertificate::try_from(&chain[0])
+        .map_err(|error| format!("{name}: the certificate cannot be used: {error}"))?;
+    let provider = aws_lc_rs::default_provider();
+    match CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider) {
+        Ok(_) => Ok((chain, key)),
+        Err(Error::InconsistentKeys(_)) => Err(format!(
+            "{key_name}: the key does not belong to the first certificate of {name}"
+        )),
+        Err(error) => Err(format!("{key_name}: the key cannot be used: {error}")),
+    }
 }
 
 /// When the first of these certificates ends, as far as they can be read.

@@ -1,4 +1,4 @@
-//! TLS, and signatures of requests, as plain functions.
+//! TLS, signatures of requests, and the reader of users' text files, as plain functions.
 //!
 //! rustls and the cryptography under it are named in this room alone. Nothing here knows queues,
 //! users or the configuration of the broker.
@@ -13,6 +13,7 @@ pub mod jwt;
 mod named;
 mod notary;
 mod peers;
+pub mod pem;
 mod plugin_keys;
 pub mod qcloud;
 mod revocations;
@@ -21,6 +22,7 @@ mod secured;
 mod server;
 pub mod sigv4;
 pub mod tc3;
+pub mod text;
 mod tokens;
 pub mod webhook;
 

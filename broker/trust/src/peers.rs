@@ -167,15 +167,12 @@ fn describe(wrong: &CertificateError) -> String {
 }
 
 fn read(node: u64, files: &PeerFiles) -> Result<Used, String> {
-    let chain = certificate::chain(&files.certificate)?;
+    let (chain, key) = certificate::identity(&files.certificate, &files.key)?;
     if !certificate::nodes(&chain[0]).contains(&node) {
         let (file, name) = (files.certificate.display(), certificate::node_name(node));
         return Err(format!("{file}: the certificate is not for {name}"));
     }
-    let (key, roots) = (
-        certificate::key(&files.key)?,
-        certificate::roots(&files.authority)?,
-    );
+    let roots = certificate::roots(&files.authority)?;
     let provider = Arc::new(aws_lc_rs::default_provider());
     let wrong = |error: Error| format!("{}: {error}", files.key.display());
     let nodes = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider.clone());

@@ -6,11 +6,10 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, SerialNumber};
 use rustls::pki_types::CertificateRevocationListDer;
-use rustls::pki_types::pem::PemObject as _;
 use x509_parser::revocation_list::CertificateRevocationList;
 
-use crate::Authority;
 use crate::certificate::{chain, id, parse};
+use crate::{Authority, pem};
 
 /// How long a list says that it is good. Nobody checks that: a list counts until another one is
 /// there.
@@ -28,12 +27,11 @@ pub(crate) struct Revocations {
 impl Revocations {
     /// Reads a file (PEM).
     pub(crate) fn read(file: &Path) -> Result<Self, String> {
-        let lists = CertificateRevocationListDer::pem_file_iter(file)
-            .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-            .map_err(|error| format!("{}: {error}", file.display()))?;
+        let lists = pem::blocks::<CertificateRevocationListDer<'static>>(file)?;
         let mut revoked = HashSet::new();
         for list in &lists {
-            let list = parsed(list).ok_or_else(|| format!("{}: no list", file.display()))?;
+            let list = parsed(list)
+                .ok_or_else(|| format!("{}: a revocation list is damaged", file.display()))?;
             let issuer = list.issuer().to_string();
             let all = list.iter_revoked_certificates();
             revoked.extend(all.map(|it| id(&issuer, &it.raw_serial_as_string())));

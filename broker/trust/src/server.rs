@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
@@ -116,9 +116,8 @@ impl fmt::Debug for ServerTls {
 }
 
 fn read(files: &ServerFiles) -> Result<Used, String> {
-    let chain = certificate::chain(&files.certificate)?;
+    let (chain, secret) = certificate::identity(&files.certificate, &files.key)?;
     let expires = certificate::expires(&chain);
-    let secret = certificate::key(&files.key)?;
     let provider = Arc::new(aws_lc_rs::default_provider());
     let Revocations { lists, revoked } = match &files.client_revocations {
         Some(file) => Revocations::read(file)?,
@@ -134,7 +133,14 @@ fn read(files: &ServerFiles) -> Result<Used, String> {
                 .only_check_end_entity_revocation()
                 .allow_unknown_revocation_status();
             let clients = clients.allow_unauthenticated().build();
-            clients.map_err(|error| format!("{}: {error}", file.display()))?
+            clients.map_err(|error| match (error, &files.client_revocations) {
+                (VerifierBuilderError::InvalidCrl(why), Some(lists)) => format!(
+                    "{}: a revocation list cannot be used ({why:?}): it must be of version 2, \
+                     which `openssl ca -gencrl` makes if its configuration has a `crlnumber`",
+                    lists.display()
+                ),
+                (error, _) => format!("{}: {error}", file.display()),
+            })?
         }
         None => WebPkiClientVerifier::no_client_auth(),
     };

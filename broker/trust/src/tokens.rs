@@ -8,6 +8,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
 
 use crate::files::follow;
+use crate::text;
 
 /// Shortest token, in bytes: 16 random letters and digits cannot be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -91,7 +92,7 @@ impl fmt::Debug for Tokens {
 
 fn read(file: &Path) -> Result<Vec<Digest>, String> {
     let wrong = |why: &dyn fmt::Display| format!("{}: {why}", file.display());
-    let text = std::fs::read_to_string(file).map_err(|error| wrong(&error))?;
+    let text = text::read(file)?;
     let lines = text.lines().map(str::trim);
     let tokens = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     let tokens: Vec<&str> = tokens.collect();

@@ -79,11 +79,8 @@ impl PushConfig {
         let Some(file) = &self.push_secret_file else {
             return Ok(None);
         };
-        let text = std::fs::read_to_string(file);
-        let text = text.map_err(|error| {
-            let file = file.display();
-            Usage::new(format!("--push-secret-file: cannot read {file}: {error}"))
-        })?;
+        let text = millrace_trust::text::read(file);
+        let text = text.map_err(|error| Usage::new(format!("--push-secret-file: {error}")))?;
         Ok(Some(text.split_whitespace().map(str::to_owned).collect()))
     }
 }

@@ -46,9 +46,9 @@ pub(super) struct ProviderConfig {
 /// What is wrong with the file, in words.
 pub(super) fn read(file: &Path) -> Result<Vec<ProviderConfig>, String> {
     let wrong = |why: String| format!("{}: {why}", file.display());
-    let text = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
+    let text = millrace_trust::text::read(file)?;
     let providers: Vec<ProviderConfig> =
-        serde_json::from_slice(&text).map_err(|error| wrong(error.to_string()))?;
+        serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))?;
     check(&providers).map_err(wrong)?;
     Ok(providers)
 }

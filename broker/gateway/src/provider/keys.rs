@@ -135,9 +135,9 @@ impl Keys {
                 authority,
             } => fetch(url, guard, authority.as_deref(), DOCUMENT_BYTES_MAX).await?,
             Source::File(file) => {
-                let read = tokio::fs::read(file).await;
-                read.map_err(|error| format!("{}: {error}", file.display()))?
-                    .into()
+                let (name, read) = (file.display(), tokio::fs::read(file).await);
+                let bytes = read.map_err(|error| format!("{name}: {error}"))?;
+                millrace_trust::text::decode(&name, &bytes)?.into()
             }
         };
         JwtKeys::parse(&document)
