@@ -178,7 +178,7 @@ fn advice(fix: &str) -> String {
 }
 
 /// Tells the user something beside the result, on standard error.
-pub(crate) fn note(sentence: &str) {
+pub fn note(sentence: &str) {
     output::tell(&format!("note: {}", sentence.replace('\n', "\n  ")));
 }
 

@@ -2,6 +2,8 @@
 
 mod address;
 mod args;
+mod file;
+mod home;
 mod mail;
 mod members;
 mod peer_files;
@@ -14,7 +16,7 @@ use std::path::PathBuf;
 use clap::ValueEnum;
 use figment::Figment;
 use figment::error::Kind;
-use figment::providers::{Format, Serialized, Toml};
+use figment::providers::Serialized;
 use hyper::Uri;
 use ipnet::IpNet;
 use millrace_cli::failure::Usage;
@@ -221,10 +223,9 @@ impl Config {
     pub(crate) fn load(args: &ServeArgs) -> Result<Self, Usage> {
         let mut layers = Figment::from(Serialized::defaults(Self::default()));
         if let Some(file) = &args.config {
-            layers = layers.merge(Toml::file_exact(file));
+            layers = layers.merge(file::SettingsFile::read(file)?);
         }
-        let mut config: Self = layers
-            .merge(Serialized::defaults(args))
+        let mut config: Self = home::expand(layers.merge(Serialized::defaults(args)))?
             .extract()
             .map_err(describe)?;
         config
@@ -358,8 +359,7 @@ fn describe(error: figment::Error) -> Usage {
                 known.join(", ")
             )
         }
-        // A file that is not there ends with an empty line.
-        kind if key.is_empty() => format!("{file}{}", kind.to_string().trim_end()),
+        kind if key.is_empty() => format!("{file}{kind}"),
         kind => format!("{file}{key}: {kind}"),
     })
 }

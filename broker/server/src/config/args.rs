@@ -110,8 +110,8 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) no_docs: Option<bool>,
 
-    /// Memory for the history of queues and topics, in bytes; 0 remembers nothing [default:
-    /// 134217728]
+    /// Memory for the history of queues and topics, in bytes or as in 128MiB; 0 remembers nothing
+    /// [default: 134217728]
     ///
     /// The console, `GET /v1/history` and `millrace queue diagnose` show the history, and alarms
     /// follow from it: without one, none fires. Past this limit the node forgets the details of
@@ -119,6 +119,7 @@ pub(crate) struct ServeArgs {
     #[arg(
         long,
         value_name = "BYTES",
+        value_parser = super::file::parse_bytes,
         env = "MILLRACE_HISTORY_BYTES_MAX",
         hide_env = true
     )]

@@ -1,12 +1,12 @@
 //! `millrace config show`: the settings that `serve` would run with.
 
 use std::ffi::{OsStr, OsString};
-use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
 use clap::Args;
 use millrace_cli::output::{Output, OutputForm};
+use millrace_trust::text;
 use serde_json::{Value, json};
 
 use super::{Config, ServeArgs};
@@ -67,7 +67,7 @@ fn origin(key: &str, words: &[OsString], file: Option<&Path>) -> String {
     if std::env::var_os(OsStr::new(&variable)).is_some() {
         return variable;
     }
-    let line = file.and_then(|file| Some((file, line(&fs::read_to_string(file).ok()?, key)?)));
+    let line = file.and_then(|file| Some((file, line(&text::read(file).ok()?, key)?)));
     line.map_or_else(
         || "default".to_owned(),
         |(file, line)| format!("{}:{line}", file.display()),

@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use figment::providers::{Format as _, Toml};
+
 use super::*;
 
 fn file(text: &str) -> tempfile::NamedTempFile {
