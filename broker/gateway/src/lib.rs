@@ -99,5 +99,6 @@ pub use gateway::Gateway;
 pub use picture::Picture;
 pub use problem::codes::{CODES, Code, REASONS};
 pub use provider::Providers;
+pub use queue::seal_push_headers;
 pub use serve::serve;
 pub use visit::{Answer, Door, Visit, status};

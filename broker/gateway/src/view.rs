@@ -272,14 +272,10 @@ impl Kind for QueueConfig {
 
     fn shown(&self) -> Cow<'_, Self> {
         let mut shown = Cow::Borrowed(self);
-        if self
-            .push
-            .as_ref()
-            .is_some_and(|push| push.secrets.is_some() || push.signing_key.is_some())
+        if self.push.is_some()
             && let Some(push) = &mut shown.to_mut().push
         {
-            push.secrets = None;
-            push.signing_key = None;
+            push.hide_secrets();
         }
         shown
     }

@@ -2,8 +2,10 @@
 //!
 //! The relations between limits are asserted where they are declared.
 
+mod push;
 mod work;
 
+pub use push::*;
 pub use work::*;
 
 /// Longest name, in bytes (`docs/api.md`, Conventions).
@@ -82,23 +84,8 @@ pub const TRANSACTION_EVENTS_MAX: usize = 100;
 /// How long it is remembered how a transaction ended, in milliseconds: a day.
 pub const TRANSACTION_MS: u64 = 86_400_000;
 
-/// Longest URL of an endpoint, in bytes: what browsers and proxies commonly take.
-pub const PUSH_URL_BYTES_MAX: usize = 2_048;
-
-/// Most requests at one time to the endpoint of one queue.
-pub const PUSHES_IN_FLIGHT_MAX: u32 = 1_000;
-
 /// Highest rate limit, in events a second. No node is faster than this.
 pub const EVENTS_PER_SECOND_MAX: u32 = 1_000_000;
-
-/// Longest time that an endpoint may take to answer, in seconds.
-pub const PUSH_TIMEOUT_SECONDS_MAX: u32 = 300;
-
-/// Most keys that sign the requests of one queue: the present one, and the next.
-pub const PUSH_SECRETS_MAX: usize = 2;
-
-/// Most bytes of events that one node has in memory to push them.
-pub const PUSH_BYTES_IN_FLIGHT_MAX: usize = 128 * 1024 * 1024;
 
 /// Longest long poll, in seconds (`docs/api.md`, Queues; SQS stops at 20, CMQ at 30).
 pub const WAIT_SECONDS_MAX: u32 = 30;

@@ -1,5 +1,9 @@
 //! Push: a queue that posts its messages to an HTTP endpoint by itself.
 
+mod headers;
+#[cfg(test)]
+mod tests;
+
 use std::fmt;
 use std::net::Ipv6Addr;
 
@@ -10,8 +14,9 @@ use utoipa::openapi::schema::{ObjectBuilder, Type};
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
-use crate::limit;
 use crate::problem::Problem;
+use crate::{digest, limit};
+pub use headers::Headers;
 
 /// Where a queue posts its messages, and how (`docs/api.md`, Push).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -49,6 +54,17 @@ pub struct Push {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub signing_key: Option<SigningKey>,
+    /// Custom headers of each request, such as `Authorization`. Values are never shown: responses
+    /// have `null`, which keeps the stored value. When absent, all stay as they are; `{}` removes
+    /// them. Values must be given again when the scheme, host, port or `ca` changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub headers: Option<Headers>,
+    /// The certificate authorities that the endpoint is trusted by, as PEM, in place of those of
+    /// the system.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, max_length = 16_384)]
+    pub ca: Option<String>,
     /// What to ask the endpoint before the first message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handshake: Option<Handshake>,
@@ -114,6 +130,8 @@ impl Push {
             timeout_seconds: timeout_seconds(),
             secrets: None,
             signing_key: None,
+            headers: None,
+            ca: None,
             handshake: None,
             subscription_arn: None,
             content_type: None,
@@ -155,7 +173,20 @@ impl Push {
         });
         let url = (!is_endpoint(&self.url))
             .then(|| Problem::new("/push/url", "invalid_url", NO_ENDPOINT));
-        wrong.chain(url).chain(self.no_headers()).collect()
+        let headers = self.headers.iter().flat_map(Headers::problems);
+        let all = wrong.chain(url).chain(self.no_headers()).chain(headers);
+        all.chain(self.ca_problem()).collect()
+    }
+
+    fn ca_problem(&self) -> Option<Problem> {
+        let (bytes, most) = (self.ca.as_ref()?.len(), limit::PUSH_CA_BYTES_MAX);
+        if bytes > most {
+            let detail = format!("must have at most {most} bytes, got {bytes}");
+            return Some(Problem::new("/push/ca", "out_of_range", detail));
+        }
+        let detail = "a certificate authority needs an https:// URL";
+        (!self.url.starts_with("https://"))
+            .then(|| Problem::new("/push/ca", "invalid_value", detail))
     }
 
     /// The problems of settings that are not valid as header values.
@@ -177,7 +208,61 @@ impl Push {
         })
     }
 
-    /// The same, with the keys of `before` unless it names keys itself.
+    /// Identifies the server that gets the requests: scheme, host, port, and who vouches for it.
+    fn server(&self) -> String {
+        let (scheme, rest) = self.url.split_once("://").unwrap_or_default();
+        let authority = rest.split(['/', '?']).next().unwrap_or_default();
+        let default_port = if scheme == "https" { ":443" } else { ":80" };
+        let authority = authority.strip_suffix(default_port).unwrap_or(authority);
+        let authority = authority.to_ascii_lowercase();
+        let ca = self.ca.as_deref().unwrap_or_default();
+        let ca: String = ca.split_whitespace().collect();
+        digest::of(format!("{scheme} {authority} {ca}").as_bytes()).to_string()
+    }
+
+    /// Turns the header values that a client gave into their stored form, for the present `url` and
+    /// `ca`. `encrypt` returns `None` in a cluster that has no key.
+    pub fn seal_headers(&mut self, encrypt: impl Fn(&[u8]) -> Option<Vec<u8>>) {
+        let server = self.server();
+        if let Some(headers) = &mut self.headers {
+            headers.seal(&server, encrypt);
+        }
+    }
+
+    /// The names and values of the stored headers; `None` if a value cannot be decrypted.
+    pub fn open_headers(
+        &self,
+        decrypt: impl Fn(&[u8]) -> Option<Vec<u8>>,
+    ) -> Option<Vec<(&str, Vec<u8>)>> {
+        match &self.headers {
+            Some(headers) => headers.open(&self.server(), decrypt),
+            None => Some(Vec::new()),
+        }
+    }
+
+    /// The headers of `self` on top of those of `before`.
+    fn merged_headers(&self, before: Option<&Self>) -> Headers {
+        let before = before.and_then(|before| before.headers.as_ref());
+        Headers::merged(self.headers.as_ref(), before)
+    }
+
+    /// The problems of headers that would have no value if this push replaced `before`.
+    #[must_use]
+    pub fn missing_header_values(&self, before: Option<&Self>) -> Vec<Problem> {
+        self.merged_headers(before).missing_values(&self.server())
+    }
+
+    /// Removes what no response may show.
+    pub fn hide_secrets(&mut self) {
+        self.secrets = None;
+        self.signing_key = None;
+        if let Some(headers) = &mut self.headers {
+            headers.hide();
+        }
+    }
+
+    /// The same, with the keys and header values of `before` unless it has its own. Header values
+    /// never follow a push to another server.
     #[must_use]
     pub fn with_secrets_of(mut self, before: Option<&Self>) -> Self {
         if self.secrets.is_none() {
@@ -187,6 +272,7 @@ impl Push {
         if self.signing_key.is_none() {
             self.signing_key = before.and_then(|before| before.signing_key.clone());
         }
+        self.headers = self.merged_headers(before).only_for(&self.server());
         self
     }
 }
@@ -355,84 +441,3 @@ impl PartialSchema for SigningKey {
 }
 
 impl ToSchema for SigningKey {}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use serde_json::json;
-
-    use super::*;
-
-    fn push(fields: &serde_json::Value) -> Push {
-        let mut push = json!({"url": "https://example.com/hook"});
-        push.as_object_mut()
-            .unwrap()
-            .extend(fields.as_object().unwrap().clone());
-        serde_json::from_value(push).unwrap()
-    }
-
-    #[test]
-    fn urls_of_endpoints_have_a_host_and_no_secrets() {
-        for url in [
-            "http://localhost:3000",
-            "https://example.com/a/b?c=d&e=%20f",
-            "https://[2001:db8::1]:8443/x",
-            "http://[::1]",
-            "https://10.0.0.1?x",
-        ] {
-            assert!(is_endpoint(url), "{url}");
-        }
-        for url in [
-            "",
-            "https://",
-            "ftp://example.com",
-            "example.com/hook",
-            "https://user:secret@example.com",
-            "https://example.com/#part",
-            "https://example.com/with space",
-            "https://example.com:0/",
-            "https://example.com:99999/",
-            "https://[1]/",
-            "https:///path",
-        ] {
-            assert!(!is_endpoint(url), "{url}");
-        }
-        assert!(!is_endpoint(&format!(
-            "https://example.com/{}",
-            "x".repeat(2_048)
-        )));
-    }
-
-    #[test]
-    fn secrets_stay_until_others_are_named_and_are_never_told() {
-        let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
-        let signed = push(&json!({ "secrets": [secret] }));
-        assert!(!format!("{signed:?}").contains("MfKQ"), "{signed:?}");
-        let plain = push(&json!({}));
-        assert_eq!(plain.clone().with_secrets_of(Some(&signed)), signed);
-        let none = push(&json!({"secrets": []}));
-        assert_eq!(none.with_secrets_of(Some(&signed)), plain);
-        for wrong in [
-            "whsec_c2hvcnQ=",
-            "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
-            "whsec_?",
-        ] {
-            assert!(Secret::try_from(wrong.to_owned()).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn numbers_past_their_ends_are_out_of_range() {
-        assert_eq!(push(&json!({})).problems(), []);
-        for field in ["max_in_flight", "max_per_second", "timeout_seconds"] {
-            for number in [0, u32::MAX] {
-                let problems = push(&json!({ field: number })).problems();
-                assert_eq!(
-                    problems[0].pointer,
-                    format!("/push/{field}"),
-                    "{problems:?}"
-                );
-            }
-        }
-    }
-}

@@ -66,6 +66,8 @@ pub enum Feature {
     Import,
     /// A rewind stops when its queue is full.
     BoundedRewind,
+    /// A push can have custom headers and its own certificate authority.
+    PushCredentials,
 }
 
 impl Feature {
@@ -82,6 +84,7 @@ impl Feature {
             | Self::PaddedJson
             | Self::HexReceipts
             | Self::Import
+            | Self::PushCredentials
             | Self::BoundedRewind => FormatVersion(2),
         }
     }

@@ -6,7 +6,9 @@ use millrace_model::catalog::Queue;
 use millrace_model::command::CatalogCommand;
 use millrace_model::query::States;
 use millrace_model::queue::QueueCounters;
-use millrace_model::{Answer, GroupId, Name, Query, QueueConfig, Revision, Topology};
+use millrace_model::{
+    Answer, Feature, GroupId, Name, Push, Query, QueueConfig, Revision, Topology,
+};
 
 use crate::access::{Action, Resource};
 use crate::ask::Answered;
@@ -115,7 +117,7 @@ impl Service {
         &self,
         principal: Principal,
         name: Name,
-        config: QueueConfig,
+        mut config: QueueConfig,
         precondition: &Precondition,
     ) -> Result<Put<Queue>, Denied> {
         self.authorize(principal, Action::Put, Resource::Queue(name.as_str()))
@@ -134,6 +136,9 @@ impl Service {
         self.authorize_queue_effects(principal, &topology, &name, &config)
             .await?;
         let expect = precondition.expect(version(&topology, &name))?;
+        if let Some(push) = &mut config.push {
+            check_push(&topology, &name, push)?;
+        }
         let command = CatalogCommand::PutQueue {
             group: GroupId::DATA,
             among: self.among(),
@@ -171,6 +176,26 @@ impl Service {
         self.delete(principal, CatalogCommand::DeleteQueue { name, expect })
             .await
     }
+}
+
+/// Refuses a push whose headers would lack a value, or that the cluster's format cannot store.
+fn check_push(topology: &Topology, name: &Name, push: &mut Push) -> Result<(), Denied> {
+    if !topology.has(Feature::PushCredentials) {
+        // There are none to remove, and older nodes do not know the field.
+        push.headers.take_if(|headers| headers.is_empty());
+        if push.headers.is_some() || push.ca.is_some() {
+            let detail = format!(
+                "`headers` and `ca` of a push need format {}, and the cluster is at format {}: \
+                 finish its upgrade",
+                Feature::PushCredentials.since(),
+                topology.version
+            );
+            return Err(Denied::problem("/push", "upgrade_first", detail));
+        }
+    }
+    let before = topology.queues.get(name);
+    let before = before.and_then(|queue| queue.settings.config.push.as_deref());
+    Denied::check(push.missing_header_values(before))
 }
 
 /// How many entries a queue has.

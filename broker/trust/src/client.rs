@@ -8,7 +8,8 @@ use std::sync::Arc;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -47,13 +48,35 @@ impl ClientTls {
         Ok(Self(Arc::new(config_of(authority)?)))
     }
 
+    /// Trusts only the certificates in a PEM text.
+    ///
+    /// # Errors
+    /// What is wrong with the text, which is not quoted.
+    pub fn from_pem(pem: &str) -> Result<Self, String> {
+        if pem.contains("PRIVATE KEY") {
+            return Err("has a private key: give only the certificates".to_owned());
+        }
+        let pem = pem.trim_start_matches('\u{feff}');
+        let certificates: Result<Vec<_>, _> =
+            CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+        let certificates = certificates.ok().filter(|all| !all.is_empty());
+        let certificates = certificates
+            .ok_or("must be certificates as PEM, from -----BEGIN CERTIFICATE----- on")?;
+        let mut roots = RootCertStore::empty();
+        for (at, certificate) in certificates.iter().enumerate() {
+            let added = roots.add(certificate.clone());
+            added.map_err(|_| format!("certificate {} is damaged", at + 1))?;
+        }
+        Ok(Self(Arc::new(trusting(certificates, Arc::new(roots))?)))
+    }
+
     /// The same, which shows servers a certificate if they ask for one: that of a PEM file, which
     /// has its key as well.
     ///
     /// # Errors
     /// What is wrong with the file, in words.
     pub fn with_certificate(self, file: &Path) -> Result<Self, String> {
-        let (chain, key) = (certificate::chain(file)?, certificate::key(file)?);
+        let (chain, key) = certificate::identity(file, file)?;
         let own = CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider());
         let own = own.map_err(|error| format!("{}: {error}", file.display()))?;
         let mut config = Arc::unwrap_or_clone(self.0);
@@ -87,20 +110,22 @@ impl fmt::Debug for ClientTls {
 /// trusts.
 pub(crate) fn config_of(authority: Option<&Path>) -> Result<ClientConfig, String> {
     match authority {
-        Some(file) => trusting(file),
+        Some(file) => trusting(certificate::chain(file)?, certificate::roots(file)?)
+            .map_err(|error| format!("{}: {error}", file.display())),
         None => Ok(config(system_roots())),
     }
 }
 
-/// A configuration that trusts only the certificates of this file.
-fn trusting(file: &Path) -> Result<ClientConfig, String> {
-    let certificates = certificate::chain(file)?;
-    let roots = certificate::roots(file)?;
+/// A configuration that trusts only these certificates, as authorities or as a server's own.
+fn trusting(
+    certificates: Vec<CertificateDer<'static>>,
+    roots: Arc<RootCertStore>,
+) -> Result<ClientConfig, String> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let others = WebPkiServerVerifier::builder_with_provider(roots, provider).build();
     let named = Named {
         certificates,
-        others: others.map_err(|error| format!("{}: {error}", file.display()))?,
+        others: others.map_err(|error| error.to_string())?,
     };
     let mut config = config(RootCertStore::empty());
     config.dangerous().set_certificate_verifier(Arc::new(named));

@@ -2,10 +2,8 @@
 
 use http::StatusCode;
 use millrace_model::QueueConfig;
-use millrace_model::push::Secret;
-use millrace_service::{Denied, Service};
-use millrace_trust::seal;
 
+use super::secrets;
 use crate::call::Call;
 use crate::moving::MoveView;
 use crate::problem::Failure;
@@ -62,9 +60,11 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let name = call.name("queue")?;
     let body = json::read(&mut call).await?;
-    let config: QueueConfig = json::parse_config(&body, &name, view::ADDED_TO_QUEUES)?;
+    let mut config: QueueConfig = json::parse_config(&body, &name, view::ADDED_TO_QUEUES)?;
     json::deprecated::check_fifo(&body)?;
-    let config = sealed(call.service(), config)?;
+    if let Some(push) = &mut config.push {
+        secrets::prepare(call.service(), push)?;
+    }
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
@@ -74,25 +74,6 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let view = View::of_queue(queue, MoveView::of(queue));
     let status = json::put_status(put.is_new);
     Ok(json::versioned(status, queue.settings.version, &view))
-}
-
-/// The configuration with encrypted secrets, if the nodes share a key for that.
-///
-/// # Errors
-/// `invalid_value` for a secret that says that it is encrypted already.
-fn sealed(service: &Service, mut config: QueueConfig) -> Result<QueueConfig, Denied> {
-    let keys = service.sealing_keys();
-    let push = config.push.as_mut().and_then(|push| push.secrets.as_mut());
-    for secret in push.into_iter().flatten() {
-        let key = secret.key().map_err(|_| {
-            let detail = "a secret is `whsec_` and 24 to 64 random bytes in base64";
-            Denied::problem("/push/secrets", "invalid_value", detail)
-        })?;
-        if let Some(sealing) = keys.first() {
-            *secret = Secret::sealed(&seal(sealing, &key));
-        }
-    }
-    Ok(config)
 }
 
 /// The parameters of a deletion.

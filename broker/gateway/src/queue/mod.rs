@@ -7,6 +7,7 @@ mod peek;
 mod receive;
 pub(crate) mod redrives;
 mod rewind;
+mod secrets;
 mod send;
 mod settle;
 mod stream;
@@ -17,6 +18,7 @@ pub(crate) use dead_letters::{MovedAnswer, PurgedAnswer, RedriveBody, cancel, pu
 pub(crate) use peek::{PEEK, PeekedMessage, peek};
 pub(crate) use receive::{ReceiveAnswer, ReceiveBody, receive};
 pub(crate) use rewind::{RewindAnswer, RewindBody, rewind};
+pub use secrets::seal_push_headers;
 pub(crate) use send::send;
 pub(crate) use settle::{
     AckAnswer, AckBody, ExtendAnswer, ExtendBody, NackAnswer, NackBody, RejectAnswer, RejectBody,

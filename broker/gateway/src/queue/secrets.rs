@@ -1,0 +1,44 @@
+//! Checks and encrypts the credentials of a push before they are stored.
+
+use millrace_model::push::Secret;
+use millrace_model::{Push, limit};
+use millrace_service::{Denied, Service};
+use millrace_trust::{ClientTls, seal};
+
+/// Turns the header values that a client gave into their stored form. Call it after the URL is set,
+/// and before [`Service::put_queue`], which reports invalid headers.
+pub fn seal_push_headers(service: &Service, push: &mut Push) {
+    let key = service.sealing_keys().first().copied();
+    push.seal_headers(|value| key.map(|key| seal(&key, value)));
+}
+
+/// Prepares a push as a client sent it: its secrets are encrypted, if the nodes share a key.
+///
+/// # Errors
+/// `invalid_value` for a secret that claims to be encrypted already, and for an unusable `ca`.
+pub(super) fn prepare(service: &Service, push: &mut Push) -> Result<(), Denied> {
+    let keys = service.sealing_keys();
+    for secret in push.secrets.iter_mut().flatten() {
+        let key = secret.key().map_err(|_| {
+            let detail = "a secret is `whsec_` and 24 to 64 random bytes in base64";
+            Denied::problem("/push/secrets", "invalid_value", detail)
+        })?;
+        if let Some(sealing) = keys.first() {
+            *secret = Secret::sealed(&seal(sealing, &key));
+        }
+    }
+    if let Some(headers) = &push.headers
+        && headers.has_stored_value()
+    {
+        let detail = "each value must be a string, or null to keep the stored value";
+        return Err(Denied::problem("/push/headers", "invalid_value", detail));
+    }
+    seal_push_headers(service, push);
+    // The service refuses a longer one.
+    if let Some(ca) = &push.ca
+        && ca.len() <= limit::PUSH_CA_BYTES_MAX
+    {
+        ClientTls::from_pem(ca).map_err(|why| Denied::problem("/push/ca", "invalid_value", why))?;
+    }
+    Ok(())
+}

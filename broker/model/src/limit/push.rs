@@ -1,0 +1,28 @@
+//! Limits of queues that post their messages to an endpoint.
+
+/// Longest URL of an endpoint, in bytes: what browsers and proxies commonly take.
+pub const PUSH_URL_BYTES_MAX: usize = 2_048;
+
+/// Most requests at one time to the endpoint of one queue.
+pub const PUSHES_IN_FLIGHT_MAX: u32 = 1_000;
+
+/// Longest time that an endpoint may take to answer, in seconds.
+pub const PUSH_TIMEOUT_SECONDS_MAX: u32 = 300;
+
+/// Most keys that sign the requests of one queue: the present one, and the next.
+pub const PUSH_SECRETS_MAX: usize = 2;
+
+/// Most bytes of events that one node has in memory to push them.
+pub const PUSH_BYTES_IN_FLIGHT_MAX: usize = 128 * 1024 * 1024;
+
+/// Most custom headers of one push.
+pub const PUSH_HEADERS_MAX: usize = 16;
+
+/// Longest name of a custom header, in bytes.
+pub const PUSH_HEADER_NAME_BYTES_MAX: usize = 128;
+
+/// Longest value of a custom header, in bytes: enough for a JSON Web Token.
+pub const PUSH_HEADER_VALUE_BYTES_MAX: usize = 4_096;
+
+/// Most bytes of the certificate authorities of one push, as PEM: about eight certificates.
+pub const PUSH_CA_BYTES_MAX: usize = 16 * 1024;

@@ -1,0 +1,323 @@
+//! Custom headers of a push. Their values are credentials: they are stored encrypted, never shown,
+//! and sent only to the server for which they were given.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
+
+use crate::limit;
+use crate::problem::{self, Problem};
+
+const POINTER: &str = "/push/headers";
+
+/// Headers that the broker sets, or that control the connection.
+const RESERVED: [&str; 13] = [
+    "connection",
+    "content-encoding",
+    "content-length",
+    "content-type",
+    "expect",
+    "host",
+    "http2-settings",
+    "keep-alive",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+    "user-agent",
+];
+
+const RESERVED_PREFIXES: [&str; 6] = [
+    "ce-",
+    "millrace-",
+    "proxy-",
+    "webhook-",
+    "x-amz-sns-",
+    "x-cmq-",
+];
+
+/// Header values by name. Names keep their case, and are compared without it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct Headers(BTreeMap<String, Value>);
+
+#[derive(Clone, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+enum Value {
+    /// `null`: what responses show. In a request it stands for the stored value.
+    Hidden,
+    /// As a client gives it. Never stored.
+    Plain(String),
+    Stored(Stored),
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Stored {
+    /// Identifies the server that may get the value.
+    server: String,
+    /// False only in a cluster without shared secrets.
+    sealed: bool,
+    base64: String,
+}
+
+impl Headers {
+    /// Whether there is no header.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether a value is in its stored form, which only the broker may make.
+    #[must_use]
+    pub fn has_stored_value(&self) -> bool {
+        self.0.values().any(|it| matches!(it, Value::Stored(_)))
+    }
+
+    /// Adds a header, in place of one with that name.
+    pub fn set(&mut self, name: &str, value: String) {
+        self.remove(name);
+        self.0.insert(name.to_owned(), Value::Plain(value));
+    }
+
+    /// Removes a header.
+    pub fn remove(&mut self, name: &str) {
+        self.0.retain(|own, _| !own.eq_ignore_ascii_case(name));
+    }
+
+    /// What is wrong with names and values. No problem quotes a value.
+    pub(super) fn problems(&self) -> Vec<Problem> {
+        let (count, most) = (self.0.len(), limit::PUSH_HEADERS_MAX);
+        if count > most {
+            let detail = format!("must have at most {most} headers, got {count}");
+            return vec![Problem::new(POINTER, "out_of_range", detail)];
+        }
+        let mut seen = BTreeSet::new();
+        let problem = |(name, value): (&String, &Value)| {
+            if !is_name(name) {
+                // Not quoted: it may be a whole header line, with its value.
+                let detail = format!(
+                    "a header name must be 1 to {} letters, digits, `-`, `_` or `.`",
+                    limit::PUSH_HEADER_NAME_BYTES_MAX
+                );
+                return Some(Problem::new(POINTER, "invalid_value", detail));
+            }
+            let detail = if is_reserved(name) {
+                "this header is reserved for the broker: use another name".to_owned()
+            } else if !seen.insert(name.to_ascii_lowercase()) {
+                "this header is given twice: the case of a name does not count".to_owned()
+            } else if matches!(value, Value::Plain(text) if !is_value(text)) {
+                format!(
+                    "must be 1 to {} printable ASCII characters on one line, without a space at \
+                     either end",
+                    limit::PUSH_HEADER_VALUE_BYTES_MAX
+                )
+            } else {
+                return None;
+            };
+            Some(problem_at(name, detail))
+        };
+        self.0.iter().filter_map(problem).collect()
+    }
+
+    /// Turns the values that a client gave into their stored form, for `server`. Invalid headers
+    /// stay as they are, so that their problems can be reported.
+    pub(super) fn seal(&mut self, server: &str, encrypt: impl Fn(&[u8]) -> Option<Vec<u8>>) {
+        if !self.problems().is_empty() {
+            return;
+        }
+        for value in self.0.values_mut() {
+            if let Value::Plain(text) = value {
+                // With the server in front, a value that is used for two servers is encrypted
+                // differently, and cannot pass for a signing secret.
+                let bound = [server, text.as_str()].concat().into_bytes();
+                let sealed = encrypt(&bound);
+                *value = Value::Stored(Stored {
+                    server: server.to_owned(),
+                    sealed: sealed.is_some(),
+                    base64: STANDARD.encode(sealed.unwrap_or(bound)),
+                });
+            }
+        }
+    }
+
+    /// The names with their values; `None` if one cannot be decrypted or is for another server.
+    pub(super) fn open(
+        &self,
+        server: &str,
+        decrypt: impl Fn(&[u8]) -> Option<Vec<u8>>,
+    ) -> Option<Vec<(&str, Vec<u8>)>> {
+        let mut opened = Vec::new();
+        for (name, value) in &self.0 {
+            let Value::Stored(stored) = value else {
+                return None;
+            };
+            let mut bound = STANDARD.decode(&stored.base64).ok()?;
+            if stored.sealed {
+                bound = decrypt(&bound)?;
+            }
+            let value = bound.strip_prefix(server.as_bytes())?;
+            opened.push((name.as_str(), value.to_vec()));
+        }
+        Some(opened)
+    }
+
+    pub(super) fn hide(&mut self) {
+        self.0.values_mut().for_each(|it| *it = Value::Hidden);
+    }
+
+    /// The headers of a request on top of the stored ones: absent headers and hidden values stay as
+    /// they were.
+    pub(super) fn merged(given: Option<&Self>, before: Option<&Self>) -> Self {
+        let Some(given) = given else {
+            return before.cloned().unwrap_or_default();
+        };
+        let mut merged = given.clone();
+        for (name, value) in &mut merged.0 {
+            let mut stored = before.into_iter().flat_map(|before| &before.0);
+            if *value == Value::Hidden
+                && let Some((_, kept)) = stored.find(|(own, _)| own.eq_ignore_ascii_case(name))
+            {
+                value.clone_from(kept);
+            }
+        }
+        merged
+    }
+
+    /// The problems of headers that have no value for `server`.
+    pub(super) fn missing_values(&self, server: &str) -> Vec<Problem> {
+        let missing = self.0.iter().filter(|(_, value)| !value.is_for(server));
+        let problem = |(name, value): (&String, &Value)| {
+            let detail = match value {
+                Value::Stored(_) => {
+                    "the stored value is for another scheme, host, port or `ca`: give the value \
+                     again, or remove the header"
+                }
+                _ => "no value is stored for this header: give one, or remove the header",
+            };
+            problem_at(name, detail.to_owned())
+        };
+        missing.map(problem).collect()
+    }
+
+    /// The headers that have a value for `server`, if there are any.
+    pub(super) fn only_for(mut self, server: &str) -> Option<Self> {
+        self.0.retain(|_, value| value.is_for(server));
+        (!self.is_empty()).then_some(self)
+    }
+}
+
+fn problem_at(name: &str, detail: String) -> Problem {
+    Problem::new(problem::child(POINTER, name), "invalid_value", detail)
+}
+
+fn is_name(name: &str) -> bool {
+    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"-_.".contains(&it);
+    (1..=limit::PUSH_HEADER_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
+}
+
+fn is_reserved(name: &str) -> bool {
+    // CGI and its heirs give `webhook_id` and `webhook-id` the same variable.
+    let name = name.to_ascii_lowercase().replace(['_', '.'], "-");
+    RESERVED.contains(&name.as_str()) || RESERVED_PREFIXES.iter().any(|it| name.starts_with(it))
+}
+
+fn is_value(text: &str) -> bool {
+    (1..=limit::PUSH_HEADER_VALUE_BYTES_MAX).contains(&text.len())
+        && text.bytes().all(|it| it == b' ' || it.is_ascii_graphic())
+        && text.trim() == text
+}
+
+impl Value {
+    fn is_for(&self, server: &str) -> bool {
+        matches!(self, Self::Stored(stored) if stored.server == server)
+    }
+}
+
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+impl<'de> Deserialize<'de> for Headers {
+    fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
+        reader.deserialize_map(HeadersVisitor)
+    }
+}
+
+struct HeadersVisitor;
+
+impl<'de> Visitor<'de> for HeadersVisitor {
+    type Value = Headers;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a map")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Headers, A::Error> {
+        let mut headers = BTreeMap::new();
+        while let Some((name, value)) = map.next_entry::<String, Value>()? {
+            match headers.entry(name) {
+                Entry::Vacant(free) => free.insert(value),
+                Entry::Occupied(_) => return Err(Error::custom("a header is given twice")),
+            };
+        }
+        Ok(Headers(headers))
+    }
+}
+
+impl<'de> Deserialize<'de> for Value {
+    fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
+        // serde's own messages quote the value.
+        let value = reader.deserialize_any(ValueVisitor);
+        value.map_err(|_| Error::custom("must be a string, or null to keep the stored value"))
+    }
+}
+
+struct ValueVisitor;
+
+impl<'de> Visitor<'de> for ValueVisitor {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string or null")
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Hidden)
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Value, E> {
+        Ok(Value::Plain(text.to_owned()))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Value, A::Error> {
+        Stored::deserialize(MapAccessDeserializer::new(map)).map(Value::Stored)
+    }
+}
+
+impl PartialSchema for Headers {
+    fn schema() -> RefOr<Schema> {
+        let value = ObjectBuilder::new()
+            .schema_type(SchemaType::from_iter([Type::String, Type::Null]))
+            .min_length(Some(1))
+            .max_length(Some(limit::PUSH_HEADER_VALUE_BYTES_MAX));
+        ObjectBuilder::new()
+            .schema_type(Type::Object)
+            .max_properties(Some(limit::PUSH_HEADERS_MAX))
+            .additional_properties(Some(value))
+            .into()
+    }
+}
+
+impl ToSchema for Headers {}
