@@ -1,9 +1,11 @@
 //! Rights of users whom an identity provider knows: the claims of their tokens give them policies.
 
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use super::TextPattern;
+use crate::document::JsonDocument;
 use crate::name::Name;
 
 /// Gives policies to whoever has a claim with one of some values.
@@ -13,7 +15,9 @@ pub struct ClaimRule {
     /// The name of the claim, as in `groups`; with a `/` in front a JSON Pointer, as in
     /// `/realm_access/roles`.
     pub claim: String,
-    /// Its values; `*` stands for any text. Of a list, one value is enough.
+    /// Its values; `*` stands for any text. Of a list, one value is enough. Booleans and numbers
+    /// are compared by their JSON text.
+    #[serde(deserialize_with = "patterns")]
     pub values: Vec<TextPattern>,
     /// The names of the policies.
     pub policies: Vec<Name>,
@@ -35,9 +39,13 @@ impl ClaimRule {
                 claims.get(&first).and_then(|value| value.pointer(&rest))
             }
         };
-        let is_wanted = |value: &Value| {
-            let text = value.as_str();
-            text.is_some_and(|text| self.values.iter().any(|value| value.matches(text)))
+        let matches = |text: &str| self.values.iter().any(|value| value.matches(text));
+        let is_wanted = |value: &Value| match value {
+            Value::String(text) => matches(text),
+            // A rule for "any value" must not grant anything to whom the claim is denied.
+            Value::Bool(false) => self.values.iter().any(|it| it.to_string() == "false"),
+            Value::Bool(true) | Value::Number(_) => matches(&value.to_string()),
+            _ => false,
         };
         match found {
             Some(Value::Array(values)) => values.iter().any(is_wanted),
@@ -45,6 +53,18 @@ impl ClaimRule {
             None => false,
         }
     }
+}
+
+/// Reads the values of a rule, in which `true` and `42` may be written without quotes.
+fn patterns<'de, D: Deserializer<'de>>(reader: D) -> Result<Vec<TextPattern>, D::Error> {
+    let pattern = |JsonDocument(value)| match value {
+        Value::String(text) => text.parse::<TextPattern>(),
+        Value::Bool(_) | Value::Number(_) => value.to_string().parse(),
+        _ => Err("the value of a rule must be a string, a boolean or a number".to_owned()),
+    };
+    let values = Vec::<JsonDocument>::deserialize(reader)?;
+    let patterns: Result<Vec<_>, String> = values.into_iter().map(pattern).collect();
+    patterns.map_err(D::Error::custom)
 }
 
 /// The policies that the rules give to whoever has these claims.
