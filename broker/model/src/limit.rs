@@ -3,9 +3,11 @@
 //! The relations between limits are asserted where they are declared.
 
 mod push;
+mod queue;
 mod work;
 
 pub use push::*;
+pub use queue::*;
 pub use work::*;
 
 /// Longest name, in bytes (`docs/api.md`, Conventions).
@@ -379,8 +381,7 @@ pub const REDRIVES_PER_SECOND_MAX: u32 = 10 * REDRIVE_MESSAGES_MAX;
 /// Redrives of a queue that are remembered: as many as SQS lists.
 pub const REDRIVES_KEPT_MAX: usize = 10;
 
-/// Most ready entries that one redrive looks at: those whose source is gone stay, and are looked at
-/// again by the next one.
+/// Most entries that one redrive command examines.
 pub const REDRIVE_EXAMINED_MAX: u64 = 16 * 1_024;
 
 /// Most parked events of one subscription; past it a publish that would park is refused with 429.

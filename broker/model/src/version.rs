@@ -68,6 +68,18 @@ pub enum Feature {
     BoundedRewind,
     /// A push can have custom headers and its own certificate authority.
     PushCredentials,
+    /// A receive drops the expired entries that it finds, without waiting for a tick.
+    ExpiryOnReceive,
+    /// Redrives go by sequence and keep a cursor.
+    RedriveCursor,
+    /// A move hands over the redrives and the acked entries of a queue.
+    CompleteMoves,
+    /// A purge forgets the deduplication ids of the entries that it drops, and no others.
+    ExactPurge,
+    /// Resting entries of a FIFO queue do not count as leases.
+    RestingLimit,
+    /// A late ack deletes an unreceived dead letter, and a late extend renews an ended lease.
+    LateSettlement,
 }
 
 impl Feature {
@@ -85,6 +97,12 @@ impl Feature {
             | Self::HexReceipts
             | Self::Import
             | Self::PushCredentials
+            | Self::ExpiryOnReceive
+            | Self::RedriveCursor
+            | Self::CompleteMoves
+            | Self::ExactPurge
+            | Self::RestingLimit
+            | Self::LateSettlement
             | Self::BoundedRewind => FormatVersion(2),
         }
     }

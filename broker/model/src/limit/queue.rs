@@ -1,0 +1,14 @@
+//! Limits on the work and the memory of queue rules (`docs/queue-rules.md`).
+
+/// Most entries of a FIFO queue that are leased or resting. Both kinds are held in memory.
+pub const QUEUE_HELD_MAX: u64 = 1_000_000;
+
+/// Most expired entries that one receive drops. Ticks and later receives drop the rest.
+pub const RECEIVE_EXPIRED_MAX: usize = 1_000;
+
+/// Most full queues that one redrive passes over; it stops at the next one.
+pub const REDRIVE_FULL_QUEUES_MAX: usize = 1_024;
+
+/// How long a late ack can delete the dead letter of its message, in milliseconds: twelve hours,
+/// like the longest lease.
+pub const LATE_ACK_MS: u64 = 12 * 3_600 * 1_000;
