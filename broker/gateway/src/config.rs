@@ -33,6 +33,9 @@ pub struct GatewayConfig {
     /// The origins of web pages that may use the broker, such as `https://example.com`, or `*` for
     /// all; none when empty.
     pub cors_origins: Vec<String>,
+    /// The origin at which clients reach the broker through a proxy, such as
+    /// `https://queues.example.com`.
+    pub public_url: Option<String>,
     /// How long requests in flight may go on after the order to stop.
     pub stop_max: Duration,
     /// How the values of `ce-` headers are written.
@@ -78,6 +81,7 @@ impl Default for GatewayConfig {
             head_bytes_max: 256 * 1024,
             connections_max: 16_384,
             cors_origins: Vec::new(),
+            public_url: None,
             stop_max: Duration::from_secs(10),
             ce_headers: HeaderEncoding::Percent,
             has_console: true,

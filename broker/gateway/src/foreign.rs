@@ -50,15 +50,22 @@ pub(crate) fn check_guest(config: &GatewayConfig, head: &Parts) -> Result<(), Fa
         return Ok(());
     }
     let host = host::asked(head);
-    let is_own = match origin {
-        Some(origin) => origin.split_once("://").is_some_and(|(_, it)| it == host),
-        None => site.is_none_or(|site| ["same-origin", "none"].contains(&site)),
-    };
     // DNS rebinding: an attacker's name may resolve to this machine, and its page is same-origin.
-    if is_own && (!config.is_local || is_local(host)) {
+    let is_own_host = !config.is_local || is_local(host);
+    let is_own = match origin {
+        Some(origin) => origin.split_once("://").is_some_and(|origin| {
+            Some(origin) == host::public(config) || (origin.1 == host && is_own_host)
+        }),
+        None => {
+            site.is_none_or(|site| ["same-origin", "none"].contains(&site))
+                && (is_own_host || is_public(config, host))
+        }
+    };
+    if is_own {
         return Ok(());
     }
-    let detail = "a web page of another site asks: `serve --cors-origins` allows its origin";
+    let detail = "a web page of another site asks: `serve --cors-origins` allows its origin; \
+                  behind a proxy, `serve --public-url` names the broker's own";
     Err(Failure::new("foreign_page", detail).at(ORIGIN.as_str()))
 }
 
@@ -68,7 +75,8 @@ pub(crate) fn check_guest(config: &GatewayConfig, head: &Parts) -> Result<(), Fa
 fn check_name(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
     let is_read = [Method::GET, Method::HEAD].contains(&head.method);
     let host = host::asked(head);
-    if !is_read || !config.is_local || config.tokens.is_some() || is_local(host) {
+    let is_guarded = is_read && config.is_local && config.tokens.is_none();
+    if !is_guarded || is_local(host) || is_public(config, host) {
         return Ok(());
     }
     let mut allowed = config.cors_origins.iter();
@@ -82,12 +90,15 @@ fn check_name(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
     Err(Failure::new("foreign_page", detail).at(HOST.as_str()))
 }
 
+/// Whether a `Host` has the name in the public URL. Proxies often drop the port.
+fn is_public(config: &GatewayConfig, host: &str) -> bool {
+    let name = host::without_port(host);
+    host::public(config).is_some_and(|(_, own)| host::without_port(own).eq_ignore_ascii_case(name))
+}
+
 /// Whether a `Host` names this machine. Clients of HTTP/1.0 may name none, and no browser is one.
 fn is_local(host: &str) -> bool {
-    let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|it| it.is_ascii_digit()) => name,
-        _ => host,
-    };
+    let name = host::without_port(host);
     let address = name.trim_matches(['[', ']']).parse::<IpAddr>();
     name.is_empty()
         || name.eq_ignore_ascii_case("localhost")

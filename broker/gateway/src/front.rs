@@ -54,9 +54,10 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         None => "http",
     };
     let authority = call.head.uri.authority().map(Authority::as_str);
-    let address = address(headers, scheme, authority);
-    let form = accept::choose(headers, FORMS);
     let config = call.gateway.config();
+    let public = config.public_url.clone();
+    let address = public.unwrap_or_else(|| address(headers, scheme, authority));
+    let form = accept::choose(headers, FORMS);
     let has_console = config.has_console;
     let mut links = LINKS.to_vec();
     links.retain(|(path, _)| match *path {

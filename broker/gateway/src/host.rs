@@ -7,6 +7,7 @@ use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, Version};
 
+use crate::config::GatewayConfig;
 use crate::problem::Failure;
 
 /// Checks that a request names its host: once, and as `host` or `host:port`. One of HTTP/1.0 may
@@ -32,6 +33,28 @@ pub(crate) fn asked(head: &Parts) -> &str {
     let header = head.headers.get(HOST).and_then(|it| it.to_str().ok());
     let target = || head.uri.authority().map(Authority::as_str);
     header.or_else(target).unwrap_or_default()
+}
+
+/// The scheme and host of the public URL as clients send them: without the scheme's default port.
+pub(crate) fn public(config: &GatewayConfig) -> Option<(&str, &str)> {
+    let (scheme, host) = config.public_url.as_ref()?.split_once("://")?;
+    let default_port = if scheme == "https" { ":443" } else { ":80" };
+    Some((scheme, host.strip_suffix(default_port).unwrap_or(host)))
+}
+
+/// The public host, if the request names another. A proxy may have replaced the `Host` header that
+/// the client signed.
+pub(crate) fn replaced<'a>(config: &'a GatewayConfig, head: &Parts) -> Option<&'a str> {
+    let (_, host) = public(config)?;
+    (host != asked(head)).then_some(host)
+}
+
+/// The name or address in a `Host` header.
+pub(crate) fn without_port(host: &str) -> &str {
+    match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|it| it.is_ascii_digit()) => name,
+        _ => host,
+    }
 }
 
 /// `uri-host [ ":" port ]` of RFC 3986; the host is empty where the target has none.

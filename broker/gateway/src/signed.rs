@@ -7,11 +7,11 @@ use millrace_model::{Timestamp, limit};
 use millrace_service::{Denied, Service, Signer, Who};
 use millrace_trust::sigv4::{self, Authorization, Wrong};
 
-use crate::Gateway;
 use crate::body::{self, Reading, is_small};
 use crate::call::Call;
 use crate::problem::Failure;
 use crate::shape::Takes;
+use crate::{Gateway, host};
 
 /// How far the clock of a client may be off, in milliseconds: as with AWS.
 const CLOCK_OFF_MS_MAX: u64 = 15 * 60 * 1_000;
@@ -38,9 +38,16 @@ pub(crate) fn verify(
     head: &Parts,
     body: &[u8],
 ) -> Result<Who, Denied> {
-    let headers = headers(head);
-    let (request, known) = (request(head, &headers, body), gateway.day_keys());
-    let verified = authorization(head)?.verify(&signer.secret, request, known);
+    let (authorization, known) = (authorization(head)?, gateway.day_keys());
+    let mut headers = headers(head);
+    let mut verified = authorization.verify(&signer.secret, request(head, &headers, body), known);
+    if verified == Err(Wrong::Mismatch)
+        && let Some(public) = host::replaced(gateway.config(), head)
+    {
+        headers.retain(|(name, _)| *name != "host");
+        headers.push(("host", public));
+        verified = authorization.verify(&signer.secret, request(head, &headers, body), known);
+    }
     verified.map(|()| signer.who).map_err(denied)
 }
 

@@ -27,7 +27,7 @@ use crate::query::Param;
 use crate::response::{Body, Response};
 use crate::signed;
 use crate::token::{self, Asker, Proof, is_signed};
-use crate::{Gateway, account, recognition, span};
+use crate::{Gateway, account, host, recognition, span};
 
 /// A request of another protocol has no parameters of ours.
 const NO_PARAMETERS: &[Param] = &[];
@@ -103,6 +103,19 @@ impl Visit {
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
         self.gateway.config().tls.is_some()
+    }
+
+    /// The hosts that the client may have signed: the one in the request, and that of the public
+    /// URL, which a proxy may have replaced.
+    pub fn hosts(&self) -> impl Iterator<Item = &str> {
+        let replaced = host::replaced(self.gateway.config(), &self.head);
+        [host::asked(&self.head)].into_iter().chain(replaced)
+    }
+
+    /// The same hosts without their ports, for those that have one.
+    pub fn hosts_without_port(&self) -> impl Iterator<Item = &str> {
+        self.hosts()
+            .filter_map(|host| Some(host::without_port(host)).filter(|name| *name != host))
     }
 
     /// Lets go of the head: while a request waits, a few bytes of its head would keep the whole

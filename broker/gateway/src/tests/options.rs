@@ -196,3 +196,39 @@ async fn a_page_whose_name_leads_to_this_machine_reads_nothing() {
     let refused = read(&door, "evil.example", "/v1/queues").await;
     assert_eq!(refused, (401, "unauthenticated".to_owned()));
 }
+
+#[tokio::test]
+async fn the_public_url_is_the_own_origin() {
+    let config = GatewayConfig {
+        is_local: true,
+        public_url: Some("https://queues.example:443".to_owned()),
+        ..GatewayConfig::default()
+    };
+    let door = Door::with(config).with_orders().await;
+    for host in ["127.0.0.1:7440", "queues.example"] {
+        for (origin, status) in [
+            ("https://queues.example", 200),
+            ("http://queues.example", 403),
+            ("https://queues.example:8443", 403),
+            ("https://queues.example.other.example", 403),
+        ] {
+            let headers = [("host", host), ("origin", origin)];
+            let response = door
+                .call("POST", "/v1/queues/work/purge", &headers, "")
+                .await;
+            assert_eq!(response.status, status, "{host} {origin}");
+        }
+    }
+    for (host, site, status) in [
+        ("queues.example", None, 200),
+        ("queues.example", Some("same-origin"), 200),
+        ("queues.example", Some("cross-site"), 403),
+        ("other.example", None, 403),
+        ("other.example", Some("same-origin"), 403),
+    ] {
+        let mut headers = vec![("host", host)];
+        headers.extend(site.map(|site| ("sec-fetch-site", site)));
+        let response = door.call("GET", "/v1/queues", &headers, "").await;
+        assert_eq!(response.status, status, "{host} {site:?}");
+    }
+}

@@ -231,6 +231,7 @@ fn front(
             .min(files::raise_limit() / 4 * 3 / ports),
         idle_max: Duration::from_secs(config.idle_timeout_seconds),
         cors_origins: config.cors_origins.clone(),
+        public_url: config.public_url.clone(),
         ce_headers: config.ce_headers.into(),
         has_console: !config.no_console,
         docs: (!config.no_docs).then_some(docs as Docs),
