@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::Method;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use millrace_gateway::{Answer, Visit};
 use millrace_service::Denied;
@@ -130,8 +130,17 @@ pub(crate) fn actions() -> impl Iterator<Item = &'static str> {
     all.map(|action| action.name)
 }
 
-/// Whether a request with this head is one of CMQ, as far as the head tells.
+/// Whether a request with this head may be one of CMQ. Ordinary forms at `/` are recognised with
+/// those of AWS.
 pub(crate) fn may_be(head: &Parts) -> bool {
+    // The SDK for Java posts its forms as `*/*;charset=utf-8`.
+    let media_type = head.headers.get(CONTENT_TYPE);
+    let is_wildcard = media_type.is_some_and(|it| it.as_bytes().starts_with(b"*/*"));
+    is_certain(head) || (is_wildcard && head.method == Method::POST && head.uri.path() == "/")
+}
+
+/// Whether the head alone shows that a request is one of CMQ.
+fn is_certain(head: &Parts) -> bool {
     head.uri.path() == PATH || head.headers.contains_key("x-tc-action")
 }
 
@@ -148,7 +157,7 @@ pub(crate) fn may_be_signed_below(head: &Parts) -> bool {
 
 /// Whether a request with this body is one of CMQ: at `/` its parameters tell.
 pub(crate) fn is_asked(head: &Parts, body: &[u8]) -> bool {
-    if may_be(head) {
+    if is_certain(head) {
         return true;
     }
     let is_of_aws = ["x-amz-target", AUTHORIZATION.as_str()];
@@ -249,11 +258,12 @@ fn find(api: Api, name: &str) -> Result<&'static Action, Fault> {
         Api::Cmq => CMQ,
         Api::Tdmq => TDMQ,
     };
+    // The SDK for Java sends `ClearSUbscriptionFIlterTags`.
     let is_it = |action: &&Action| {
         action
             .name
             .split_once(':')
-            .is_some_and(|(_, it)| it == name)
+            .is_some_and(|(_, it)| it.eq_ignore_ascii_case(name))
     };
     all.iter().find(is_it).ok_or_else(|| {
         let advice = "broker/docs/cmq.md lists all actions";

@@ -72,6 +72,7 @@ impl<'a> Authorization<'a> {
         }
         let time = request.header("x-tc-timestamp").unwrap_or_default();
         let key = self.key_of_the_day(secret);
+        let body = hex(digest(&SHA256, request.body).as_ref());
         let is_good = |canonical: &str| {
             let hash = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
             let scope = [self.day, self.service, END].join("/");
@@ -80,8 +81,8 @@ impl<'a> Authorization<'a> {
             verify_slices_are_equal(own.as_bytes(), self.signature.as_bytes()).is_ok()
         };
         // The documentation wants the values of headers in small letters; SDKs sign them as sent.
-        let plain = self.canonical(request, str::to_owned);
-        let small = self.canonical(request, str::to_ascii_lowercase);
+        let plain = self.canonical(request, &body, str::to_owned);
+        let small = self.canonical(request, &body, str::to_ascii_lowercase);
         let is_good = is_good(&plain) || (small != plain && is_good(&small));
         is_good.then_some(()).ok_or(Wrong::Mismatch)
     }
@@ -94,8 +95,8 @@ impl<'a> Authorization<'a> {
         })
     }
 
-    /// The canonical request.
-    fn canonical(&self, request: Request<'_>, write: fn(&str) -> String) -> String {
+    /// The canonical request, for a body with this digest.
+    fn canonical(&self, request: Request<'_>, body: &str, write: fn(&str) -> String) -> String {
         let query = match request.method {
             "GET" => request.query,
             _ => "",
@@ -104,9 +105,8 @@ impl<'a> Authorization<'a> {
             let value = request.header(name).unwrap_or_default();
             format!("{name}:{}\n", write(&value))
         });
-        let (headers, body) = (headers.collect::<String>(), digest(&SHA256, request.body));
-        let (method, path) = (request.method, request.path);
-        let (signed, body) = (self.signed, hex(body.as_ref()));
+        let headers = headers.collect::<String>();
+        let (method, path, signed) = (request.method, request.path, self.signed);
         format!("{method}\n{path}\n{query}\n{headers}\n{signed}\n{body}")
     }
 }

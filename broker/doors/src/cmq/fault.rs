@@ -184,6 +184,12 @@ impl Fault {
         Self { kind, ..self }
     }
 
+    /// The same fault without advice that only applies to the native API.
+    pub(super) fn without_advice(self, native: &str) -> Self {
+        let advice = self.advice.replace(native, "");
+        Self { advice, ..self }
+    }
+
     /// A sentence of CMQ, and what to do.
     pub(super) fn text(&self) -> String {
         let text = self.kind.text.replace('%', &self.name);
@@ -238,9 +244,14 @@ impl From<Denied> for Fault {
             | "precondition_failed" => &Kind::UNAVAILABLE,
             _ => &Kind::REQUEST,
         };
+        // The broker's own advice names the setting as the native API does.
+        let advice = match told.code.as_str() {
+            "rewind_off" => "set its rewindSeconds".to_owned(),
+            _ => told.detail,
+        };
         Self {
             problem: told.code,
-            ..Self::new(kind, told.detail)
+            ..Self::new(kind, advice)
         }
     }
 }

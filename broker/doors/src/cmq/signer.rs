@@ -1,8 +1,7 @@
 //! Who asks: whoever has signed the request.
 
 use http::HeaderMap;
-use http::header::{AUTHORIZATION, HOST};
-use http::request::Parts;
+use http::header::AUTHORIZATION;
 use millrace_gateway::Visit;
 use millrace_service::{Denied, Principal, Service, Who};
 use millrace_trust::sigv4::{Request, Wrong};
@@ -54,16 +53,19 @@ async fn new_signer(
     let signer = service.signer(authorization.key).await?;
     let names = ["content-type", "host", "x-tc-action", "x-tc-timestamp"];
     let mut headers = names.map(|name| (name, text(&head.headers, name)));
-    headers[1].1 = host(head);
-    let request = Request {
-        method: head.method.as_str(),
-        path: head.uri.path(),
-        query: head.uri.query().unwrap_or(""),
-        headers: &headers,
-        body,
-    };
-    let verified = authorization.verify(&signer.secret, request);
-    verified.map_err(denied)?;
+    // The SDK for Node.js sends the port, and signs the host without it.
+    let hosts = visit.hosts().chain(visit.hosts_without_port());
+    verify_any(hosts, |host| {
+        headers[1].1 = host;
+        let request = Request {
+            method: head.method.as_str(),
+            path: head.uri.path(),
+            query: head.uri.query().unwrap_or(""),
+            headers: &headers,
+            body,
+        };
+        authorization.verify(&signer.secret, request)
+    })?;
     Ok(signer.who)
 }
 
@@ -76,13 +78,15 @@ async fn old_signer(visit: &Visit, key: &str, parameters: &Parameters) -> Result
     }
     check_time(service, parameters.text("Timestamp").unwrap_or_default())?;
     let signer = service.signer(key).await?;
-    let request = qcloud::Request {
-        method: head.method.as_str(),
-        host: host(head),
-        path: head.uri.path(),
-        parameters: parameters.sent(),
-    };
-    request.verify(&signer.secret).map_err(denied)?;
+    verify_any(visit.hosts(), |host| {
+        let request = qcloud::Request {
+            method: head.method.as_str(),
+            host,
+            path: head.uri.path(),
+            parameters: parameters.sent(),
+        };
+        request.verify(&signer.secret)
+    })?;
     Ok(signer.who)
 }
 
@@ -92,13 +96,14 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     value.unwrap_or_default()
 }
 
-/// The host as the client has signed it. HTTP/2 has it in the target.
-fn host(head: &Parts) -> &str {
-    let authority = head.uri.authority().map(http::uri::Authority::as_str);
-    match text(&head.headers, HOST.as_str()) {
-        "" => authority.unwrap_or_default(),
-        host => host,
-    }
+/// Succeeds if the signature is valid for one of the hosts.
+fn verify_any<'a>(
+    hosts: impl Iterator<Item = &'a str>,
+    verify: impl FnMut(&'a str) -> Result<(), Wrong>,
+) -> Result<(), Denied> {
+    let mut results = hosts.map(verify);
+    let decided = results.find(|result| *result != Err(Wrong::Mismatch));
+    decided.unwrap_or(Err(Wrong::Mismatch)).map_err(denied)
 }
 
 fn check_time(service: &Service, signed_at: &str) -> Result<(), Denied> {

@@ -119,7 +119,10 @@ async fn create_endpoint(
 /// `GetSubscriptionAttributes`.
 pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let subscription = subscription(call).await?;
-    Ok(Output::of(&of(call, &subscription).await?))
+    let mut attributes = of(call, &subscription).await?;
+    // The SDK for Python reads `filterTags`; those for Java, PHP and C++ read `filterTag`.
+    attributes["filterTag"] = attributes["filterTags"].clone();
+    Ok(Output::of(&attributes))
 }
 
 async fn subscription(call: &Call) -> Result<Arc<Subscription>, Fault> {

@@ -141,7 +141,9 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     match deleted.await {
         Ok(()) => Ok(Output::nothing()),
         Err(denied) if denied.code() == "in_use" => {
-            Err(Fault::from(denied).with_kind(&Kind::HAS_SUBSCRIPTIONS))
+            let fault = Fault::from(denied).with_kind(&Kind::HAS_SUBSCRIPTIONS);
+            // CMQ has no such parameter.
+            Err(fault.without_advice(", or use cascade=true"))
         }
         Err(denied) => Err(denied.into()),
     }
