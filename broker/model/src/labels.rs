@@ -8,13 +8,16 @@ use utoipa::ToSchema;
 use crate::limit;
 use crate::problem::Problem;
 
-/// Texts by their keys. The broker keeps them, and follows none of them. Keys that begin with
-/// `aws:` or `qcs:` hold settings that clients of SQS, SNS and CMQ want to read again.
+/// Texts by their keys. Keys that begin with `aws:` or `qcs:` hold attributes of SQS, SNS and CMQ.
+/// All others have no effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(transparent)]
 pub struct Labels(pub BTreeMap<String, String>);
 
 impl Labels {
+    /// The label of a topic that selects the digest with which its notifications are signed.
+    pub const SIGNATURE_VERSION: &str = "aws:sns:SignatureVersion";
+
     /// Whether there is none.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -12,7 +12,7 @@ use millrace_model::ledger::Message;
 use millrace_model::push::{Push, PushFormat};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-pub(crate) use sns::signed;
+pub(crate) use sns::{signature_version, signed};
 
 /// Most events of one request in the batch form.
 pub(crate) const BATCH_MAX: u32 = 100;

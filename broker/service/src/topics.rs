@@ -36,6 +36,13 @@ impl Service {
         Ok(Arc::clone(&catalog::topic(&topology, name)?.topic))
     }
 
+    /// A topic in this node's copy of the catalog. The caller must already be authorized.
+    #[must_use]
+    pub fn known_topic(&self, name: &str) -> Option<Arc<Topic>> {
+        let topology = self.ledger().topology();
+        topology.topics.get(name).map(|it| Arc::clone(&it.topic))
+    }
+
     /// Whether a topic has subscriptions as far as this node knows, for whoever has published to
     /// it.
     #[must_use]

@@ -32,7 +32,7 @@ pub use client::{ClientTls, Https, https};
 pub use fetch::fetch;
 pub use files::follow;
 pub use guard::{Closed, Guard};
-pub use notary::{Notary, VERSION as NOTARY_VERSION};
+pub use notary::{Notary, SignatureVersion};
 pub use peers::{PeerFiles, PeerTls};
 pub use plugin_keys::{PluginKeys, sign_plugin};
 pub use seal::{open, seal};

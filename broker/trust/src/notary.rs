@@ -1,6 +1,7 @@
-//! Signatures of notifications, as SNS has them: RSA with SHA-256, which SNS calls version 2, and a
-//! certificate by which an endpoint checks them.
+//! Signatures of notifications, as SNS has them: RSA with SHA-1 or SHA-256, and a certificate by
+//! which an endpoint checks them.
 
+use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
@@ -8,9 +9,30 @@ use base64::engine::general_purpose::STANDARD;
 use rcgen::{
     CertificateParams, DnType, KeyPair, PKCS_RSA_SHA256, RsaKeySize, SerialNumber, SigningKey as _,
 };
+use rsa::pkcs1v15::SigningKey;
+use rsa::pkcs8::DecodePrivateKey as _;
+use rsa::signature::{SignatureEncoding as _, Signer as _};
+use sha1::Sha1;
 
-/// The version of these signatures.
-pub const VERSION: &str = "2";
+/// The `SignatureVersion` of SNS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SignatureVersion {
+    /// Version 1, the only one that older libraries verify.
+    Sha1,
+    /// Version 2.
+    Sha256,
+}
+
+impl SignatureVersion {
+    /// The version as notifications name it.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Sha1 => "1",
+            Self::Sha256 => "2",
+        }
+    }
+}
 
 /// How long a certificate is good, from 2020 on: nothing renews one, since endpoints trust the
 /// address that they fetch it from.
@@ -20,7 +42,11 @@ const YEARS: u64 = 100;
 const BEGIN: u64 = 1_577_836_800;
 
 /// A key that signs, as an endpoint knows it by its certificate.
-pub struct Notary(KeyPair);
+pub struct Notary {
+    key: KeyPair,
+    /// The same key for version 1, parsed when it is first needed.
+    sha1_key: OnceLock<Option<SigningKey<Sha1>>>,
+}
 
 impl Notary {
     /// Makes a key (PKCS#8). Takes some tenths of a second.
@@ -36,13 +62,23 @@ impl Notary {
     #[must_use]
     pub fn new(key: &[u8]) -> Option<Self> {
         let key = KeyPair::try_from(key).ok()?;
-        (key.algorithm() == &PKCS_RSA_SHA256).then_some(Self(key))
+        (key.algorithm() == &PKCS_RSA_SHA256).then(|| Self {
+            key,
+            sha1_key: OnceLock::new(),
+        })
     }
 
-    /// The signature of a text, in base64. Takes about a millisecond.
+    /// The signature of a text, in base64. Takes milliseconds, so call it where blocking is fine.
     #[must_use]
-    pub fn signature(&self, text: &str) -> Option<String> {
-        let signature = self.0.sign(text.as_bytes()).ok()?;
+    pub fn signature(&self, text: &str, version: SignatureVersion) -> Option<String> {
+        let signature = match version {
+            SignatureVersion::Sha256 => self.key.sign(text.as_bytes()).ok()?,
+            SignatureVersion::Sha1 => {
+                let parse = || SigningKey::<Sha1>::from_pkcs8_der(self.key.serialized_der()).ok();
+                let key = self.sha1_key.get_or_init(parse).as_ref()?;
+                key.try_sign(text.as_bytes()).ok()?.to_bytes().into_vec()
+            }
+        };
         Some(STANDARD.encode(signature))
     }
 
@@ -58,13 +94,15 @@ impl Notary {
         let begin = SystemTime::UNIX_EPOCH + Duration::from_secs(BEGIN);
         certificate.not_before = begin.into();
         certificate.not_after = (begin + Duration::from_secs(YEARS * 365 * 86_400)).into();
-        Some(certificate.self_signed(&self.0).ok()?.pem())
+        Some(certificate.self_signed(&self.key).ok()?.pem())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
+    use aws_lc_rs::signature::{
+        RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey,
+    };
     use x509_parser::pem::parse_x509_pem;
 
     use super::*;
@@ -81,11 +119,19 @@ mod tests {
         let (_, pem) = parse_x509_pem(certificate.as_bytes()).expect("PEM");
         let parsed = pem.parse_x509().expect("a certificate");
         let public = parsed.public_key().subject_public_key.data.to_vec();
-        let public = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, public);
-        let signature = notary.signature("hello").expect("a signature");
-        let signature = STANDARD.decode(signature).expect("base64");
-        assert!(public.verify(b"hello", &signature).is_ok());
-        assert!(public.verify(b"hallo", &signature).is_err());
+        for (version, algorithm) in [
+            (
+                SignatureVersion::Sha1,
+                &RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY,
+            ),
+            (SignatureVersion::Sha256, &RSA_PKCS1_2048_8192_SHA256),
+        ] {
+            let public = UnparsedPublicKey::new(algorithm, &public);
+            let signature = notary.signature("hello", version).expect("a signature");
+            let signature = STANDARD.decode(signature).expect("base64");
+            assert!(public.verify(b"hello", &signature).is_ok());
+            assert!(public.verify(b"hallo", &signature).is_err());
+        }
         assert!(Notary::new(b"no key").is_none());
     }
 }

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, USER_AGENT};
-use millrace_model::Event;
 use millrace_model::document;
 use millrace_model::event::message::NOTIFICATION;
 use millrace_model::ledger::Message;
 use millrace_model::notification::{ConfirmToken, unsubscribe_text};
 use millrace_model::push::Push;
-use millrace_trust::{NOTARY_VERSION, Notary};
+use millrace_model::{Event, Labels, Name};
+use millrace_service::Service;
+use millrace_trust::{Notary, SignatureVersion};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -126,22 +127,38 @@ const SIGNED: [&str; 8] = [
     "Type",
 ];
 
-/// The body of a request, signed if it is a notification. Signing takes a millisecond, so it runs
-/// on a blocking thread.
-pub(crate) async fn signed(parcel: &Parcel, notary: Arc<Notary>) -> Bytes {
+/// The version that the topic of an endpoint's queue asks for now. SHA-1 is used only on request.
+pub(crate) fn signature_version(service: &Service, queue: &Name, push: &Push) -> SignatureVersion {
+    let arn = push.subscription_arn.as_deref().unwrap_or_default();
+    let topic = arn.rsplit(':').nth(1).unwrap_or_default();
+    let topic = service.known_topic(&queue.account().unwrap_or_default().full(topic));
+    let labels = topic.as_ref().map(|topic| &topic.settings.config.labels);
+    match labels.and_then(|labels| labels.get(Labels::SIGNATURE_VERSION)) {
+        Some("1") => SignatureVersion::Sha1,
+        _ => SignatureVersion::Sha256,
+    }
+}
+
+/// The body of a request, signed if it is a notification. Signing takes milliseconds, so it runs on
+/// a blocking thread.
+pub(crate) async fn signed(
+    parcel: &Parcel,
+    notary: Arc<Notary>,
+    version: SignatureVersion,
+) -> Bytes {
     let body = parcel.body.clone();
     if parcel.headers.contains_key(RAW) {
         return body;
     }
-    let signed = tokio::task::spawn_blocking(move || sign(&body, &notary));
+    let signed = tokio::task::spawn_blocking(move || sign(&body, &notary, version));
     let signed = signed.await.ok().flatten();
     signed.unwrap_or_else(|| parcel.body.clone())
 }
 
-fn sign(body: &Bytes, notary: &Notary) -> Option<Bytes> {
+fn sign(body: &Bytes, notary: &Notary, version: SignatureVersion) -> Option<Bytes> {
     let mut told = document::object(body)?;
-    let signature = notary.signature(&covered(&told))?;
-    told.insert("SignatureVersion".to_owned(), NOTARY_VERSION.into());
+    let signature = notary.signature(&covered(&told), version)?;
+    told.insert("SignatureVersion".to_owned(), version.as_str().into());
     told.insert("Signature".to_owned(), signature.into());
     Some(Value::Object(told).to_string().into())
 }

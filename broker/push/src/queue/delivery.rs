@@ -132,7 +132,11 @@ impl Pushed {
 
     async fn try_once(&self, parcel: &Parcel) -> Verdict {
         let body = match self.keys.get().and_then(|keys| keys.notary.as_ref()) {
-            Some(notary) => form::signed(parcel, Arc::clone(notary)).await,
+            Some(notary) => {
+                let service = &self.shared.service;
+                let version = form::signature_version(service, &self.queue.name, &self.push);
+                form::signed(parcel, Arc::clone(notary), version).await
+            }
             None => parcel.body.clone(),
         };
         let mut headers = parcel.headers.clone();
