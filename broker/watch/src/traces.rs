@@ -16,6 +16,7 @@ use opentelemetry::KeyValue;
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_otlp::{SpanExporter, WithHttpConfig as _};
 use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
 use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
 use tokio::runtime::Handle;
 use tracing::Subscriber;
@@ -46,21 +47,25 @@ const PROTOCOL: &str = "http/protobuf";
 pub struct Traces(SdkTracerProvider);
 
 impl Traces {
-    /// What the variables `OTEL_…` ask for, for this node; `None` when they name no collector.
-    /// Connections are made on `runtime`. Spans are counted in `counts`.
+    /// What the variables `OTEL_…` ask for, for this node; `None` when they name no collector
+    /// or turn tracing off. Connections are made on `runtime`. Spans are counted in `counts`.
     ///
     /// # Errors
-    /// When a variable has a value that cannot be used, in words.
+    /// When a variable has a value that cannot be used, in words. OpenTelemetry asks for a warning
+    /// then, since these variables are often set for all programs of a machine.
     pub fn from_environment(
         node: u64,
         runtime: Handle,
         counts: &Arc<SpanCounts>,
     ) -> Result<Option<Self>, String> {
-        if variable(&ENDPOINTS).is_none() {
+        if variable(&ENDPOINTS).is_none() || !is_enabled()? {
             return Ok(None);
         }
-        if let Some((name, other)) = variable(&PROTOCOLS).filter(|(_, value)| value != PROTOCOL) {
-            return Err(format!("{name}: {other:?} is not spoken; give {PROTOCOL}"));
+        let is_other = |(_, value): &(&str, String)| !value.eq_ignore_ascii_case(PROTOCOL);
+        if let Some((name, other)) = variable(&PROTOCOLS).filter(is_other) {
+            return Err(format!(
+                "{name}: {other:?} is not supported; use {PROTOCOL}"
+            ));
         }
         let exporter = SpanExporter::builder()
             .with_http()
@@ -103,12 +108,37 @@ fn variable(names: &[&'static str]) -> Option<(&'static str, String)> {
     set.find(|(_, value)| !value.is_empty())
 }
 
-/// The resource that identifies this node. `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` add
-/// to it.
+/// Whether the variables leave tracing on, and include the OTLP exporter.
+fn is_enabled() -> Result<bool, String> {
+    let disabled = variable(&["OTEL_SDK_DISABLED"]);
+    if disabled.is_some_and(|(_, value)| value.trim().eq_ignore_ascii_case("true")) {
+        return Ok(false);
+    }
+    let Some((name, exporters)) = variable(&["OTEL_TRACES_EXPORTER"]) else {
+        return Ok(true);
+    };
+    let has = |wanted: &str| {
+        let mut exporters = exporters.split(',');
+        exporters.any(|exporter| exporter.trim().eq_ignore_ascii_case(wanted))
+    };
+    if has("otlp") || has("none") {
+        return Ok(has("otlp"));
+    }
+    Err(format!(
+        "{name}: {exporters:?} is not supported; use otlp or none"
+    ))
+}
+
+/// The resource that identifies this node. `OTEL_RESOURCE_ATTRIBUTES` overrides the defaults, and
+/// `OTEL_SERVICE_NAME` overrides both.
 fn resource(node: u64) -> Resource {
-    let name = variable(&["OTEL_SERVICE_NAME"]).map_or_else(|| "millrace".to_owned(), |it| it.1);
-    Resource::builder()
-        .with_service_name(name)
+    let mut resource = Resource::builder_empty()
+        .with_detector(Box::new(TelemetryResourceDetector))
+        .with_service_name("millrace")
         .with_attribute(KeyValue::new("service.instance.id", node.to_string()))
-        .build()
+        .with_detector(Box::new(EnvResourceDetector::new()));
+    if let Some((_, name)) = variable(&["OTEL_SERVICE_NAME"]) {
+        resource = resource.with_service_name(name);
+    }
+    resource.build()
 }

@@ -66,7 +66,7 @@ impl Collector {
         let was_away = self.is_away.swap(problem.is_some(), Ordering::Relaxed);
         match problem {
             Some(problem) if !was_away => {
-                tracing::warn!(problem, "the collector takes no spans: they are dropped");
+                tracing::warn!(problem, "the collector takes no spans at the moment");
             }
             None if was_away => tracing::info!("the collector takes spans again"),
             _ => {}

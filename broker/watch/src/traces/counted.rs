@@ -1,7 +1,7 @@
 //! Counts the spans that go to the collector, and those that are dropped.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use opentelemetry::Context;
@@ -65,6 +65,7 @@ impl Counted {
         let exporter = Exporter {
             exporter,
             counts: Arc::clone(counts),
+            is_dropping: AtomicBool::new(false),
         };
         let config = BatchConfigBuilder::default().with_max_queue_size(WAITING_MAX);
         let batches = BatchSpanProcessor::builder(exporter).with_batch_config(config.build());
@@ -104,12 +105,21 @@ impl SpanProcessor for Counted {
 struct Exporter<E> {
     exporter: E,
     counts: Arc<SpanCounts>,
+    is_dropping: AtomicBool,
 }
 
 impl<E: SpanExporter> SpanExporter for Exporter<E> {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let spans = batch.len();
         let sent = self.exporter.export(batch).await;
+        // The exporter has finished its retries here. One line for each outage.
+        let was_dropping = self.is_dropping.swap(sent.is_err(), Ordering::Relaxed);
+        if sent.is_err() && !was_dropping {
+            tracing::warn!(
+                spans,
+                "spans are dropped until the collector takes them again"
+            );
+        }
         self.counts.leave(spans, sent.is_ok());
         sent
     }
