@@ -4,6 +4,7 @@ mod answer;
 mod download;
 mod endpoint;
 mod hints;
+mod local;
 mod payload;
 #[cfg(test)]
 pub(crate) mod scripted;
@@ -26,6 +27,7 @@ pub use answer::Answer;
 pub use download::Download;
 pub use endpoint::Endpoint;
 pub(crate) use hints::Hints;
+pub use local::LocalHandler;
 pub use payload::Payload;
 
 use crate::failure::{Problem, Usage};
@@ -50,6 +52,8 @@ pub struct Client {
     /// The account to work in, if that is not the client's own.
     account: Option<String>,
     connection: Option<SendRequest<Payload>>,
+    /// Takes the requests in place of a connection.
+    local: Option<LocalHandler>,
     /// Writes commands that reach the same broker as this client.
     pub(crate) hints: Hints,
 }
@@ -90,6 +94,11 @@ impl Client {
     pub fn within(mut self, account: Option<&str>) -> Self {
         self.account = account.map(str::to_owned);
         self
+    }
+
+    /// Selects the account of later requests, and returns the previous selection.
+    pub(crate) fn replace_account(&mut self, account: Option<String>) -> Option<String> {
+        std::mem::replace(&mut self.account, account)
     }
 
     /// A client as [`Client::new`] makes it. With `authority`, a PEM file, it trusts the
@@ -137,6 +146,7 @@ impl Client {
             authorization: None,
             account: None,
             connection: None,
+            local: None,
             hints: Hints::default(),
         })
     }
@@ -264,6 +274,9 @@ impl Client {
         body: Payload,
     ) -> Result<Answer> {
         let request = self.request(method, &endpoint, headers, body)?;
+        if let Some(handler) = &self.local {
+            return Ok(local::exchange(handler, request).await);
+        }
         let mut connection = self.connected().await?;
         let talk = async {
             let response = connection.send_request(request).await?;

@@ -52,7 +52,7 @@ use clap::Subcommand;
 
 pub use choice::JsonArg;
 pub use client_args::ClientArgs;
-pub use config::ConfigVerb;
+pub use config::{ApplyError, ConfigVerb, StartupConfig};
 
 /// A command that speaks to a broker. `plugin` has some that do not: those of a plugin's author.
 #[derive(Debug, Subcommand)]

@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{join_all, select_all};
+use millrace_machine::Machine;
 use millrace_model::backtest::{BacktestTask, Backtests, BacktestsWanted};
 use millrace_model::board::Board;
 use millrace_model::command::Receive;
 use millrace_model::ledger::{
-    ChangeError, MemberChange, Message, NodeFormats, Pieces, Relay, Status,
+    CatalogCopy, ChangeError, MemberChange, Message, NodeFormats, Pieces, Relay, Status,
 };
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::{
     Answer, BoxFuture, Fault, GroupId, Ledger, Outcome, PayloadRef, Proposal, Query, Refusal,
-    TopicId, Topology, Unavailable,
+    Tables, TopicId, Topology, Unavailable,
 };
 use millrace_transport::Listener;
 use prometheus_client::registry::Registry;
@@ -381,6 +382,10 @@ impl Ledger for Cluster {
 
     fn topology(&self) -> Arc<Topology> {
         self.node.topology()
+    }
+
+    fn copy_catalog(&self) -> Box<dyn CatalogCopy> {
+        Machine::<dyn Tables>::copy_catalog(self.node.topology())
     }
 
     fn data_groups(&self) -> Vec<GroupId> {

@@ -24,6 +24,7 @@ use crate::console;
 use crate::cursor::{self, CursorView, ReplayBody};
 use crate::deployment::{self, DeploymentView, ReasonBody};
 use crate::docs;
+use crate::dry_run::{self, DryRunBody, DryRunResponse};
 use crate::events::{self, EventView};
 use crate::front;
 use crate::history::{self, Diagnosis, HistoryView, SeriesList};
@@ -92,6 +93,8 @@ const DELETE: &[u16] = &[400, 404, 409, 412, 429, 500, 503, 504, 507];
 const VERB: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503, 504, 507];
 /// Refusals of a check of a component.
 const CHECK: &[u16] = &[400, 408, 413, 415, 422, 429, 500, 503];
+/// Refusals of a dry run as a whole.
+const DRY_RUN: &[u16] = &[400, 408, 409, 413, 415, 429, 500, 503];
 /// Refusals of readiness.
 const READY: &[u16] = &[400, 500, 503];
 
@@ -223,6 +226,7 @@ fn operating() -> Vec<Route> {
         post("/v1/cluster/transfer", "transfer_leadership", members::transfer).never_held_back().takes::<TransferBody>(true).gives_nothing(204).refuses(MEMBERS),
         post("/v1/cluster/move", "move_queue", moving::start).never_held_back().takes::<MoveBody>(true).gives::<MoveAnswer<'_>>(200).gives::<MoveAnswer<'_>>(202).refuses(VERB),
         post("/v1/cluster/backup", "take_backup", backup::take).never_held_back().gives_bytes().refuses(LIST),
+        post("/v1/dry-run", "dry_run", dry_run::run).takes::<DryRunBody<'_>>(true).gives::<DryRunResponse>(200).refuses(DRY_RUN),
         get("/", "get_front_page", front::show).gives_text(front::FORMS).gives_nothing(307).refuses(LOOK),
         get("/console", "find_console", console::lead).gives_nothing(307).refuses(FIND),
         get("/console/", "get_console", console::show).gives_text(console::PAGE).gives_nothing(304).refuses(FIND),

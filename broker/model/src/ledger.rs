@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::backtest::{BacktestTask, Backtests, BacktestsWanted};
 use crate::batch::Proposal;
 use crate::catalog::{Queue, Topology};
-use crate::command::Receive;
+use crate::command::{CatalogCommand, Receive};
 use crate::fault::Fault;
 use crate::id::{GroupId, PayloadRef, TopicId};
 use crate::outcome::{Lease, Outcome};
@@ -21,6 +21,7 @@ use crate::query::{Answer, Query};
 use crate::refusal::Refusal;
 use crate::report::Report;
 use crate::score::{DeploymentId, Score};
+use crate::time::Timestamp;
 use crate::version::FormatVersion;
 
 /// A future that can cross threads.
@@ -140,6 +141,9 @@ pub trait Ledger: Send + Sync + 'static {
     /// every request.
     fn topology(&self) -> Arc<Topology>;
 
+    /// A private copy of the whole catalog as applied here, for a dry run. Cheap.
+    fn copy_catalog(&self) -> Box<dyn CatalogCopy>;
+
     /// The data groups; a new topic or queue is placed in one of them.
     fn data_groups(&self) -> Vec<GroupId>;
 
@@ -183,6 +187,18 @@ pub trait Ledger: Send + Sync + 'static {
     /// # Errors
     /// [`ChangeError`]: why not, and whether to try again.
     fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>>;
+}
+
+/// A copy of the catalog that follows the rules of the real one. Its changes are never stored.
+pub trait CatalogCopy: Send {
+    /// Applies a command without payloads at the time `at`.
+    ///
+    /// # Errors
+    /// A [`Fault`] if the command needs a payload.
+    fn change(&mut self, command: CatalogCommand, at: Timestamp) -> Result<Outcome, Fault>;
+
+    /// The catalog with all changes so far.
+    fn current(&self) -> Arc<Topology>;
 }
 
 /// Bytes that are made piece by piece, as they are asked for.

@@ -30,7 +30,8 @@ impl Service {
         };
         let there = asked.or(user.account()).unwrap_or_default();
         let limited = quotas::of(&self.whole(), &user, there);
-        if limited.is_empty() {
+        // A dry run counts as one request, which has been admitted already.
+        if limited.is_empty() || self.is_dry_run() {
             return Ok(self.within(there));
         }
         let flight = self.quotas().admit(limited, connection)?;

@@ -15,7 +15,8 @@ impl Service {
     /// Why the node cannot serve: a sentence for each reason; none when it can.
     #[must_use]
     pub fn unready(&self) -> Vec<String> {
-        let reasons = self.ledger().status().reasons;
+        let mut reasons = self.ledger().status().reasons;
+        reasons.extend(self.unready_reason().map(str::to_owned));
         if reasons.is_empty() {
             // The catalog is whole now.
             return self.router().loading(&self.ledger().topology());

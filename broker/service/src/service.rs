@@ -1,5 +1,7 @@
 //! The service of one node.
 
+mod dry_run;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
@@ -85,7 +87,7 @@ struct Parts {
     /// What clients of other APIs call the default account.
     default_alias: OnceLock<Account>,
     authority: Authority,
-    shared_secrets: SharedSecrets,
+    shared_secrets: Arc<SharedSecrets>,
     logins: Arc<Logins>,
     /// Who waits for lines of plugins.
     followers: Semaphore,
@@ -101,6 +103,12 @@ struct Parts {
     streams: Arc<Semaphore>,
     /// Streams of figures.
     lookers: Arc<Lookers>,
+    /// The turns of dry runs.
+    dry_runs: Arc<Semaphore>,
+    /// Whether changes go to a copy of the catalog.
+    is_dry_run: bool,
+    /// Why the node reports that it is not ready, although it serves requests.
+    unready_reason: Mutex<Option<&'static str>>,
     /// Set to true once, when the node stops: requests that wait answer then.
     stopping: watch::Sender<bool>,
 }
@@ -135,7 +143,7 @@ impl Service {
             stored: Stored::default(),
             default_alias: OnceLock::new(),
             authority: Authority::default(),
-            shared_secrets: SharedSecrets::default(),
+            shared_secrets: Arc::default(),
             logins: Arc::default(),
             followers: Semaphore::new(FOLLOWERS_MAX),
             backtests_turn: Semaphore::new(1),
@@ -144,6 +152,9 @@ impl Service {
             backups: Arc::new(Semaphore::new(1)),
             streams: Arc::new(Semaphore::new(limit::STREAMS_MAX)),
             lookers: Arc::default(),
+            dry_runs: Arc::new(Semaphore::new(limit::DRY_RUNS_MAX)),
+            is_dry_run: false,
+            unready_reason: Mutex::default(),
             stopping: watch::Sender::new(false),
         };
         let handle = Handle {
@@ -258,6 +269,18 @@ impl Service {
     #[must_use]
     pub fn format(&self) -> FormatVersion {
         self.whole().version
+    }
+
+    /// Makes the node report that it is not ready for this reason, or ends that with `None`.
+    /// Requests are still served.
+    pub fn set_unready(&self, reason: Option<&'static str>) {
+        let current = self.handle.parts.unready_reason.lock();
+        *current.unwrap_or_else(PoisonError::into_inner) = reason;
+    }
+
+    pub(crate) fn unready_reason(&self) -> Option<&'static str> {
+        let current = self.handle.parts.unready_reason.lock();
+        *current.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Makes requests that wait answer at once, now and from now on. Called when the node stops.

@@ -15,7 +15,9 @@ use millrace_model::backtest::{BacktestTask, Backtests, BacktestsWanted};
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::command::{CatalogCommand, Receive};
 use millrace_model::cursor::Obstacle;
-use millrace_model::ledger::{ChangeError, MemberChange, Message, Pieces, Relay, Status};
+use millrace_model::ledger::{
+    CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
+};
 use millrace_model::letter::Letter;
 use millrace_model::plugin::Wishes;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
@@ -225,6 +227,10 @@ impl Ledger for Space {
             *seen = Arc::new(Topology::seen_by(self.account, &whole, &seen));
         }
         Arc::clone(&seen)
+    }
+
+    fn copy_catalog(&self) -> Box<dyn CatalogCopy> {
+        self.ledger.copy_catalog()
     }
 
     fn data_groups(&self) -> Vec<GroupId> {

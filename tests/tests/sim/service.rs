@@ -12,7 +12,9 @@ use millrace_model::board::Thing;
 use millrace_model::catalog::Subscription;
 use millrace_model::command::{Delivery, Park, Receive};
 use millrace_model::decision::Verdict;
-use millrace_model::ledger::{ChangeError, MemberChange, Message, Pieces, Relay, Status};
+use millrace_model::ledger::{
+    CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
+};
 use millrace_model::plugin::{PluginVersion, Wishes};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::report::Report;
@@ -302,6 +304,10 @@ impl Ledger for Forgetful {
 
     fn topology(&self) -> Arc<Topology> {
         self.0.topology()
+    }
+
+    fn copy_catalog(&self) -> Box<dyn CatalogCopy> {
+        self.0.copy_catalog()
     }
 
     fn data_groups(&self) -> Vec<GroupId> {

@@ -11,7 +11,8 @@ use millrace_model::board::Thing;
 use millrace_model::catalog::Moving;
 use millrace_model::command::{CatalogCommand, Delivered, Receive};
 use millrace_model::ledger::{
-    ChangeError, GroupStatus, MemberChange, MemberStatus, Message, Pieces, Relay, Status,
+    CatalogCopy, ChangeError, GroupStatus, MemberChange, MemberStatus, Message, Pieces, Relay,
+    Status,
 };
 use millrace_model::metric::Figures;
 use millrace_model::outcome::Taken;
@@ -21,7 +22,7 @@ use millrace_model::score::{DeploymentId, Score};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{
     Answer, Batch, BoxFuture, Command, Fault, FormatVersion, GroupId, Ledger, Outcome, PayloadRef,
-    Proposal, Query, Refusal, Revision, Timestamp, Topology, Unavailable, Watch, limit,
+    Proposal, Query, Refusal, Revision, Tables, Timestamp, Topology, Unavailable, Watch, limit,
 };
 use millrace_service::Clock;
 use tokio::sync::Notify;
@@ -449,6 +450,10 @@ impl Ledger for MemoryLedger {
     fn topology(&self) -> Arc<Topology> {
         let behind = self.behind.lock().unwrap().clone();
         behind.unwrap_or_else(|| self.groups()[0].machine.topology())
+    }
+
+    fn copy_catalog(&self) -> Box<dyn CatalogCopy> {
+        Machine::<dyn Tables>::copy_catalog(self.topology())
     }
 
     fn data_groups(&self) -> Vec<GroupId> {

@@ -122,6 +122,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("transfer_leadership", &["cluster:transfer cluster"]),
     ("move_queue", &["cluster:move_queue cluster"]),
     ("take_backup", &["cluster:backup cluster"]),
+    ("dry_run", &[]),
     ("get_front_page", &[]),
     ("live", &[]),
     ("ready", &[]),

@@ -10,8 +10,9 @@ use crate::route::Route;
 use crate::routes;
 
 /// What everybody may ask.
-const OPEN: [&str; 15] = [
+const OPEN: [&str; 16] = [
     "convert_policy",
+    "dry_run",
     "list_series",
     "get_me",
     "begin_session",
@@ -52,6 +53,7 @@ const BODIES: &[(&str, &str)] = &[
     ("extend", r#"{"receipts": ["x"], "visibility_seconds": 9}"#),
     ("import_messages", r#"{"origin": "o", "items": []}"#),
     ("import_parked", r#"{"origin": "o", "items": []}"#),
+    ("dry_run", r#"{"requests": []}"#),
     ("rewind", r#"{"sequence": 5}"#),
     ("prepare", r#"{"messages": []}"#),
     (

@@ -13,6 +13,14 @@ use crate::keys;
 use crate::scan::{damaged, each_row};
 
 impl Catalog {
+    /// A catalog that starts from `topology` and has no rows yet.
+    pub(crate) fn copy_of(topology: Arc<Topology>) -> Self {
+        Self {
+            topology,
+            news_from: Revision(0),
+        }
+    }
+
     /// Reads the whole catalog: it is held in memory.
     pub(crate) fn open(tables: &dyn Tables, revision: Revision) -> Result<Self, Fault> {
         let (topics, queues) = (topics(tables)?, queues(tables)?);

@@ -1,12 +1,38 @@
 //! The catalog is changed, and tells what data groups must adopt of it (group 0).
 
-use millrace_model::command::{Adopt, CatalogCommand, Change};
-use millrace_model::{Fault, FormatVersion, GroupId, Outcome, PayloadRef, Revision, Tables};
+use std::sync::Arc;
 
-use crate::catalog;
+use millrace_model::command::{Adopt, CatalogCommand, Change};
+use millrace_model::ledger::CatalogCopy;
+use millrace_model::{
+    Fault, FormatVersion, GroupId, Outcome, PayloadRef, Revision, Tables, Timestamp, Topology,
+};
+
+use crate::catalog::{self, Catalog};
 use crate::machine::Machine;
+use crate::memory::MemoryTables;
+use crate::state::State;
+
+/// The ids that a copy of the catalog assigns start here, far above the real ones. So a query about
+/// a topic that exists only in the copy never finds the events of a real topic.
+const COPY_IDS_FROM: u32 = u32::MAX - (1 << 24);
 
 impl Machine<dyn Tables> {
+    /// A copy of the catalog `topology` for a dry run.
+    #[must_use]
+    pub fn copy_catalog(topology: Arc<Topology>) -> Box<dyn CatalogCopy> {
+        let state = State {
+            revision: topology.revision,
+            topic: COPY_IDS_FROM,
+            queue: COPY_IDS_FROM,
+            subscription: COPY_IDS_FROM,
+            former: topology.former.get_max().map_or(0, |(number, _)| *number),
+            ..State::default()
+        };
+        let catalog = Catalog::copy_of(topology);
+        Box::new(DetachedCatalog { catalog, state })
+    }
+
     /// Changes the catalog.
     pub(super) fn run_catalog(
         &mut self,
@@ -41,5 +67,26 @@ impl Machine<dyn Tables> {
             adopt.changes.insert(0, Change::Format { version });
         }
         Ok(adopt)
+    }
+}
+
+/// A catalog without rows. The rules of configuration read only the topology.
+struct DetachedCatalog {
+    catalog: Catalog,
+    state: State,
+}
+
+impl CatalogCopy for DetachedCatalog {
+    fn change(&mut self, command: CatalogCommand, at: Timestamp) -> Result<Outcome, Fault> {
+        self.state.at = at;
+        // The rows are dropped after each command, so its audit record has no predecessor.
+        self.state.trail = 0;
+        let rows: &mut dyn Tables = &mut MemoryTables::default();
+        self.catalog
+            .change((rows, &mut self.state), command, &[], &[])
+    }
+
+    fn current(&self) -> Arc<Topology> {
+        self.catalog.topology()
     }
 }

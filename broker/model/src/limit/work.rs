@@ -58,3 +58,15 @@ pub const POLICY_PATTERN_BYTES_MAX: usize = 1_100;
 
 /// Most values of one condition in a policy of AWS.
 pub const POLICY_CONDITION_VALUES_MAX: usize = 256;
+
+/// Most requests in one dry run.
+pub const DRY_RUN_REQUESTS_MAX: usize = 20_000;
+
+/// Largest body of a dry run, in bytes.
+pub const DRY_RUN_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// Time after which a dry run starts no further request, in seconds.
+pub const DRY_RUN_SECONDS_MAX: u64 = 60;
+
+/// Most dry runs of one node at a time; more wait for their turn.
+pub const DRY_RUNS_MAX: usize = 2;

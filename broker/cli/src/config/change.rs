@@ -1,0 +1,149 @@
+//! The differences between a configuration file and a broker.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use anyhow::{Context as _, Result};
+use serde_json::Value;
+
+use super::document::Document;
+use super::listing::{self, RESOURCE_POLICIES, SUBSCRIPTIONS, Things, kinds, policy_of};
+use crate::client::{Client, Endpoint};
+use crate::edit::has;
+use crate::{failure, output};
+
+/// A difference between the file and the broker.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Change {
+    pub(crate) kind: String,
+    pub(crate) name: String,
+    /// The account, unless it is the client's own.
+    pub(super) account: Option<String>,
+    verb: Verb,
+}
+
+#[derive(Debug, PartialEq)]
+enum Verb {
+    Create(Value),
+    Change(Value),
+    /// The file leaves out settings that the thing has: they may have their defaults already.
+    Confirm(Value),
+    Delete,
+}
+
+impl Change {
+    pub(super) fn endpoint(&self) -> Endpoint {
+        let mut policies = RESOURCE_POLICIES.iter();
+        if let Some((_, of)) = policies.find(|(kind, _)| *kind == self.kind) {
+            return policy_of(of, &self.name);
+        }
+        let parts = self.name.split_once('/');
+        match parts.filter(|_| self.kind == SUBSCRIPTIONS) {
+            Some((topic, name)) => Endpoint::of(["v1", "topics", topic, SUBSCRIPTIONS, name]),
+            None => Endpoint::of(["v1", &self.kind, &self.name]),
+        }
+    }
+
+    /// The configuration to put; `None` for a deletion.
+    pub(super) fn config(&self) -> Option<&Value> {
+        match &self.verb {
+            Verb::Create(config) | Verb::Change(config) | Verb::Confirm(config) => Some(config),
+            Verb::Delete => None,
+        }
+    }
+
+    pub(super) fn creates(&self) -> bool {
+        matches!(self.verb, Verb::Create(_))
+    }
+
+    pub(super) fn failed(&self, error: anyhow::Error) -> anyhow::Error {
+        error.context(self.to_string())
+    }
+
+    /// The position of the change among those of all accounts, as [`changes`] orders them.
+    fn rank(&self) -> usize {
+        let kinds = kinds();
+        let at = kinds.iter().position(|kind| *kind == self.kind);
+        let at = at.unwrap_or_default();
+        match self.verb {
+            Verb::Delete => 2 * kinds.len() - at,
+            _ => at,
+        }
+    }
+
+    /// What is done, in one word.
+    pub(super) fn word(&self) -> &'static str {
+        match self.verb {
+            Verb::Create(_) => "create",
+            Verb::Change(_) => "change",
+            Verb::Confirm(_) => "confirm",
+            Verb::Delete => "delete",
+        }
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.kind)?;
+        if let Some(account) = &self.account {
+            write!(f, " of account {account}")?;
+        }
+        write!(f, ": {} {}", self.word(), output::one_line(&self.name))
+    }
+}
+
+/// Compares the broker with a file. Accounts for which the file has no section are left alone.
+pub(super) async fn plan(client: &mut Client, file: &Document, prune: bool) -> Result<Vec<Change>> {
+    let mut planned = changes(&listing::all(client).await?, &file.own, prune);
+    for (account, wanted) in &file.accounts {
+        let present = match listing::shown_in(client, account).await {
+            Err(error) if failure::is(&error, "account_not_found") => Things::new(),
+            shown => listing::settings(shown.with_context(|| format!("account {account}"))?),
+        };
+        for change in changes(&present, wanted, prune) {
+            let account = Some(account.clone());
+            planned.push(Change { account, ..change });
+        }
+    }
+    // A subscription may depend on a queue and its policy in another account.
+    planned.sort_by_cached_key(Change::rank);
+    Ok(planned)
+}
+
+/// What there is to do, in the order of [`kinds`]; deletions come last, the other way round.
+pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Change> {
+    let (mut changes, mut deletions) = (Vec::new(), Vec::new());
+    let none = BTreeMap::new();
+    for kind in kinds() {
+        let own = present.get(kind).unwrap_or(&none);
+        let given = wanted.get(kind).unwrap_or(&none);
+        let change = |name: &String, verb| Change {
+            kind: kind.to_owned(),
+            name: name.clone(),
+            account: None,
+            verb,
+        };
+        for (name, config) in given {
+            match own.get(name) {
+                None => changes.push(change(name, Verb::Create(config.clone()))),
+                Some(present) if !has(present, config) => {
+                    changes.push(change(name, Verb::Change(config.clone())));
+                }
+                Some(present) if names_all(config, present) => {}
+                Some(_) => changes.push(change(name, Verb::Confirm(config.clone()))),
+            }
+        }
+        let gone = own
+            .keys()
+            .filter(|name| prune && !given.contains_key(*name));
+        deletions.extend(gone.map(|name| change(name, Verb::Delete)));
+    }
+    changes.extend(deletions.into_iter().rev());
+    changes
+}
+
+/// Whether the file names every setting that a thing has, at any depth.
+fn names_all(wanted: &Value, present: &Value) -> bool {
+    let mut fields = present.as_object().into_iter().flatten();
+    fields.all(|(name, value)| wanted.get(name).is_some_and(|it| names_all(it, value)))
+}

@@ -1,0 +1,160 @@
+//! The configuration file that `config export` prints and `config apply` reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::Path;
+
+use anyhow::Result;
+use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Serialize};
+
+use super::listing::{ACCOUNTS, SUBSCRIPTIONS, Things, kinds};
+use crate::failure::Usage;
+use crate::output;
+
+/// The member with the resources of other accounts.
+const SECTIONS: &str = "account_resources";
+
+/// The number of the default account.
+pub(super) const DEFAULT_ACCOUNT: &str = "000000000000";
+
+/// The configuration of a broker.
+#[derive(Debug, Serialize)]
+pub(super) struct Document {
+    /// The resources of the client's own account.
+    #[serde(flatten)]
+    pub(super) own: Things,
+    /// The resources of other accounts, by account.
+    #[serde(
+        rename = "account_resources",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    pub(super) accounts: BTreeMap<String, Things>,
+}
+
+impl Document {
+    /// Reads a file, and checks all that can be checked without a broker.
+    pub(super) fn read(file: &Path) -> Result<Self> {
+        let text = millrace_trust::text::read(file)?;
+        let wrong = |why| Usage::new(format!("{}: {why}", file.display()));
+        Ok(Self::parse(&text).map_err(wrong)?)
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let malformed =
+            |error: serde_json::Error| format!("this is not what `config export` prints: {error}");
+        serde_json::from_str::<UniqueNames>(text).map_err(malformed)?;
+        let mut own: Things = serde_json::from_str(text).map_err(malformed)?;
+        // Parsing has rounded such a number, so the broker could not refuse it any more.
+        if let Some(number) = output::inexact_number(text) {
+            return Err(format!(
+                "the number {number} would be rounded: a configuration holds 64-bit integers and \
+                 doubles; write more exact numbers as strings"
+            ));
+        }
+        let mut accounts = BTreeMap::new();
+        for (account, section) in own.remove(SECTIONS).unwrap_or_default() {
+            let things = read_section(&account, section);
+            let things = things.map_err(|why| format!("{SECTIONS} {account:?}: {why}"))?;
+            accounts.insert(account, things);
+        }
+        check(&own)?;
+        Ok(Self { own, accounts })
+    }
+}
+
+fn read_section(account: &str, section: serde_json::Value) -> Result<Things, String> {
+    if account.len() != DEFAULT_ACCOUNT.len() || !account.bytes().all(|it| it.is_ascii_digit()) {
+        return Err("an account has 12 digits".to_owned());
+    }
+    if account == DEFAULT_ACCOUNT {
+        return Err("the resources of the default account belong at the top level".to_owned());
+    }
+    let things: Things = serde_json::from_value(section).map_err(|error| error.to_string())?;
+    if things.contains_key(ACCOUNTS) {
+        return Err(format!("{ACCOUNTS:?} belongs at the top level"));
+    }
+    check(&things).map(|()| things)
+}
+
+fn check(things: &Things) -> Result<(), String> {
+    let kinds = kinds();
+    for (kind, configs) in things {
+        if !kinds.contains(&kind.as_str()) {
+            return Err(format!(
+                "there are no {kind:?}; there are {}",
+                kinds.join(", ")
+            ));
+        }
+        for (name, config) in configs {
+            if kind == SUBSCRIPTIONS && !name.contains('/') {
+                return Err(format!(
+                    "subscription {name:?}: write its name as TOPIC/NAME"
+                ));
+            }
+            if !config.is_object() {
+                return Err(format!(
+                    "{kind} {name:?}: the settings must be an object, such as {{}}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Any JSON in which no object has a name twice. A map would keep the last one silently.
+struct UniqueNames;
+
+impl<'de> Deserialize<'de> for UniqueNames {
+    fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
+        reader.deserialize_any(Self)
+    }
+}
+
+impl<'de> Visitor<'de> for UniqueNames {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self, A::Error> {
+        let mut names = BTreeSet::new();
+        while let Some(name) = map.next_key::<String>()? {
+            if let Some(name) = names.replace(name) {
+                return Err(de::Error::custom(format!("{name:?} appears twice")));
+            }
+            map.next_value::<Self>()?;
+        }
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {
+        while items.next_element::<Self>()?.is_some() {}
+        Ok(self)
+    }
+
+    fn visit_str<E: de::Error>(self, _: &str) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_bool<E: de::Error>(self, _: bool) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_i64<E: de::Error>(self, _: i64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_u64<E: de::Error>(self, _: u64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_f64<E: de::Error>(self, _: f64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_unit<E: de::Error>(self) -> Result<Self, E> {
+        Ok(self)
+    }
+}

@@ -1,0 +1,117 @@
+//! `config export`: the configuration of all accounts, and notes on what it lacks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use serde_json::Value;
+
+use super::document::{DEFAULT_ACCOUNT, Document};
+use super::listing::{self, ACCOUNTS, SUBSCRIPTIONS, Things};
+use crate::client::Client;
+use crate::failure;
+
+/// Reads the configuration of every account that the client may read, or of the one that it has
+/// selected. Also returns a note for each kind of omission.
+pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>)> {
+    let mut notes = Vec::new();
+    let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
+        let is_hidden = kind == ACCOUNTS && failure::is(error, "forbidden");
+        if is_hidden {
+            notes.push("other accounts are not exported: you may not list them".to_owned());
+        }
+        is_hidden
+    };
+    let own = listing::shown(client, &mut is_optional).await?;
+    let selected = client.replace_account(None);
+    client.replace_account(selected.clone());
+    let selected = selected.filter(|account| account != DEFAULT_ACCOUNT);
+    let mut omissions = Omissions::default();
+    omissions.add("", &own);
+    let mut accounts = BTreeMap::new();
+    for account in own[ACCOUNTS].keys() {
+        if let Some(selected) = &selected {
+            if selected != account {
+                notes.push(format!(
+                    "account {account} is not exported: you selected {selected}"
+                ));
+            }
+            continue;
+        }
+        match listing::shown_in(client, account).await {
+            Ok(things) => {
+                omissions.add(&format!("{account}:"), &things);
+                accounts.insert(account.clone(), listing::settings(things));
+            }
+            Err(error) if failure::is(&error, "forbidden") => {
+                notes.push(format!("account {account} is not exported: {error}"));
+            }
+            Err(error) => return Err(error.context(format!("account {account}"))),
+        }
+    }
+    notes.extend(omissions.notes());
+    let own = listing::settings(own);
+    Ok((Document { own, accounts }, notes))
+}
+
+/// The names of the resources of which an export lacks a part, by that part.
+#[derive(Default)]
+struct Omissions(BTreeMap<&'static str, BTreeSet<String>>);
+
+impl Omissions {
+    /// Adds the resources of one account, with `prefix` in front of their names.
+    fn add(&mut self, prefix: &str, things: &Things) {
+        let mut add = |part, name: &str| {
+            let names = self.0.entry(part).or_default();
+            names.insert(format!("{prefix}{name}"));
+        };
+        for (name, queue) in &things["queues"] {
+            if queue["push"].is_object() {
+                add(
+                    "the signing secrets of these queues, if they have any",
+                    name,
+                );
+            }
+            if queue["push"]["headers"].is_object() {
+                add("the push headers of these queues", name);
+            }
+        }
+        for (name, notifier) in &things["notifiers"] {
+            if notifier["webhook"].is_object() {
+                add(
+                    "the signing secrets of these notifiers, if they have any",
+                    name,
+                );
+            }
+            if notifier["slack"].is_object() {
+                add("the Slack URLs of these notifiers", name);
+            }
+        }
+        for name in things["users"].keys() {
+            add("the keys of these users", name);
+        }
+        let bound = things[SUBSCRIPTIONS]
+            .values()
+            .chain(things["topics"].values());
+        for plugin in bound.flat_map(plugins) {
+            add("these plugins", &plugin);
+        }
+    }
+
+    fn notes(self) -> impl Iterator<Item = String> {
+        let parts = self.0.into_iter();
+        parts.map(|(part, names)| {
+            let names = Vec::from_iter(names).join(", ");
+            format!("not exported are {part}: {names}")
+        })
+    }
+}
+
+/// The plugin versions that a topic or subscription uses.
+fn plugins(config: &Value) -> impl Iterator<Item = String> {
+    let holders = [config, &config["canary"], &config["admission"]];
+    holders.into_iter().filter_map(|holder| {
+        let plugin = &holder["plugin"];
+        let (name, version) = (plugin["name"].as_str()?, plugin["version"].as_str()?);
+        Some(format!("{name}@{version}"))
+    })
+}

@@ -1,0 +1,173 @@
+//! Reads the configuration of one account from a broker.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result};
+use serde_json::Value;
+
+use crate::client::{Client, Endpoint};
+use crate::failure;
+
+/// The kinds of things in the document, each with its API path, in the order of their dependencies.
+const KINDS: [(&str, &str); 11] = [
+    ("accounts", "accounts"),
+    ("policies", "policies"),
+    ("teams", "teams"),
+    ("users", "users"),
+    ("collaborators", "collaborators"),
+    ("queues", "queues"),
+    ("topics", "topics"),
+    ("schedules", "schedules"),
+    ("notifiers", "notifiers"),
+    ("alarms", "alarms"),
+    ("silences", "silences"),
+];
+
+/// The one kind that does not belong to an account.
+pub(super) const ACCOUNTS: &str = "accounts";
+
+/// Subscriptions are keyed by topic and name, as in `orders/billing`.
+pub(super) const SUBSCRIPTIONS: &str = "subscriptions";
+
+/// The kinds of resource policies, each with the kind of its owners.
+pub(super) const RESOURCE_POLICIES: [(&str, &str); 2] =
+    [("queue_policies", "queues"), ("topic_policies", "topics")];
+
+/// The read-only fields that the broker adds to a configuration.
+const ADDED: [&str; 10] = [
+    "name",
+    "version",
+    "created_at",
+    "updated_at",
+    "counters",
+    "group",
+    "moving",
+    "fifo",
+    "next_at",
+    "has_policy",
+];
+
+/// Most things of one answer.
+const PAGE: u32 = 1_000;
+
+/// Configurations by kind and name; subscriptions by topic and name.
+pub(crate) type Things = BTreeMap<String, BTreeMap<String, Value>>;
+
+/// All kinds in an order that mostly works: things before those that need them.
+pub(super) fn kinds() -> Vec<&'static str> {
+    let [first @ .., last] = KINDS.map(|(kind, _)| kind);
+    let mut kinds = Vec::from(first);
+    // A subscription may need what the policy of a queue allows.
+    kinds.extend(RESOURCE_POLICIES.map(|(kind, _)| kind));
+    kinds.extend([SUBSCRIPTIONS, last]);
+    kinds
+}
+
+/// Everything that the broker has.
+pub(crate) async fn all(client: &mut Client) -> Result<Things> {
+    // Only the default account may list accounts.
+    let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
+        kind == ACCOUNTS && failure::is(error, "forbidden")
+    };
+    Ok(settings(shown(client, &mut is_optional).await?))
+}
+
+/// The resources of another account than the client's own, with the read-only fields.
+pub(super) async fn shown_in(client: &mut Client, account: &str) -> Result<Things> {
+    let own = client.replace_account(Some(account.to_owned()));
+    let things = shown(client, &mut |kind, _| kind == ACCOUNTS).await;
+    client.replace_account(own);
+    let mut things = things?;
+    // Operators see the list of accounts in each of them.
+    things.remove(ACCOUNTS);
+    Ok(things)
+}
+
+/// Everything that the broker has, with the read-only fields. A kind that cannot be listed is empty
+/// if `is_optional` accepts the error.
+pub(crate) async fn shown(
+    client: &mut Client,
+    is_optional: &mut impl FnMut(&'static str, &anyhow::Error) -> bool,
+) -> Result<Things> {
+    let mut things = Things::new();
+    for (kind, path) in KINDS {
+        let own = match list(client, &Endpoint::of(["v1", path])).await {
+            Err(error) if is_optional(kind, &error) => BTreeMap::new(),
+            own => own?,
+        };
+        things.insert(kind.to_owned(), own);
+    }
+    // Leave out the built-in policies and alarms (version 0).
+    for kind in ["policies", "alarms"] {
+        let things = things.entry(kind.to_owned()).or_default();
+        things.retain(|_, thing| thing["version"] != 0);
+    }
+    let mut subscriptions = BTreeMap::new();
+    for topic in things["topics"].keys() {
+        let endpoint = Endpoint::of(["v1", "topics", topic, SUBSCRIPTIONS]);
+        for (name, config) in list(client, &endpoint).await? {
+            subscriptions.insert(format!("{topic}/{name}"), config);
+        }
+    }
+    things.insert(SUBSCRIPTIONS.to_owned(), subscriptions);
+    for (kind, of) in RESOURCE_POLICIES {
+        let mut policies = BTreeMap::new();
+        let owners = things[of].iter().filter(|(_, it)| it["has_policy"] == true);
+        for (name, _) in owners {
+            let policy = client.get(policy_of(of, name)).await?;
+            policies.insert(name.clone(), policy);
+        }
+        things.insert(kind.to_owned(), policies);
+    }
+    Ok(things)
+}
+
+/// The configurations without the read-only fields.
+pub(crate) fn settings(mut things: Things) -> Things {
+    for config in things.values_mut().flat_map(BTreeMap::values_mut) {
+        if let Value::Object(fields) = config {
+            fields.retain(|field, value| !is_added(field, value));
+        }
+    }
+    // Responses have only the names of these headers. Without the field, a `PUT` keeps them.
+    for (_, queue) in things.get_mut("queues").into_iter().flatten() {
+        if let Some(Value::Object(push)) = queue.get_mut("push") {
+            push.remove("headers");
+        }
+    }
+    things
+}
+
+/// Whether a response has the field although the configuration does not.
+fn is_added(field: &str, value: &Value) -> bool {
+    match field {
+        "content_deduplication" => *value == false,
+        "rewind_seconds" => *value == 0,
+        _ => ADDED.contains(&field),
+    }
+}
+
+pub(super) fn policy_of(things: &str, name: &str) -> Endpoint {
+    Endpoint::of(["v1", things, name, "policy"])
+}
+
+/// The things of a list by name.
+pub(crate) async fn list(
+    client: &mut Client,
+    endpoint: &Endpoint,
+) -> Result<BTreeMap<String, Value>> {
+    let mut things = BTreeMap::new();
+    let mut after = None;
+    loop {
+        let endpoint = endpoint.clone().query("limit", Some(PAGE));
+        let answer = client.get(endpoint.query("after", after.as_ref())).await?;
+        for item in answer["items"].as_array().into_iter().flatten() {
+            let name = item["name"].as_str().context("a thing without a name")?;
+            things.insert(name.to_owned(), item.clone());
+        }
+        match answer["next"].as_str() {
+            Some(next) => after = Some(next.to_owned()),
+            None => return Ok(things),
+        }
+    }
+}

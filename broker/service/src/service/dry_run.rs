@@ -1,0 +1,192 @@
+//! Dry runs: the usual service over a private copy of the catalog, so that a change is checked by
+//! exactly the code that would make it.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::backtest::{BacktestTask, Backtests, BacktestsWanted};
+use millrace_model::command::Receive;
+use millrace_model::ledger::{
+    CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
+};
+use millrace_model::plugin_log::{LogQuery, NodeLog};
+use millrace_model::report::Report;
+use millrace_model::score::{DeploymentId, Score};
+use millrace_model::{
+    Answer, BoxFuture, Command, GroupId, Ledger, Outcome, PayloadRef, Proposal, Query, Refusal,
+    Revision, Topology, Unavailable,
+};
+use prometheus_client::registry::Registry;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{Limits, Service};
+use crate::{Clock, Denied, Entropy};
+
+/// The refusal of every write that does not go to the catalog.
+const CATALOG_ONLY: &str = "a dry run changes only its copy of the catalog";
+
+impl Service {
+    /// A service whose catalog changes are visible only to itself, and which writes nothing else.
+    /// It starts from the current catalog, once the node has a free turn for a dry run.
+    ///
+    /// # Errors
+    /// An availability error.
+    pub async fn dry_run(&self) -> Result<Self, Denied> {
+        let real = &self.handle.parts;
+        let turn = Arc::clone(&real.dry_runs).acquire_owned().await;
+        real.ledger.fresh().await?;
+        let ledger = DryRunLedger {
+            real: Arc::clone(&real.ledger),
+            catalog: Mutex::new(real.ledger.copy_catalog()),
+            clock: real.clock.clone(),
+            _turn: turn.expect("the semaphore is never closed"),
+        };
+        let mut service = Self::new(
+            Arc::new(ledger),
+            Arc::clone(&real.router),
+            Arc::clone(&real.watch),
+            real.clock.clone(),
+            Entropy::system(),
+            Limits::default(),
+            &mut Registry::default(),
+        );
+        let handle = Arc::get_mut(&mut service.handle);
+        let parts = handle.and_then(|handle| Arc::get_mut(&mut handle.parts));
+        let parts = parts.expect("a new service is not shared");
+        parts.is_dry_run = true;
+        parts.default_alias = real.default_alias.clone();
+        parts.shared_secrets = Arc::clone(&real.shared_secrets);
+        parts.logins = Arc::clone(&real.logins);
+        Ok(service)
+    }
+
+    /// The revision of the catalog at this node. Every effective change raises it.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        self.whole().revision
+    }
+
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.handle.parts.is_dry_run
+    }
+}
+
+/// Reads from the real groups, and writes to a copy of the catalog.
+struct DryRunLedger {
+    real: Arc<dyn Ledger>,
+    catalog: Mutex<Box<dyn CatalogCopy>>,
+    clock: Clock,
+    _turn: OwnedSemaphorePermit,
+}
+
+impl DryRunLedger {
+    fn catalog(&self) -> MutexGuard<'_, Box<dyn CatalogCopy>> {
+        self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn refuse<T: Send + 'static>() -> BoxFuture<'static, Result<T, Unavailable>> {
+    Box::pin(ready(Err(Unavailable::NotReady(CATALOG_ONLY.to_owned()))))
+}
+
+impl Ledger for DryRunLedger {
+    fn commit(
+        &self,
+        _: GroupId,
+        proposal: Proposal,
+    ) -> BoxFuture<'_, Result<Outcome, Unavailable>> {
+        let Command::Catalog(command) = proposal.command else {
+            return refuse();
+        };
+        let outcome = self.catalog().change(command, self.clock.now());
+        Box::pin(ready(outcome.map_err(Unavailable::from)))
+    }
+
+    fn relayed(&self, _: GroupId, _: Relay) -> BoxFuture<'_, Result<(), Unavailable>> {
+        refuse()
+    }
+
+    fn receive(
+        &self,
+        _: GroupId,
+        _: Receive,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
+        refuse()
+    }
+
+    fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
+        self.real.query(group, query)
+    }
+
+    fn payloads(
+        &self,
+        group: GroupId,
+        places: Vec<PayloadRef>,
+    ) -> BoxFuture<'_, Result<Vec<Bytes>, Unavailable>> {
+        self.real.payloads(group, places)
+    }
+
+    fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>> {
+        Box::pin(ready(Ok(())))
+    }
+
+    fn topology(&self) -> Arc<Topology> {
+        self.catalog().current()
+    }
+
+    fn copy_catalog(&self) -> Box<dyn CatalogCopy> {
+        self.real.copy_catalog()
+    }
+
+    fn data_groups(&self) -> Vec<GroupId> {
+        self.real.data_groups()
+    }
+
+    /// Without groups: no other node has this catalog, so a change of rights waits for none.
+    fn status(&self) -> Status {
+        Status {
+            groups: Vec::new(),
+            ..self.real.status()
+        }
+    }
+
+    fn cluster(&self) -> BoxFuture<'_, Status> {
+        self.real.cluster()
+    }
+
+    fn plugin_logs(&self, query: LogQuery) -> BoxFuture<'_, BTreeMap<u64, Option<NodeLog>>> {
+        self.real.plugin_logs(query)
+    }
+
+    fn scores(&self, deployment: DeploymentId) -> BoxFuture<'_, BTreeMap<u64, Option<Score>>> {
+        self.real.scores(deployment)
+    }
+
+    fn own_backtests(&self) -> &Backtests {
+        self.real.own_backtests()
+    }
+
+    fn backtests(
+        &self,
+        wanted: BacktestsWanted,
+    ) -> BoxFuture<'_, BTreeMap<u64, Option<Vec<BacktestTask>>>> {
+        self.real.backtests(wanted)
+    }
+
+    fn reports(&self) -> BoxFuture<'_, BTreeMap<u64, Option<Report>>> {
+        self.real.reports()
+    }
+
+    fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
+        refuse()
+    }
+
+    fn change_members(&self, _: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {
+        let refusal = ChangeError::Conflict(CATALOG_ONLY.to_owned());
+        Box::pin(ready(Err(refusal)))
+    }
+}
