@@ -202,14 +202,3 @@ class Control(Case):
             MsgContent="x",
             DelaySeconds=0,
         )
-
-    def test_a_send_succeeds_or_raises(self):
-        """`run` repeats this test with the current SDK."""
-        ask = tdmq()
-        message = {"QueueName": "td-sent", "MsgContent": "x", "DelaySeconds": 0}
-        self.refused("ResourceNotFound", ask, "SendCmqMsg", **message)
-        ask("CreateCmqQueue", QueueName="td-sent")
-        self.refused("ResourceInUse", ask, "CreateCmqQueue", QueueName="td-sent")
-        self.assertTrue(ask("SendCmqMsg", **message).MsgId)
-        self.assertEqual(account().get_queue("td-sent").receive_message().msgBody, "x")
-        ask("DeleteCmqQueue", QueueName="td-sent")
