@@ -58,6 +58,7 @@ mod plugin_safety;
 mod process;
 mod programs;
 mod providers;
+mod proxy;
 mod push;
 mod queues;
 mod readme;

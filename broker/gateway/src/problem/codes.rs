@@ -119,7 +119,7 @@ pub const CODES: &[Code] = &[
     code(403, "forbidden", "The policies of the user, or the restriction of the key, do not allow the request.")
         .fix("`detail` names the missing right; an administrator can add it to a policy of yours."),
     code(403, "foreign_page", "A web page of another site asks, or a client calls a broker that serves its own machine alone by another name than `localhost`.")
-        .fix("`serve --cors-origins` allows the address of the page, or the name."),
+        .fix("`serve --cors-origins` allows the address of the page, or the name. Behind a proxy, `serve --public-url` names the broker's own address."),
     code(403, "untrusted_plugin", "The broker takes only plugins that are signed with a key which it trusts.")
         .fix("Sign the component: `millrace plugin push NAME@VERSION FILE --sign KEY`."),
     code(404, "account_not_found", "The account does not exist.")
