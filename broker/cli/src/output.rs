@@ -19,7 +19,7 @@ use serde_json::Value;
 
 pub(crate) use escape::harmless;
 pub use escape::{one_line, safe_json};
-pub(crate) use verbatim::{Verbatim, inexact_number};
+pub(crate) use verbatim::{Verbatim, compact, indented, inexact_number};
 
 /// How often a progress bar moves while nothing else does.
 const TICK: Duration = Duration::from_millis(100);

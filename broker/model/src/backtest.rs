@@ -4,7 +4,7 @@
 mod task;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::decimal::Decimal;
@@ -122,14 +122,21 @@ pub struct Edits {
 }
 
 /// One event that would be delivered in another form.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Edit {
     /// Its sequence.
     pub sequence: u64,
     /// The changes (RFC 6902) from the present deliveries to those of the new version, each
     /// `{to, delay_ms, event}`. The first 4 KiB of them.
     #[schema(value_type = Vec<Value>)]
-    pub changes: Vec<Value>,
+    pub changes: Vec<Box<RawValue>>,
+}
+
+impl PartialEq for Edit {
+    fn eq(&self, other: &Self) -> bool {
+        let changes = self.changes.iter().map(|it| it.get());
+        self.sequence == other.sequence && changes.eq(other.changes.iter().map(|it| it.get()))
+    }
 }
 
 /// Events that only one of the versions fails on.

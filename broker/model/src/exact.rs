@@ -3,6 +3,8 @@
 //! Documents are kept as values whose numbers are integers of 64 bits or doubles. A number that is
 //! neither would come back as another one, and a filter would match its neighbours.
 
+pub mod lossless;
+
 use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;

@@ -45,11 +45,13 @@ pub struct TrialCase {
     #[serde(default)]
     pub name: Option<String>,
     /// The event as CloudEvents JSON; `specversion`, `id`, `source` and `type` may be left out.
-    pub event: JsonDocument,
+    #[schema(value_type = JsonDocument)]
+    pub event: Box<RawValue>,
     /// The expected answer, in the form of `answer` in the results. The trial compares only the
     /// members that are given here.
     #[serde(default)]
-    pub expect: Option<JsonDocument>,
+    #[schema(value_type = Option<JsonDocument>)]
+    pub expect: Option<Box<RawValue>>,
 }
 
 /// Some of the events that a topic keeps.

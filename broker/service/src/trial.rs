@@ -1,17 +1,20 @@
 //! Runs a plugin version on events, and delivers nothing.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::document::JsonDocument;
+use millrace_model::exact::lossless;
 use millrace_model::plugin::{Description, World};
 use millrace_model::router::ConfigureError;
 use millrace_model::state::{self, Entry};
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trial::{StoredEvents, Trial, TrialCase, TrialRequest, Tried};
 use millrace_model::{Event, Name, Problem, Timestamp, limit, problem};
-use serde_json::{Map, Value, json};
+use serde_json::value::{RawValue, to_raw_value};
+use serde_json::{Map, Value};
 
 use crate::access::{Action, Resource};
 use crate::cursor::StepMemory;
@@ -187,16 +190,24 @@ fn refused(error: ConfigureError) -> Denied {
 /// The event of a case. The attributes that every event has need not be written.
 fn read_case((at, case): (usize, TrialCase)) -> Result<(Event, Option<TrialCase>), Denied> {
     let pointer = format!("/cases/{at}/event");
-    let Value::Object(mut event) = case.event.0.clone() else {
+    let text = lossless::compact(case.event.get());
+    let Ok(mut event) = serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(&text) else {
         let detail = "an event is a JSON object, with its data as the member `data`";
         return Err(Denied::problem(&pointer, "invalid_value", detail));
     };
-    let usual =
-        json!({"specversion": "1.0", "id": at.to_string(), "source": "/trial", "type": "trial"});
-    for (name, value) in usual.as_object().into_iter().flatten() {
-        event.entry(name).or_insert_with(|| value.clone());
+    let id = at.to_string();
+    let defaults = [
+        ("specversion", "1.0"),
+        ("id", id.as_str()),
+        ("source", "/trial"),
+        ("type", "trial"),
+    ];
+    for (name, value) in defaults {
+        let value = to_raw_value(value).expect("a string is JSON");
+        event.entry(name.to_owned()).or_insert(value);
     }
-    let event = Event::from_json(Bytes::from(Value::Object(event).to_string()));
+    let event = serde_json::to_vec(&event).expect("all member names are strings");
+    let event = Event::from_json(Bytes::from(event));
     let event = event
         .map_err(|problems: Vec<Problem>| Denied::Problems(problem::below(&pointer, problems)))?;
     Ok((event, Some(case)))
@@ -204,11 +215,16 @@ fn read_case((at, case): (usize, TrialCase)) -> Result<(Event, Option<TrialCase>
 
 fn judge(tried: Tried, event: Event, case: Option<TrialCase>) -> TrialResult {
     let (name, expect) = case.map_or((None, None), |case| (case.name, case.expect));
-    let answer = serde_json::to_value(&tried.answer).unwrap_or_default();
+    let is_met = |expect: Box<RawValue>| {
+        let answer = serde_json::to_vec(&tried.answer).unwrap_or_default();
+        let values = lossless::value(expect.get().as_bytes()).zip(lossless::value(&answer));
+        values.is_some_and(|(expected, answer)| fits(&expected, &answer)) && tried.alone.is_none()
+    };
+    let is_expected = expect.map(is_met);
     TrialResult {
         name,
         event: event.id,
-        is_expected: expect.map(|expect| fits(&expect.0, &answer) && tried.alone.is_none()),
+        is_expected,
         tried,
     }
 }
@@ -236,6 +252,8 @@ fn fits(expected: &Value, answer: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -12,6 +12,9 @@ use serde_json::value::RawValue;
 /// The member that holds the data of an event.
 const DATA: &str = "data";
 
+/// The member of a backtest's report that quotes event data.
+const CHANGES: &str = "changes";
+
 /// Members that a table shows as JSON text, because they are event data or contain it.
 const SHOWN_AS_JSON: [&str; 2] = [DATA, "answer"];
 
@@ -21,7 +24,7 @@ const LEVELS_MAX: usize = 8;
 /// Significant digits that tell each double from all others.
 const DOUBLE_DIGITS: usize = 17;
 
-/// A JSON document in which every member named `data` keeps its text.
+/// A JSON document in which every member named `data` or `changes` keeps its text.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub(crate) enum Verbatim {
@@ -42,7 +45,7 @@ impl Verbatim {
             Some(b'{') => {
                 let mut members = BTreeMap::new();
                 for (name, value) in serde_json::from_str::<BTreeMap<String, &RawValue>>(text)? {
-                    let value = if name == DATA {
+                    let value = if name == DATA || name == CHANGES {
                         Self::Data(value.to_owned())
                     } else {
                         Self::nested(value, level + 1)?
@@ -57,6 +60,32 @@ impl Verbatim {
                 items.collect::<Result<_, _>>().map(Self::Array)
             }
             _ => serde_json::from_str(text).map(Self::Other),
+        }
+    }
+
+    /// Undoes [`Verbatim::view`] for the report of a backtest.
+    pub(crate) fn from_report(view: &Value) -> Self {
+        match view {
+            Value::Object(members) => {
+                let members = members.iter().map(|(name, value)| {
+                    let json = value.as_str().filter(|_| name == CHANGES);
+                    let json = json.and_then(|json| RawValue::from_string(json.to_owned()).ok());
+                    (
+                        name.clone(),
+                        json.map_or_else(|| Self::from_report(value), Self::Data),
+                    )
+                });
+                Self::Object(members.collect())
+            }
+            Value::Array(items) => Self::Array(items.iter().map(Self::from_report).collect()),
+            other => Self::Other(other.clone()),
+        }
+    }
+
+    pub(crate) fn member(&self, name: &str) -> Option<&Self> {
+        match self {
+            Self::Object(members) => members.get(name),
+            _ => None,
         }
     }
 
@@ -107,9 +136,29 @@ fn characters(json: &str) -> impl Iterator<Item = (char, bool)> {
 }
 
 /// JSON text without the white space between its tokens.
-fn compact(json: &str) -> String {
+pub(crate) fn compact(json: &str) -> String {
     let kept = characters(json).filter(|(it, in_string)| *in_string || !it.is_ascii_whitespace());
     kept.map(|(character, _)| character).collect()
+}
+
+/// JSON text with each member and item on a line of its own.
+pub(crate) fn indented(json: &str) -> String {
+    let (mut text, mut level, mut previous) = (String::new(), 0, ' ');
+    for (character, in_string) in characters(&compact(json)) {
+        let token = if in_string { '"' } else { character };
+        let (is_first, is_end) = (matches!(previous, '{' | '['), matches!(token, '}' | ']'));
+        level = level + usize::from(is_first) - usize::from(is_end);
+        if is_first != is_end || previous == ',' {
+            text.push('\n');
+            text.push_str(&"  ".repeat(level));
+        }
+        text.push(character);
+        if token == ':' {
+            text.push(' ');
+        }
+        previous = token;
+    }
+    text
 }
 
 /// The first number of JSON text that a [`Value`] would change.
@@ -149,6 +198,12 @@ mod tests {
             let document = Verbatim::parse(document.as_bytes()).expect("JSON");
             assert_eq!(document.view()["event"]["data"], shown);
         }
+    }
+
+    #[test]
+    fn indented_text_looks_as_serde_prints_it() {
+        let value = serde_json::json!({"a": [[], {}, [1, {"b": "{,:\"]"}]], "c": null});
+        assert_eq!(indented(&value.to_string()), format!("{value:#}"));
     }
 
     #[test]

@@ -15,7 +15,7 @@ pub(super) use report::show;
 use crate::choice::{JsonArg, PluginVersion, Subscription};
 use crate::client::{Client, Endpoint};
 use crate::failure::{Judged, Problem, note};
-use crate::output::{self, Output, progress};
+use crate::output::{self, Output, Verbatim, progress};
 
 /// How often a backtest is looked at, and how often new events are looked for.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -180,7 +180,8 @@ impl Candidate {
     async fn compare(&self, client: &mut Client, mut range: Value) -> Result<Value> {
         range["plugin"] = self.body();
         let began = Instant::now();
-        let mut task = client.post(self.on.endpoint("backtests"), &range).await?;
+        let task = client.post_for_events(self.on.endpoint("backtests"), &range);
+        let mut task = task.await?.view();
         let endpoint = self.endpoint_of(&task["id"].to_string());
         let number = |value: &Value| value.as_u64().unwrap_or_default();
         let bar = progress(number(&task["total"]), "events", "comparing");
@@ -188,7 +189,7 @@ impl Candidate {
         while task["state"] == "running" {
             sleep(pause).await;
             pause = (pause * 2).min(LOOK_EVERY);
-            task = client.get(endpoint.clone()).await?;
+            task = client.get_events(endpoint.clone()).await?.view();
             bar.set_position(number(&task["processed"]));
             if !is_told && began.elapsed() > LONG {
                 let id = &task["id"];
@@ -243,10 +244,11 @@ impl BacktestArgs {
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         if let Some(id) = self.cancel {
             let endpoint = self.candidate.endpoint_of(&id.to_string());
-            let stopped = client.delete(endpoint).await?.json()?;
+            let task = Verbatim::parse(&client.delete(endpoint).await?.body)?;
+            let stopped = task.view();
             let (processed, total) = (&stopped["processed"], &stopped["total"]);
             let said = format!("backtest {id} has compared {processed} of {total} events");
-            return out.done(&said, &stopped);
+            return out.headed_rows(&said, &[], &[], &task);
         }
         let until = self
             .follow
@@ -282,7 +284,7 @@ impl BacktestArgs {
 impl BacktestsArgs {
     /// Lists the backtests, the oldest first.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
-        let backtests = client.get(self.on.endpoint("backtests")).await?;
+        let backtests = client.get_events(self.on.endpoint("backtests")).await?;
         let columns = [
             "id",
             "report/to",
@@ -293,7 +295,7 @@ impl BacktestsArgs {
             "started_at",
         ];
         let empty = "the broker remembers no backtest of the subscription";
-        out.rows(&backtests, "items", &columns, empty)
+        out.event_rows(&backtests, "items", &columns, empty)
     }
 }
 

@@ -127,7 +127,7 @@ async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Ve
         let answer = answer.with_context(|| format!("{} cannot be run", file.display()))?;
         let results = answer.into_items("results");
         if updates {
-            trial::update(file, cases, &results)?;
+            trial::update(file, &cases, &results)?;
         }
         for mut result in results {
             if let Verbatim::Object(members) = &mut result {

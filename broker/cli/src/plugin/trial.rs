@@ -1,14 +1,18 @@
 //! Runs a plugin version of the broker on events, without delivering any.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use hyper::Method;
+use millrace_trust::text;
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use crate::choice::{JsonArg, PluginVersion};
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, Payload};
 use crate::failure::Usage;
 use crate::output::{self, Output, Verbatim};
 
@@ -58,13 +62,13 @@ impl TryArgs {
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         let trial = match &self.file {
             Some(file) => read(file)?,
-            None => self.stored(),
+            None => self.stored().to_string(),
         };
         let answer = run(client, &self.plugin, &trial).await?;
         out.event_rows(&answer, "results", &COLUMNS, "there are no events")?;
         let results = answer.into_items("results");
         match self.file.filter(|_| self.update) {
-            Some(file) => update(&file, trial, &results),
+            Some(file) => update(&file, &trial, &results),
             None => judge(&results.iter().map(Verbatim::view).collect::<Vec<_>>()),
         }
     }
@@ -82,34 +86,40 @@ impl TryArgs {
 pub(super) async fn run(
     client: &mut Client,
     plugin: &PluginVersion,
-    trial: &Value,
+    trial: &str,
 ) -> Result<Verbatim> {
     let versions = Endpoint::of(["v1", "plugins", &plugin.name, "versions", &plugin.version]);
-    client.post_for_events(versions.then("try"), trial).await
+    let headers = [("content-type", "application/json")];
+    let body = Payload::bytes(output::compact(trial));
+    let response = client.send(Method::POST, versions.then("try"), &headers, body);
+    Ok(Verbatim::parse(&response.await?.body)?)
 }
 
-/// The trial in this file.
-pub(super) fn read(file: &Path) -> Result<Value> {
-    let name = file.display();
-    let text = fs::read(file).with_context(|| format!("cannot read {name}"))?;
-    serde_json::from_slice(&text).with_context(|| format!("{name} is not JSON"))
+/// The trial in this file. It stays JSON text, because a `Value` would change the events.
+pub(super) fn read(file: &Path) -> Result<String> {
+    let trial = text::read(file)?;
+    let parsed = serde_json::from_str::<&RawValue>(&trial);
+    parsed.with_context(|| format!("{} is not JSON", file.display()))?;
+    Ok(trial)
 }
 
 /// Writes the answers into the file of the trial, as what is expected from now on.
-pub(super) fn update(file: &Path, mut trial: Value, results: &[Verbatim]) -> Result<()> {
-    for (at, result) in results.iter().enumerate() {
-        let case = trial.get_mut("cases").and_then(|cases| cases.get_mut(at));
-        let Some(Value::Object(case)) = case else {
-            let name = file.display();
-            let why = format!("--update writes answers into `cases`, and {name} has none");
-            return Err(Usage::new(why).into());
-        };
-        // The broker compares expected answers as values, so numbers are rounded to 64 bits here.
-        let result = serde_json::to_value(result)?;
-        case.insert("expect".to_owned(), result["answer"].clone());
+pub(super) fn update(file: &Path, trial: &str, results: &[Verbatim]) -> Result<()> {
+    type Members = BTreeMap<String, Box<RawValue>>;
+    let name = file.display();
+    let mut trial: Members = serde_json::from_str(trial)?;
+    let cases = trial.get("cases").map_or("[]", |cases| cases.get());
+    let mut cases: Vec<Members> = serde_json::from_str(cases)?;
+    if cases.len() < results.len() || cases.is_empty() {
+        let why = format!("--update writes answers into `cases`, and {name} has none");
+        return Err(Usage::new(why).into());
     }
-    let text = serde_json::to_string_pretty(&trial)? + "\n";
-    fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+    for (case, result) in cases.iter_mut().zip(results) {
+        case.insert("expect".to_owned(), to_raw_value(&result.member("answer"))?);
+    }
+    trial.insert("cases".to_owned(), to_raw_value(&cases)?);
+    let text = output::indented(&serde_json::to_string(&trial)?) + "\n";
+    fs::write(file, text).with_context(|| format!("cannot write {name}"))
 }
 
 /// Fails when an answer is not the expected one, or depends on the neighbours of its event.
@@ -153,7 +163,7 @@ mod tests {
     fn a_trial_on_stored_events_cannot_be_updated() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("trial.json");
-        let trial = json!({"stored": {"topic": "orders"}});
+        let trial = r#"{"stored": {"topic": "orders"}}"#;
         let updated = update(
             &file,
             trial,

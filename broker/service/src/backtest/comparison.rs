@@ -4,10 +4,11 @@ use bytes::Bytes;
 use millrace_model::backtest::{
     BacktestReport, Costs, Edit, FailureReason, Failures, Reroute, Reroutes,
 };
-use millrace_model::depth;
+use millrace_model::exact::lossless;
 use millrace_model::router::{Compared, Plan};
 use millrace_model::score::{Both, Spread};
-use millrace_model::{document, limit};
+use millrace_model::{depth, limit};
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 /// Sequences, and changes of events, that are told of each group.
@@ -164,7 +165,7 @@ fn sent(report: &mut BacktestReport, sequence: u64, from: &[Sent<'_>], to: &[Sen
     let edited = &mut report.edited;
     edited.count += 1;
     if edited.examples.len() < EXAMPLES_MAX {
-        let changes = changes(&documents(from), &documents(to));
+        let changes = changes(from, to);
         edited.examples.push(Edit { sequence, changes });
     }
     true
@@ -172,7 +173,7 @@ fn sent(report: &mut BacktestReport, sequence: u64, from: &[Sent<'_>], to: &[Sen
 
 /// Whether two stored events say the same, however they are written.
 fn is_same_event(one: &Bytes, other: &Bytes) -> bool {
-    let read = |event: &Bytes| document::value(event).ok();
+    let read = |event: &Bytes| lossless::value(event);
     one == other || read(one).is_some_and(|one| Some(one) == read(other))
 }
 
@@ -180,25 +181,34 @@ fn names(sent: &[Sent<'_>]) -> Vec<String> {
     sent.iter().map(|one| one.to.to_owned()).collect()
 }
 
-fn documents(sent: &[Sent<'_>]) -> Value {
+fn documents(sent: &[Sent<'_>], parse: fn(&[u8]) -> Option<Value>) -> Value {
     let delivery = |one: &Sent<'_>| {
-        let event = document::value(one.event).unwrap_or_default();
+        let event = parse(one.event).unwrap_or_default();
         json!({"to": one.to, "delay_ms": one.delay_ms, "event": event})
     };
     sent.iter().map(delivery).collect()
 }
 
-fn changes(from: &Value, to: &Value) -> Vec<Value> {
+fn changes(from: &[Sent<'_>], to: &[Sent<'_>]) -> Vec<Box<RawValue>> {
+    let [before, after] = [from, to].map(|sent| documents(sent, lossless::value));
+    let spelled = documents(to, lossless::spelled_value);
+    let operations = json_patch::diff(&before, &after).0.into_iter();
+    let operations = operations.filter_map(|one| {
+        let mut one = serde_json::to_value(one).ok()?;
+        let as_written = spelled.pointer(one["path"].as_str()?);
+        if let (Some(value), Some(as_written)) = (one.get_mut("value"), as_written) {
+            value.clone_from(as_written);
+        }
+        RawValue::from_string(lossless::text(&one)).ok()
+    });
     let mut bytes = 0;
-    let operations = json_patch::diff(from, to).0.into_iter();
-    let operations = operations.filter_map(|one| serde_json::to_value(one).ok());
-    let fits = |one: &Value| {
-        let text = one.to_string();
+    let fitting = operations.take_while(|one| {
+        let text = one.get().as_bytes();
         bytes += text.len();
         // Other nodes and clients read the changes inside a backtest, which adds levels.
-        bytes <= CHANGES_BYTES_MAX && !depth::is_deeper(text.as_bytes(), limit::DOCUMENT_LEVELS_MAX)
-    };
-    operations.take_while(fits).collect()
+        bytes <= CHANGES_BYTES_MAX && !depth::is_deeper(text, limit::DOCUMENT_LEVELS_MAX)
+    });
+    fitting.collect()
 }
 
 fn reroutes(all: &mut Reroutes, sequence: u64, from: &[String], to: &[String]) {
@@ -262,8 +272,20 @@ mod tests {
     #[test]
     fn a_change_that_is_nested_too_deeply_is_left_out() {
         let nested = |levels: usize| (0..levels).fold(json!(1), |it, _| json!([it]));
-        assert_eq!(changes(&json!(0), &nested(10)).len(), 1);
-        assert!(changes(&json!(0), &nested(limit::DATA_LEVELS_MAX)).is_empty());
+        let count = |levels: usize| {
+            let body = nested(levels).to_string();
+            let report = compared(&[(plan(&[("a", None)]), plan(&[("a", Some(&body))]))]);
+            report.edited.examples[0].changes.len()
+        };
+        assert_eq!((count(10), count(limit::DATA_LEVELS_MAX)), (1, 0));
+    }
+
+    #[test]
+    fn a_change_of_the_last_digit_of_a_long_number_is_found() {
+        let [from, to] = [1, 2].map(|digit| format!(r#"{{"data":12345678901234567890{digit}}}"#));
+        let report = compared(&[(plan(&[("a", Some(&from))]), plan(&[("a", Some(&to))]))]);
+        let change = r#"{"op":"replace","path":"/0/event/data","value":123456789012345678902}"#;
+        assert_eq!(report.edited.examples[0].changes[0].get(), change);
     }
 
     const STORED: &str = r#"{"id":"1","data":{"n":1}}"#;
@@ -366,7 +388,7 @@ mod tests {
         assert_eq!(report.rerouted.routes[0].to, ["us"]);
         assert_eq!(report.rerouted.routes[1].to, [""; 0]);
         let change = json!({"op": "replace", "path": "/0/event/data/n", "value": 2});
-        assert_eq!(report.edited.examples[0].changes, [change]);
+        assert_eq!(json!(report.edited.examples[0].changes), json!([change]));
         assert_eq!(report.newly_failing.reasons[0].examples, [5]);
         assert_eq!(report.newly_passing.reasons[0].examples, [6]);
     }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use serde_json::{Value, json};
 
-use crate::output::{self, Output};
+use crate::output::{self, Output, Verbatim};
 
 /// Most groups of changes in a report, and most examples of a group.
 const GROUPS_MAX: usize = 100;
@@ -12,7 +12,8 @@ const EXAMPLES_MAX: usize = 10;
 /// Prints what would change.
 pub(in crate::plugin) fn show(out: Output, report: &Value) -> Result<()> {
     let columns = ["change", "events", "for example"];
-    out.headed_rows(&summary(report), &changes(report), &columns, report)
+    let json = Verbatim::from_report(report);
+    out.headed_rows(&summary(report), &changes(report), &columns, &json)
 }
 
 fn summary(report: &Value) -> String {
@@ -65,7 +66,8 @@ fn changes(report: &Value) -> Vec<Value> {
     let passing = groups("/newly_passing/reasons");
     let passing = passing.map(|group| row(format!("fails no more: {}", reason(group)), group));
     let edited = groups("/edited/examples").map(|edit| {
-        let change = format!("another form: {}", edit["changes"]);
+        let patch = edit["changes"].as_str().unwrap_or_default();
+        let change = format!("another form: {patch}");
         json!({"change": change, "events": 1, "for example": edit["sequence"].to_string()})
     });
     routes.chain(failing).chain(passing).chain(edited).collect()

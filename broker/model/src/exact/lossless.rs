@@ -1,0 +1,109 @@
+//! Compares event data as values, without rounding.
+//!
+//! A [`Value`] cannot hold every JSON number or string. Such a token becomes a *literal*: a string
+//! of U+0000 and the token's text. A string that begins with U+0000 becomes a literal, too, so
+//! different data never gives equal values. All functions take valid JSON.
+
+use serde_json::Value;
+
+use super::{after_string, is_kept};
+use crate::document;
+
+/// How the JSON text of a literal begins.
+const LITERAL: &str = "\"\\u0000";
+
+/// A value that equals another one only if both texts mean the same. `None` if the text is nested
+/// too deeply.
+#[must_use]
+pub fn value(json: &[u8]) -> Option<Value> {
+    parse(json, |number| !is_kept(number))
+}
+
+/// A value from which [`text`] restores every number as it was written.
+#[must_use]
+pub fn spelled_value(json: &[u8]) -> Option<Value> {
+    parse(json, |_| true)
+}
+
+/// The JSON text of a value of this module. A token that common parsers reject, such as `1e400`,
+/// is written as a string.
+#[must_use]
+pub fn text(value: &Value) -> String {
+    rewrite(&value.to_string(), |token| {
+        let literal = token.starts_with(LITERAL).then_some(token)?;
+        let literal: String = serde_json::from_str(literal).ok()?;
+        let token = &literal[1..];
+        Some(match document::value(token.as_bytes()) {
+            Ok(_) => token.to_owned(),
+            Err(_) => Value::from(token).to_string(),
+        })
+    })
+}
+
+/// JSON text without the white space between its tokens.
+#[must_use]
+pub fn compact(json: &str) -> String {
+    rewrite(json, |_| None)
+}
+
+fn parse(json: &[u8], is_literal_number: fn(&str) -> bool) -> Option<Value> {
+    let json = rewrite(std::str::from_utf8(json).ok()?, |token| {
+        let is_literal = if token.starts_with('"') {
+            let has_half_a_pair =
+                || token.contains("\\u") && serde_json::from_str::<String>(token).is_err();
+            token.starts_with(LITERAL) || has_half_a_pair()
+        } else {
+            is_literal_number(token)
+        };
+        is_literal.then(|| Value::from(format!("\0{token}")).to_string())
+    });
+    document::value(json.as_bytes()).ok()
+}
+
+/// Drops white space, and replaces the strings and numbers for which `replace` returns a text.
+fn rewrite(json: &str, replace: impl Fn(&str) -> Option<String>) -> String {
+    let mut rewritten = String::with_capacity(json.len());
+    let mut rest = json;
+    while let Some(at) = rest.find(|it: char| matches!(it, '"' | '-' | '0'..='9')) {
+        let (between, found) = rest.split_at(at);
+        rewritten.extend(between.split_ascii_whitespace());
+        rest = match found.strip_prefix('"') {
+            Some(string) => after_string(string),
+            None => found.trim_start_matches(|it: char| {
+                matches!(it, '0'..='9' | '+' | '-' | '.' | 'e' | 'E')
+            }),
+        };
+        let token = &found[..found.len() - rest.len()];
+        rewritten.push_str(replace(token).as_deref().unwrap_or(token));
+    }
+    rewritten.extend(rest.split_ascii_whitespace());
+    rewritten
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_equal_only_if_the_data_is() {
+        let parsed = |json: &str| value(json.as_bytes()).expect("JSON");
+        let spelled = r#"{"b": "\u00e9", "a": 10.10}"#;
+        assert_eq!(parsed(spelled), parsed(r#"{"a":10.1,"b":"é"}"#));
+        for (one, other) in [
+            ("123456789012345678901", "123456789012345678902"),
+            ("1e400", "1e401"),
+            ("1e400", r#""\u00001e400""#),
+            (r#""\ud83d""#, r#""\ud83e""#),
+        ] {
+            assert_ne!(parsed(one), parsed(other));
+        }
+    }
+
+    #[test]
+    fn numbers_are_restored_as_they_were_written() {
+        let restored = |json: &str| text(&spelled_value(json.as_bytes()).expect("JSON"));
+        let json = r#"[10.10,123456789012345678901,"\u0000 1",true]"#;
+        assert_eq!(restored(json), json);
+        assert_eq!(restored("[ 1e400 ]"), r#"["1e400"]"#);
+    }
+}
