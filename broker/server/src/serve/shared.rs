@@ -1,16 +1,19 @@
 //! The secrets that all nodes share, from which those of access keys follow.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use millrace_service::Service;
+use millrace_trust::text::{self, BOM};
 
 use crate::config::Config;
 use crate::secret;
 
 /// Shortest secret, in bytes: 16 random letters and digits cannot be guessed.
 const SECRET_BYTES_MIN: usize = 16;
+
+/// How many comments are tried as the secret of existing keys.
+const COMMENTS_MAX: usize = 16;
 
 /// The file of the shared secrets: the configured one or, for a node alone, one in the data
 /// directory. A node alone creates the file if it is missing.
@@ -29,23 +32,71 @@ pub(super) fn file(config: &Config) -> anyhow::Result<Option<PathBuf>> {
 
 /// Gives the service the secrets of a file, one a line.
 ///
+/// Release 0.1.0 takes a byte order mark (BOM) for a part of its line, and keys that were made then
+/// depend on that. So each line counts both with and without a BOM, however the file is saved. New
+/// keys use the line as it is written, which nodes of that release with the same file know.
+///
 /// # Errors
 /// What is wrong with the file.
 pub(super) fn share(file: &Path, service: &Service) -> anyhow::Result<()> {
     let name = file.display();
-    let text = fs::read_to_string(file).with_context(|| format!("shared_secrets: {name}"))?;
-    let lines = text.lines().map(str::trim);
-    let secrets: Vec<_> = lines
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .collect();
-    let is_good = !secrets.is_empty() && secrets.iter().all(|it| it.len() >= SECRET_BYTES_MIN);
+    let text = read_with_boms(file).context("shared_secrets")?;
+    let lines = text.lines().filter(|line| !unmarked(line).is_empty());
+    let (comments, mut secrets): (Vec<_>, Vec<_>) =
+        lines.partition(|line| unmarked(line).starts_with('#'));
+    // That release took a comment behind a BOM for a secret. It may be the only one.
+    if secrets.is_empty() {
+        secrets.extend(
+            comments
+                .iter()
+                .copied()
+                .filter(|line| line.starts_with(BOM)),
+        );
+        if !secrets.is_empty() {
+            tracing::warn!(file = %name, "a comment is used as the shared secret: add a real one");
+        }
+    }
+    let is_long = |line: &&str| line.trim().len() >= SECRET_BYTES_MIN;
     ensure!(
-        is_good,
+        !secrets.is_empty() && secrets.iter().all(is_long),
         "shared_secrets: {name}: each line must have {SECRET_BYTES_MIN} characters or more, and one \
          line is needed: `openssl rand -hex 32` makes one"
     );
-    service.share_secrets(secrets);
+    let mut spellings = Vec::new();
+    for line in secrets {
+        let (written, plain, marked) = (line.trim(), unmarked(line), marked(line));
+        spellings.push(written.to_owned());
+        spellings.extend(
+            [plain.to_owned(), marked]
+                .into_iter()
+                .filter(|it| it != written),
+        );
+    }
+    let fallbacks = comments.into_iter().take(COMMENTS_MAX).map(marked);
+    let fallbacks: Vec<_> = fallbacks.collect();
+    service.share_secrets_and_fallbacks(spellings.iter().map(String::as_str), &fallbacks);
     Ok(())
+}
+
+/// The text of the file. Valid UTF-8 stays as it is, so that every secret in use keeps its value.
+fn read_with_boms(file: &Path) -> Result<String, text::ReadError> {
+    let bytes = text::read_bytes(file)?;
+    let decoded = text::decode(&file.display(), &bytes);
+    let Ok(text) = String::from_utf8(bytes) else {
+        return decoded;
+    };
+    if let Err(why) = decoded {
+        tracing::warn!(%why, "the shared secrets are used byte for byte");
+    }
+    Ok(text)
+}
+
+fn unmarked(line: &str) -> &str {
+    line.trim_start_matches(BOM).trim()
+}
+
+fn marked(line: &str) -> String {
+    format!("{BOM}{}", line.trim_start_matches(BOM).trim_end())
 }
 
 /// Reads the file again whenever it changes. Never ends.

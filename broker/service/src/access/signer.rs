@@ -17,7 +17,14 @@ const SECRET_CHARACTERS: usize = 40;
 
 /// What the nodes of a cluster share to know the secrets of access keys.
 #[derive(Default)]
-pub(crate) struct SharedSecrets(RwLock<Arc<[[u8; 32]]>>);
+pub(crate) struct SharedSecrets(RwLock<Secrets>);
+
+#[derive(Default)]
+struct Secrets {
+    current: Arc<[[u8; 32]]>,
+    /// See [`Service::share_secrets_and_fallbacks`].
+    fallbacks: Vec<[u8; 32]>,
+}
 
 /// Whoever has an access key.
 #[derive(Clone)]
@@ -30,7 +37,19 @@ pub struct Signer {
 
 impl SharedSecrets {
     fn all(&self) -> Arc<[[u8; 32]]> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(
+            &self
+                .0
+                .read()
+                .unwrap_or_else(PoisonError::into_inner)
+                .current,
+        )
+    }
+
+    /// All secrets that stored data may depend on.
+    fn with_fallbacks(&self) -> Vec<[u8; 32]> {
+        let secrets = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        [&secrets.current[..], &secrets.fallbacks[..]].concat()
     }
 
     /// The secret of a new access key.
@@ -71,8 +90,21 @@ impl Service {
     /// Takes the secrets that all nodes share, in place of those before. New access keys follow
     /// from the first one.
     pub fn share_secrets<'a>(&self, secrets: impl IntoIterator<Item = &'a str>) {
+        self.share_secrets_and_fallbacks(secrets, &[]);
+    }
+
+    /// As [`Service::share_secrets`]. The `fallbacks` only open existing access keys and sealed
+    /// values. They may be guessable, so no stamp is checked with them.
+    pub fn share_secrets_and_fallbacks<'a>(
+        &self,
+        secrets: impl IntoIterator<Item = &'a str>,
+        fallbacks: &[String],
+    ) {
         let key = |secret: &str| digest::of(secret.as_bytes()).0;
-        let keys = secrets.into_iter().map(key).collect();
+        let keys = Secrets {
+            current: secrets.into_iter().map(key).collect(),
+            fallbacks: fallbacks.iter().map(String::as_str).map(key).collect(),
+        };
         let shared = self.shared_secrets();
         *shared.0.write().unwrap_or_else(PoisonError::into_inner) = keys;
     }
@@ -81,7 +113,7 @@ impl Service {
     /// encrypts, and all may decrypt. None without shared secrets.
     #[must_use]
     pub fn sealing_keys(&self) -> Vec<[u8; 32]> {
-        let all = self.shared_secrets().all();
+        let all = self.shared_secrets().with_fallbacks();
         let key = |secret: &[u8; 32]| digest::keyed(secret, b"sealing").0;
         all.iter().map(key).collect()
     }
@@ -117,7 +149,7 @@ impl Service {
     fn find_signer(&self, id: AccessKeyId) -> Option<Signer> {
         let topology = self.whole();
         let key = self.good_key(&topology, id.key)?;
-        let all = self.shared_secrets().all();
+        let all = self.shared_secrets().with_fallbacks();
         let secrets = all.iter().map(|shared| derived(shared, id.salt));
         let secret = { secrets }.find(|secret| digest::of(secret.as_bytes()) == key.digest)?;
         let is_same = key.config.access == Some(id.salt);
