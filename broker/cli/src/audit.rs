@@ -1,11 +1,12 @@
 //! `millrace audit`
 
-use std::fs::{self, OpenOptions};
-use std::io::{ErrorKind, Write as _};
+use std::fs::OpenOptions;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use millrace_trust::text;
 use serde_json::{Value, json};
 
 use crate::ClientArgs;
@@ -95,10 +96,16 @@ async fn save(client: &mut Client, file: &Path) -> Result<usize> {
 
 /// The last record of a file; null if the file is missing or empty.
 fn last_of(file: &Path) -> Result<Value> {
-    let text = match fs::read_to_string(file) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Value::Null),
-        text => text?,
+    let bytes = match text::read_bytes(file) {
+        Err(error) if error.is_not_found() => return Ok(Value::Null),
+        bytes => bytes?,
     };
+    let text = text::decode(&file.display(), &bytes)?;
+    let is_utf8 = std::str::from_utf8(&bytes).is_ok();
+    ensure!(
+        is_utf8,
+        "records cannot be appended to UTF-16; save the file as UTF-8"
+    );
     let last = text.lines().last().map(serde_json::from_str);
     Ok(last.transpose()?.unwrap_or_default())
 }

@@ -1,12 +1,15 @@
 //! Values that users type for options.
 
 use std::convert::Infallible;
+use std::path::Path;
 use std::str::FromStr;
 
+use millrace_trust::text::{self, BOM};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::client::Endpoint;
+use crate::{failure, output};
 
 /// JSON given in place (`{"a": 1}`) or as the name of a file that holds it.
 #[derive(Debug, Clone, Serialize)]
@@ -16,16 +19,22 @@ pub struct JsonArg(pub Value);
 impl FromStr for JsonArg {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let in_place = text.trim_start().starts_with(['{', '[']);
-        let content = if in_place {
-            text.to_owned()
+    fn from_str(argument: &str) -> Result<Self, String> {
+        let in_place = argument.trim_start_matches(BOM).trim_start();
+        let (name, json) = if in_place.starts_with(['{', '[']) {
+            ("this", in_place.to_owned())
         } else {
-            std::fs::read_to_string(text).map_err(|error| format!("cannot read {text}: {error}"))?
+            (argument, text::read(Path::new(argument))?)
         };
-        serde_json::from_str(&content)
-            .map(Self)
-            .map_err(|error| format!("this is not JSON: {error}"))
+        let value = serde_json::from_str(&json);
+        let value = value.map_err(|error| format!("{name} is not JSON: {error}"))?;
+        if let Some(number) = output::inexact_number(&json) {
+            failure::note(&format!(
+                "configuration holds numbers in 64 bits, so {number} is rounded; a string keeps \
+                 all digits"
+            ));
+        }
+        Ok(Self(value))
     }
 }
 

@@ -200,8 +200,7 @@ impl ClientArgs {
 
 /// The first token in the file that `flag` names.
 pub(crate) fn first_token(flag: &str, file: &Path) -> Result<Option<String>> {
-    let text = std::fs::read_to_string(file);
-    let text = text.with_context(|| format!("{flag} {}", file.display()))?;
+    let text = millrace_trust::text::read(file).with_context(|| flag.to_owned())?;
     let lines = text.lines().map(str::trim);
     let mut tokens = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     Ok(tokens.next().map(str::to_owned))

@@ -1,18 +1,22 @@
 //! An event that a user describes by options, as an HTTP request.
 
-use std::io::{IsTerminal as _, Read};
+mod data;
+
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Args;
 use jiff::Timestamp;
-use serde::de::IgnoredAny;
+use millrace_trust::text;
 use uuid::Uuid;
 
 use crate::choice::Pair;
 use crate::client::Payload;
 use crate::failure::{self, Usage};
 use crate::header::Headers;
+use crate::output;
+use data::Data;
 
 /// One event: its data and its attributes.
 #[derive(Debug, Args)]
@@ -72,7 +76,7 @@ impl EventArgs {
     /// `/topics/orders`: the source of an event that names none.
     ///
     /// # Errors
-    /// When the data cannot be read, or an attribute or a header is given twice.
+    /// When the data cannot be read or is broken JSON, or an attribute or a header is given twice.
     pub(crate) fn request(&self, mut headers: Headers, place: &str) -> Result<EventRequest> {
         let data = self.read()?;
         self.add_to(&mut headers)?;
@@ -80,13 +84,16 @@ impl EventArgs {
             .pairs()
             .iter()
             .any(|(name, _)| name.starts_with("ce-"));
-        headers.fill_in("content-type", || self.guess_content_type(&data));
+        let body = match headers.get("content-type") {
+            Some(content_type) => data.into_body(content_type),
+            None => self.guess(data, &mut headers)?,
+        };
         if !is_plain {
             complete(&mut headers, place)?;
         }
         Ok(EventRequest {
             headers,
-            body: Payload::bytes(data),
+            body: Payload::bytes(body),
         })
     }
 
@@ -96,27 +103,31 @@ impl EventArgs {
         self.file.as_deref().or(named.map(Path::new))
     }
 
-    fn read(&self) -> Result<Vec<u8>> {
-        if let Some(text) = &self.text {
-            return Ok(text.clone().into_bytes());
-        }
-        match (&self.data, self.file()) {
-            (None, Some(file)) if file.as_os_str() != "-" => read(file),
-            (Some(data), Some(file)) if file.as_os_str() != "-" => read(file).with_context(|| {
-                format!("{data} names a file; a text that begins with @ goes by a pipe")
-            }),
-            (Some(data), None) if data != "-" => Ok(data.clone().into_bytes()),
-            (None, None) if std::io::stdin().is_terminal() => Err(Usage::new(
-                "there is no data; give it as an argument, with --file FILE, or through a pipe",
-            )
-            .into()),
-            _ => {
-                let mut data = Vec::new();
-                let mut input = std::io::stdin().lock();
-                input.read_to_end(&mut data).context("standard input")?;
-                Ok(data)
+    fn read(&self) -> Result<Data> {
+        let argument = |text: &str| Data {
+            source: None,
+            bytes: text.into(),
+        };
+        let (source, bytes) = match (&self.text, &self.data, self.file()) {
+            (Some(text), ..) => return Ok(argument(text)),
+            (_, Some(data), None) if data != "-" => return Ok(argument(data)),
+            (_, None, Some(file)) if file.as_os_str() != "-" => {
+                (file.display().to_string(), read(file)?)
             }
-        }
+            (_, Some(data), Some(file)) if file.as_os_str() != "-" => {
+                let advice =
+                    || format!("{data} names a file; a text that begins with @ goes by a pipe");
+                (file.display().to_string(), read(file).with_context(advice)?)
+            }
+            (_, None, None) if std::io::stdin().is_terminal() => {
+                let why =
+                    "there is no data; give it as an argument, with --file FILE, or through a pipe";
+                return Err(Usage::new(why).into());
+            }
+            _ => (text::STDIN.to_owned(), text::read_stdin_bytes()?),
+        };
+        let source = Some(source);
+        Ok(Data { source, bytes })
     }
 
     /// Adds the headers that the user asked for, by name or as attributes.
@@ -150,30 +161,26 @@ impl EventArgs {
         Ok(())
     }
 
-    fn guess_content_type(&self, data: &[u8]) -> String {
-        let name = self.file().and_then(Path::to_str).unwrap_or("");
-        // The parser does not check the UTF-8 of strings that it skips.
-        let text = std::str::from_utf8(data).ok();
-        let guess = if name.ends_with(".cloudevent.json") {
-            "application/cloudevents+json"
-        } else if text.is_some_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok()) {
-            "application/json"
-        } else if text.is_some() {
-            self.warn_of_broken_json(data);
-            "text/plain; charset=utf-8"
-        } else {
-            "application/octet-stream"
+    /// Sets the content type that the data looks like, and returns the body.
+    fn guess(&self, data: Data, headers: &mut Headers) -> Result<Vec<u8>> {
+        let (content_type, body) = data.guess()?;
+        headers.fill_in("content-type", || content_type.to_owned());
+        let argument = self.data.as_deref().filter(|_| self.file().is_none());
+        let Some(argument) = argument.filter(|_| content_type.starts_with("text/")) else {
+            return Ok(body);
         };
-        guess.to_owned()
-    }
-
-    /// Warns of data that begins like JSON and is none: a shell takes the quotes out of `{"a":1}`.
-    fn warn_of_broken_json(&self, data: &[u8]) {
-        if self.data.is_some() && self.file().is_none() && data.starts_with(b"{") {
+        // A shell takes the quotes out of `{"a":1}`.
+        if argument.starts_with('{') {
             failure::note(
                 "the data is not JSON and goes out as text/plain; JSON needs single quotes, as in '{\"a\": 1}'",
             );
+        } else if Path::new(argument).is_file() {
+            let name = output::one_line(argument);
+            failure::note(&format!(
+                "the data is the text {name}; --file sends the file of this name"
+            ));
         }
+        Ok(body)
     }
 }
 
@@ -201,9 +208,9 @@ fn complete(headers: &mut Headers, place: &str) -> Result<(), Usage> {
     Ok(())
 }
 
-/// Reads a file that the user named.
+/// Reads the bytes of a file that the user named.
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>> {
-    std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))
+    Ok(text::read_bytes(file)?)
 }
 
 /// A CloudEvents attribute as a header's value: space, `"`, `%` and all but printable ASCII are
@@ -251,13 +258,6 @@ mod tests {
         ] {
             assert_eq!(headers(&[data]), [format!("content-type: {content_type}")]);
         }
-    }
-
-    #[test]
-    fn data_that_is_not_utf8_goes_out_as_bytes() {
-        let line = Line::try_parse_from(["x", "@latin.json"]).expect("a right command line");
-        let guess = line.event.guess_content_type(b"{\"a\":\"\xff\"}");
-        assert_eq!(guess, "application/octet-stream");
     }
 
     #[test]

@@ -22,6 +22,7 @@ mod explain;
 pub mod failure;
 mod header;
 mod import;
+mod json_file;
 mod key;
 mod limits;
 mod log_line;

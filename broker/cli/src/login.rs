@@ -3,7 +3,7 @@
 use std::io::{IsTerminal as _, stdin};
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Args;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
@@ -104,8 +104,7 @@ fn ask_for_token(server: &str) -> Result<Option<String>> {
 }
 
 fn read_token() -> Result<Option<String>> {
-    let mut line = String::new();
-    stdin().read_line(&mut line).context("standard input")?;
+    let line = millrace_trust::text::read_stdin_line()?;
     Ok(Some(line.trim().to_owned()).filter(|token| !token.is_empty()))
 }
 

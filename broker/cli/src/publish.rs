@@ -54,7 +54,8 @@ pub struct SendArgs {
 struct What {
     #[command(flatten)]
     event: EventArgs,
-    /// File of CloudEvents in JSON, one a line or in one array; `-` is standard input
+    /// File of CloudEvents: JSON Lines, an array, or values as `jq` prints them; `-` is standard
+    /// input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "data", "text", "kind", "source", "subject", "id", "deliver_at", "deduplication_id", "attribute", "header", "content_type"])]
     batch_file: Option<PathBuf>,
     /// Key that makes a repeated request harmless: the second one is not published again

@@ -1,8 +1,6 @@
 //! `millrace ack`, `nack`, `reject` and `extend`: what becomes of received events.
 
-use std::io::BufRead;
-
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -89,9 +87,9 @@ impl What {
         let mut receipts = Vec::new();
         for receipt in &self.receipts {
             if receipt == "-" {
-                let lines: Result<Vec<_>, _> = std::io::stdin().lock().lines().collect();
-                let lines = lines.context("standard input")?;
-                receipts.extend(lines.into_iter().filter(|line| !line.trim().is_empty()));
+                let text = millrace_trust::text::read_stdin()?;
+                let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+                receipts.extend(lines.map(str::to_owned));
             } else {
                 receipts.push(receipt.clone());
             }

@@ -14,7 +14,7 @@ use clap::Subcommand;
 use jiff::Timestamp;
 use millrace_cli::output::{Output, OutputForm};
 use millrace_model::Name;
-use millrace_trust::{Authority, Certificate, certificates, new_key};
+use millrace_trust::{Authority, Certificate, certificates, new_key, pem};
 use serde_json::{Value, json};
 
 use crate::secret;
@@ -261,8 +261,7 @@ fn authority(dir: &Path) -> Result<Authority> {
         let made = Authority::certificate(&key_of(&key)?, until).map_err(|why| anyhow!(why))?;
         write(&certificate, &made)?;
     }
-    let key = fs::read_to_string(&key)
-        .with_context(|| format!("cannot read {}, the key of the authority", key.display()))?;
+    let key = pem::read_key(&key).map_err(|why| anyhow!("the key of the authority: {why}"))?;
     Authority::load(&certificate, &key).map_err(|why| anyhow!(why))
 }
 
@@ -304,8 +303,7 @@ fn has_names(file: &Path, names: &[String]) -> bool {
 /// The key in a file, made if there is no such file: a key is never replaced.
 fn key_of(file: &Path) -> Result<String> {
     if file.exists() {
-        let read = fs::read_to_string(file);
-        return read.with_context(|| format!("cannot read {}", file.display()));
+        return pem::read_key(file).map_err(|why| anyhow!(why));
     }
     let key = new_key().map_err(|why| anyhow!(why))?;
     secret::create(file, &key).with_context(|| format!("cannot write {}", file.display()))?;

@@ -30,8 +30,8 @@ pub(crate) struct ConsoleArgs {
 /// The file is no bundle, or the address cannot be listened on.
 pub(crate) fn run(args: &ConsoleArgs) -> Result<()> {
     let file = args.bundle.display();
-    let text = std::fs::read(&args.bundle).with_context(|| format!("cannot read {file}"))?;
-    let bundle = serde_json::from_slice(&text).ok().and_then(Picture::read);
+    let text = millrace_trust::text::read(&args.bundle)?;
+    let bundle = serde_json::from_str(&text).ok().and_then(Picture::read);
     let no_bundle = || anyhow!("{file} is no file that `millrace doctor bundle` has written");
     let picture = bundle.ok_or_else(no_bundle)?;
     millrace_cli::start(async {

@@ -49,7 +49,13 @@ impl From<ReadError> for String {
 /// # Errors
 /// The file cannot be read, or is in another encoding.
 pub fn read(file: &Path) -> Result<String, ReadError> {
-    decode(&file.display(), &read_bytes(file)?)
+    let name = file.display();
+    // Most files need no change, and some are too large to be copied.
+    match String::from_utf8(read_bytes(file)?) {
+        Ok(text) if !text.contains([BOM, '\0']) => Ok(text),
+        Ok(text) => decode(&name, text.as_bytes()),
+        Err(error) => decode(&name, error.as_bytes()),
+    }
 }
 
 /// Reads a file without decoding it.

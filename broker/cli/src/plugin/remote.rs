@@ -48,8 +48,8 @@ pub(super) async fn push(
 
 /// The signature of a component as a version of a plugin.
 fn signature(key: &Path, plugin: &str, component: &Path) -> Result<String> {
-    let text = event::read(key)?;
-    let signed = sign_plugin(&text, plugin, &event::read(component)?);
+    let text = millrace_trust::pem::read_key(key).map_err(Usage::new)?;
+    let signed = sign_plugin(text.as_bytes(), plugin, &event::read(component)?);
     signed.map_err(|why| Usage::new(format!("{}: {why}", key.display())).into())
 }
 

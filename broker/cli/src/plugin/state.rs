@@ -1,16 +1,16 @@
 //! `millrace plugin state …`: what the plugin of a subscription remembers.
 
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
+use millrace_trust::text;
 use serde_json::{Value, json};
 
 use crate::choice::Subscription;
 use crate::client::{Client, Endpoint};
 use crate::edit::ListArgs;
+use crate::json_file;
 use crate::output::{self, Output};
 
 /// Most keys of one request (the contract's limit).
@@ -121,29 +121,27 @@ async fn import(
     endpoint: &Endpoint,
     (file, mut resets): (&Path, bool),
 ) -> Result<()> {
-    let place = || format!("cannot read {}", file.display());
-    let reader = BufReader::new(File::open(file).with_context(place)?);
-    let mut lines = reader.lines().peekable();
+    let (name, text) = (file.display().to_string(), text::read(file)?);
+    let mut keys = json_file::values(&name, &text)?.into_iter().peekable();
     let mut count = 0;
     loop {
         let (mut items, mut bytes) = (Vec::new(), 0_usize);
-        while let Some(line) = lines.next_if(|line| {
-            let length = line.as_ref().map_or(0, String::len);
-            let fits = items.len() < REQUEST_KEYS_MAX && bytes + length < REQUEST_BYTES_MAX;
+        while let Some(key) = keys.next_if(|key| {
+            let fits =
+                items.len() < REQUEST_KEYS_MAX && bytes + key.get().len() < REQUEST_BYTES_MAX;
             fits || items.is_empty()
         }) {
-            let line = line.with_context(place)?;
-            bytes += line.len() + 1;
+            bytes += key.get().len() + 1;
             let number = count + items.len() + 1;
-            let item = serde_json::from_str(&line);
-            let item: Value = item.with_context(|| format!("line {number} is not JSON"))?;
+            let item = serde_json::from_str(key.get());
+            let item: Value = item.with_context(|| format!("{name}: key {number} is not valid"))?;
             items.push(item);
         }
         count += items.len();
         let body = json!({"items": items, "reset": resets});
         let answer = client.post(endpoint.clone(), &body).await?;
         resets = false;
-        if lines.peek().is_none() {
+        if keys.peek().is_none() {
             return imported(out, count, &answer);
         }
     }

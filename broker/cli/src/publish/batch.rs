@@ -1,16 +1,16 @@
 //! A file of CloudEvents, sent in requests as large as the contract allows.
 
-use std::io::Read;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use hyper::Method;
+use millrace_trust::text;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint, Payload};
-use crate::event;
 use crate::header::Headers;
+use crate::json_file;
 use crate::output::{self, Output};
 
 /// Most events of one request (the contract's limit).
@@ -43,8 +43,12 @@ pub(super) async fn post(
     file: &Path,
     headers: &Headers,
 ) -> Result<()> {
-    let text = read(file)?;
-    let events = split(&text)?;
+    let (name, text) = if file.as_os_str() == "-" {
+        (text::STDIN.to_owned(), text::read_stdin()?)
+    } else {
+        (file.display().to_string(), text::read(file)?)
+    };
+    let events = json_file::values(&name, &text)?;
     let bar = output::progress(events.len() as u64, "events", "sending");
     let mut tally = Tally::default();
     let mut first = 0;
@@ -58,36 +62,6 @@ pub(super) async fn post(
     }
     bar.finish_and_clear();
     tally.report(out)
-}
-
-fn read(file: &Path) -> Result<String> {
-    let bytes = if file.as_os_str() == "-" {
-        let mut bytes = Vec::new();
-        std::io::stdin()
-            .lock()
-            .read_to_end(&mut bytes)
-            .context("standard input")?;
-        bytes
-    } else {
-        event::read(file)?
-    };
-    String::from_utf8(bytes).context("a file of CloudEvents must be UTF-8")
-}
-
-/// The events of the file, as they stand in it.
-fn split(text: &str) -> Result<Vec<&RawValue>> {
-    if text.trim_start().starts_with('[') {
-        return serde_json::from_str(text).context("the array of events is not JSON");
-    }
-    let lines = text
-        .lines()
-        .enumerate()
-        .filter(|(_, line)| !line.trim().is_empty());
-    lines
-        .map(|(number, line)| {
-            serde_json::from_str(line).with_context(|| format!("line {} is not JSON", number + 1))
-        })
-        .collect()
 }
 
 /// How many of these events go into the next request; one too large for any goes alone, for the
@@ -155,8 +129,12 @@ impl Tally {
     fn refused(&mut self, index: usize, count: u64, error: &Value) {
         self.failed += count;
         if self.errors.len() < SHOWN_MAX {
-            self.errors
-                .push(json!({ "event": index, "code": error["code"], "detail": error["detail"] }));
+            let mut shown =
+                json!({ "event": index, "code": error["code"], "detail": error["detail"] });
+            if let Some(pointer) = error.get("pointer") {
+                shown["pointer"] = pointer.clone();
+            }
+            self.errors.push(shown);
         }
     }
 
@@ -179,8 +157,12 @@ impl Tally {
             let (detail, code) = (word("detail"), word("code"));
             // People count from 1, and programs read the JSON.
             let number = error["event"].as_u64().map_or(0, |index| index + 1);
+            let place = match output::one_line(&word("pointer")) {
+                pointer if pointer.is_empty() => pointer,
+                pointer => format!(", at {pointer}"),
+            };
             text.push_str(&format!(
-                "\n  event {number} of the file: {detail} ({code})"
+                "\n  event {number} of the file{place}: {detail} ({code})"
             ));
         }
         bail!(text)
@@ -194,6 +176,10 @@ mod tests {
     use super::*;
     use crate::client::scripted::{Scripted, reply};
     use crate::output::OutputForm;
+
+    fn split(text: &str) -> Result<Vec<&RawValue>> {
+        json_file::values("events", text)
+    }
 
     #[tokio::test]
     async fn every_event_is_sent_and_refusals_are_told_at_the_end() {

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, anyhow};
 use millrace_cli::output::Output;
 use millrace_model::Name;
-use millrace_trust::{certificates, new_key};
+use millrace_trust::{certificates, new_key, pem};
 use serde_json::json;
 
 use super::{authority, is_good_until, time, write};
@@ -101,8 +101,7 @@ fn renewed_of(dir: &Path, user: &Name) -> PathBuf {
 /// Copies the certificate in `file` to `folder`, without its key. The certificate stays good after
 /// a renewal, so a revocation must name it, too.
 fn keep(file: &Path, folder: &Path) -> Result<()> {
-    let text =
-        fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let text = pem::read(file).map_err(|why| anyhow!(why))?;
     let certificate = text.split(KEY_BEGIN).next().unwrap_or_default();
     fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let mut names = (1..u32::MAX).map(|number| folder.join(format!("{number}.pem")));
@@ -127,9 +126,7 @@ fn kept_in(folder: &Path) -> Result<Vec<PathBuf>> {
 /// The key in the file of a certificate, or a new one.
 fn key_of(file: &Path) -> Result<String> {
     let text = match file.exists() {
-        true => {
-            fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?
-        }
+        true => pem::read(file).map_err(|why| anyhow!(why))?,
         false => String::new(),
     };
     match text.find(KEY_BEGIN) {

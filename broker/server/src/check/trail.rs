@@ -1,7 +1,6 @@
 //! `millrace check FILE`: whether somebody has changed the records that `millrace audit --save`
 //! wrote.
 
-use std::fs;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -37,7 +36,7 @@ struct Saved {
 /// When a record does not follow, or a line is not a record.
 pub(super) fn run(file: &Path, form: OutputForm) -> anyhow::Result<()> {
     let name = file.display();
-    let text = fs::read_to_string(file).with_context(|| format!("cannot read {name}"))?;
+    let text = millrace_trust::text::read(file)?;
     let (mut before, mut count) = (None, 0);
     for line in text.lines() {
         count += 1;

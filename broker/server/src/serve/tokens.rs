@@ -6,7 +6,7 @@ use anyhow::anyhow;
 use millrace_cli::failure::Usage;
 use millrace_gateway::Providers;
 use millrace_service::Service;
-use millrace_trust::{PluginKeys, Tokens};
+use millrace_trust::{PluginKeys, Tokens, pem};
 
 use crate::config::Config;
 use crate::secret;
@@ -56,8 +56,8 @@ pub(super) fn plugin_keys(config: &Config) -> anyhow::Result<Option<Arc<PluginKe
     let Some(file) = &config.plugin_keys else {
         return Ok(None);
     };
-    let text = std::fs::read(file).map_err(|error| error.to_string());
-    let keys = text.and_then(|text| PluginKeys::read(&text));
+    let text = pem::read(file).map_err(|why| anyhow!("plugin_keys: {why}"))?;
+    let keys = PluginKeys::read(text.as_bytes());
     let keys = keys.map_err(|why| anyhow!("plugin_keys: {}: {why}", file.display()))?;
     Ok(Some(Arc::new(keys)))
 }
