@@ -23,9 +23,9 @@ pub const LABEL_KEY_BYTES_MAX: usize = 256;
 /// KiB at most.
 pub const LABELS_BYTES_MAX: usize = 64 * 1024;
 
-/// Largest event as stored: the CloudEvents JSON text, in bytes (`docs/api.md`, Events: 1 MiB of
-/// event; the text form of binary data is a third longer, and attributes come on top).
-pub const STORED_EVENT_BYTES_MAX: usize = 2 * EVENT_BYTES_MAX;
+/// Largest event as stored: the CloudEvents JSON text, in bytes. Escaping can double the text of an
+/// event, and its attributes or the fields of an SNS notification come on top.
+pub const STORED_EVENT_BYTES_MAX: usize = 2 * EVENT_BYTES_MAX + 64 * 1024;
 
 /// Largest event as published, in bytes (`docs/api.md`, Events).
 pub const EVENT_BYTES_MAX: usize = 1024 * 1024;

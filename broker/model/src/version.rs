@@ -80,6 +80,8 @@ pub enum Feature {
     RestingLimit,
     /// A late ack deletes an unreceived dead letter, and a late extend renews an ended lease.
     LateSettlement,
+    /// Message attributes that escaping would make too large are stored in base64.
+    PackedAttributes,
 }
 
 impl Feature {
@@ -103,6 +105,7 @@ impl Feature {
             | Self::ExactPurge
             | Self::RestingLimit
             | Self::LateSettlement
+            | Self::PackedAttributes
             | Self::BoundedRewind => FormatVersion(2),
         }
     }

@@ -10,13 +10,18 @@ mod digest;
 use std::fmt::Write as _;
 
 use millrace_gateway::rfc3339;
-use millrace_model::event::Attribute as Extension;
-use millrace_model::event::message::{ATTRIBUTES, MESSAGE};
-use millrace_model::{Data, Event, Feature, FormatVersion, Timestamp};
+use millrace_model::event::message::{ATTRIBUTES, MESSAGE, escaped_len};
+use millrace_model::event::{Attribute as Extension, is_attribute_char};
+use millrace_model::{Data, Event, Feature, FormatVersion, Timestamp, limit};
+use serde::Serialize;
 
 pub(crate) use attribute::{Attribute, Attributes};
 pub(crate) use digest::{hex, md5, of_attributes};
 pub(crate) use millrace_model::event::message::data;
+
+/// Upper bound for a stored event without its data and `messageattributes`: ten extensions that
+/// escaping doubles, and the context attributes.
+const OTHER_BYTES_MAX: usize = 22 * limit::ATTRIBUTE_BYTES_MAX;
 
 /// An event around a message, which comes from `source` at `now`.
 pub(crate) fn event(
@@ -42,8 +47,8 @@ pub(crate) fn event(
     }
 }
 
-/// Adds attributes to an event.
-pub(crate) fn put(event: &mut Event, attributes: Attributes) {
+/// Adds attributes to an event that has its data.
+pub(crate) fn put(format: FormatVersion, event: &mut Event, attributes: Attributes) {
     let mut rest = Vec::new();
     for (name, attribute) in attributes {
         match attribute.extension(&name) {
@@ -51,18 +56,27 @@ pub(crate) fn put(event: &mut Event, attributes: Attributes) {
             None => rest.push((name, attribute)),
         }
     }
-    if !rest.is_empty() {
-        let text = serde_json::to_string(&rest).expect("attributes are text");
-        let text = Extension::Text(ascii(&text));
-        event.extensions.push((ATTRIBUTES.to_owned(), text));
+    if rest.is_empty() {
+        return;
     }
+    let mut text = extension_json(&rest);
+    // The extension is escaped twice, so a quote takes four bytes. The data can always be stored in
+    // base64.
+    let stored = escaped_len(&text) + event.data.bytes().len() / 3 * 4 + OTHER_BYTES_MAX;
+    if stored > limit::STORED_EVENT_BYTES_MAX && format.has(Feature::PackedAttributes) {
+        let packed = rest.iter().map(|(name, it)| (name, it.packed()));
+        text = extension_json(&packed.collect::<Vec<_>>());
+    }
+    let extension = (ATTRIBUTES.to_owned(), Extension::Text(text));
+    event.extensions.push(extension);
 }
 
-/// The same JSON in ASCII: an extension has no control characters, and a text of AWS may.
-pub(crate) fn ascii(json: &str) -> String {
+/// A value as JSON that an extension can hold: it escapes the characters that CloudEvents forbids.
+pub(crate) fn extension_json(value: &impl Serialize) -> String {
+    let json = serde_json::to_string(value).expect("the keys are strings");
     let mut text = String::with_capacity(json.len());
     for letter in json.chars() {
-        if letter.is_ascii() && !letter.is_ascii_control() {
+        if is_attribute_char(letter) {
             text.push(letter);
         } else {
             for unit in letter.encode_utf16(&mut [0; 2]) {
@@ -98,7 +112,7 @@ mod tests {
         let now = Timestamp(1_763_000_000_123);
         let (id, source) = ("1".to_owned(), "/queues/q".to_owned());
         let mut event = event(FormatVersion::MAX, id, source, now, body.to_owned());
-        put(&mut event, attributes);
+        put(FormatVersion::MAX, &mut event, attributes);
         assert_eq!(event.problems(), []);
         Event::from_json(event.stored()).expect("what is stored can be read")
     }

@@ -9,7 +9,7 @@ use millrace_model::event::message::{SEQUENCE, TEXTS};
 use millrace_model::{Event, document, limit};
 use millrace_service::Who;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::{attributes, fault, list};
@@ -152,7 +152,7 @@ impl Message {
                 event.extensions.push(extension);
             }
         }
-        message::put(&mut event, self.message_attributes);
+        message::put(service.format(), &mut event, self.message_attributes);
         Ok(event)
     }
 }
@@ -185,7 +185,7 @@ fn texts(message: &str, structure: &str) -> Result<(String, Option<String>), Fau
         .into_iter()
         .filter_map(|(name, text)| Some((name, text?)));
     let own: BTreeMap<_, _> = own.collect();
-    let own = (!own.is_empty()).then(|| message::ascii(&json!(own).to_string()));
+    let own = (!own.is_empty()).then(|| message::extension_json(&own));
     Ok((default.to_owned(), own))
 }
 
@@ -249,7 +249,7 @@ mod tests {
     fn a_message_may_have_a_text_for_each_protocol() {
         let own = |message: &str| texts(message, "json").map_err(|fault| fault.message);
         let texts = own(r#"{"default": "a", "sqs": "ü", "email": "c", "http": 1}"#);
-        let kept = r#"{"sqs":"\u00fc"}"#.to_owned();
+        let kept = r#"{"sqs":"ü"}"#.to_owned();
         assert_eq!(texts, Ok(("a".to_owned(), Some(kept))));
         assert_eq!(own(r#"{"default": "a"}"#), Ok(("a".to_owned(), None)));
         for wrong in ["", "[]", r#"{"sqs": "a"}"#, r#"{"default": {}}"#] {

@@ -270,7 +270,7 @@ impl Message {
                     .push((name.to_owned(), Extension::Text(value)));
             }
         }
-        message::put(&mut event, self.message_attributes);
+        message::put(service.format(), &mut event, self.message_attributes);
         Going {
             event,
             bytes,

@@ -160,7 +160,7 @@ fn check_with(
 fn check_text(name: &str, text: &str, problems: &mut Vec<Problem>) {
     let most = match name {
         // These extensions hold parts of a message, and may be as large as the whole message.
-        message::ATTRIBUTES | message::TEXTS => limit::EVENT_BYTES_MAX,
+        message::ATTRIBUTES | message::TEXTS => limit::STORED_EVENT_BYTES_MAX,
         _ => limit::ATTRIBUTE_BYTES_MAX,
     };
     if text.len() > most {
@@ -177,7 +177,7 @@ fn check_text(name: &str, text: &str, problems: &mut Vec<Problem>) {
 }
 
 fn is_plain(text: &str) -> bool {
-    text.bytes().all(|byte| (0x20..0x7f).contains(&byte)) || text.chars().all(is_allowed)
+    text.bytes().all(|byte| (0x20..0x7f).contains(&byte)) || text.chars().all(is_attribute_char)
 }
 
 /// Whether an extension may have this name and this text.
@@ -186,8 +186,9 @@ pub fn is_extension(name: &str, text: &str) -> bool {
     is_extension_name(name) && text.len() <= limit::ATTRIBUTE_BYTES_MAX && is_plain(text)
 }
 
-/// The characters of the CloudEvents type String.
-fn is_allowed(character: char) -> bool {
+/// Whether the CloudEvents type String allows this character.
+#[must_use]
+pub fn is_attribute_char(character: char) -> bool {
     let code = u32::from(character);
     let noncharacter = (0xfdd0..=0xfdef).contains(&code) || code & 0xfffe == 0xfffe;
     !character.is_control() && !noncharacter

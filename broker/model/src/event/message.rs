@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::{Attribute, Data, Event};
+use super::{Attribute, Data, Event, media_type};
 use crate::depth;
 use crate::limit;
 
@@ -70,6 +70,8 @@ struct Kept {
     data_type: String,
     string_value: Option<String>,
     binary_value: Option<String>,
+    /// Replaces `string_value` where escaping would make the event too large.
+    string_base64: Option<String>,
 }
 
 /// Whether an extension of this name is no attribute of a message.
@@ -97,6 +99,17 @@ pub fn data(text: String) -> (Data, &'static str) {
     }
 }
 
+/// The length of a text as the content of a JSON string.
+#[must_use]
+pub fn escaped_len(text: &str) -> usize {
+    let width = |byte| match byte {
+        b'"' | b'\\' | b'\x08' | b'\t' | b'\n' | b'\x0c' | b'\r' => 2,
+        0..0x20 => 6,
+        _ => 1,
+    };
+    text.bytes().map(width).sum()
+}
+
 impl Event {
     /// The data as a text; bytes are in base64.
     #[must_use]
@@ -104,8 +117,24 @@ impl Event {
         match &self.data {
             Data::None => String::new(),
             Data::Json(bytes) | Data::Text(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-            Data::Binary(bytes) => STANDARD.encode(bytes),
+            Data::Binary(bytes) => match self.packed_text() {
+                Some(text) => text.to_owned(),
+                None => STANDARD.encode(bytes),
+            },
         }
+    }
+
+    /// Text that is stored as bytes because its escaped form is too large. Smaller data is bytes
+    /// because its publisher said so.
+    fn packed_text(&self) -> Option<&str> {
+        let Data::Binary(bytes) = &self.data else {
+            return None;
+        };
+        if !media_type::is_utf8_text(self.content_type.as_deref()?) {
+            return None;
+        }
+        let text = std::str::from_utf8(bytes).ok()?;
+        (self.kind == MESSAGE || escaped_len(text) > limit::EVENT_BYTES_MAX).then_some(text)
     }
 
     /// The attributes of the event as a message. An event that did not come as one has attributes
@@ -117,7 +146,7 @@ impl Event {
         let rest = self.extension(ATTRIBUTES).map(Attribute::text);
         let rest = rest.and_then(|it| serde_json::from_str::<Vec<(String, Kept)>>(&it).ok());
         attributes.extend(rest.into_iter().flatten().map(of_kept));
-        if matches!(self.data, Data::Binary(_)) {
+        if matches!(self.data, Data::Binary(_)) && self.packed_text().is_none() {
             attributes.push(text("dataencoding", "base64"));
         }
         if ![MESSAGE, NOTIFICATION].contains(&self.kind.as_str()) {
@@ -166,7 +195,8 @@ fn of_extension((name, value): &(String, Attribute)) -> MessageAttribute {
 }
 
 fn of_kept((name, kept): (String, Kept)) -> MessageAttribute {
-    let value = kept.string_value.or(kept.binary_value);
+    let unpacked = || String::from_utf8(STANDARD.decode(kept.string_base64?).ok()?).ok();
+    let value = kept.string_value.or(kept.binary_value).or_else(unpacked);
     MessageAttribute {
         name,
         kind: kept.data_type,

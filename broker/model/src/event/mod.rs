@@ -8,7 +8,7 @@ mod readable;
 #[cfg(test)]
 mod tests;
 
-pub use check::{is_attribute_name, is_extension};
+pub use check::{is_attribute_char, is_attribute_name, is_extension};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

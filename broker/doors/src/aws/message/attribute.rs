@@ -9,6 +9,7 @@ use millrace_model::event::message::{MessageAttribute, is_own};
 use millrace_model::event::{Attribute as Extension, is_extension};
 use millrace_model::limit;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::is_xml;
 
@@ -116,9 +117,20 @@ impl Attribute {
         }
     }
 
+    /// The stored form with a string value in base64, which JSON does not escape.
+    pub(super) fn packed(&self) -> Value {
+        match self.string_value.as_ref().filter(|_| !self.is_binary()) {
+            Some(text) => {
+                json!({ "DataType": self.data_type, "StringBase64": STANDARD.encode(text) })
+            }
+            None => json!({ "DataType": self.data_type, "BinaryValue": self.binary_value }),
+        }
+    }
+
     /// What is wrong with the attribute, in the words of AWS.
     pub(crate) fn problem(&self, name: &str) -> Option<String> {
-        let is_letter = |it: char| it.is_ascii_alphanumeric() || "_-.".contains(it);
+        // SQS accepts letters beyond ASCII, although its message does not say so.
+        let is_letter = |it: char| it.is_alphabetic() || it.is_ascii_digit() || "_-.".contains(it);
         if name.is_empty() || !name.chars().all(is_letter) {
             return Some(format!(
                 "The message attribute name '{name}' is invalid. Attribute name can contain A-Z, \
@@ -128,7 +140,7 @@ impl Attribute {
         let small = name.to_ascii_lowercase();
         let is_reserved = small.starts_with("aws.") || small.starts_with("amazon.");
         let has_dots = name.starts_with('.') || name.ends_with('.') || name.contains("..");
-        if is_reserved || has_dots || name.len() > limit::NAME_BYTES_MAX {
+        if is_reserved || has_dots || name.chars().count() > limit::NAME_BYTES_MAX {
             return Some(format!(
                 "The message attribute name '{name}' is invalid: it has up to 256 characters, does \
                  not begin with aws. or amazon., and has no period in front, at the end, or twice."
