@@ -13,4 +13,5 @@ pub(crate) mod number;
 pub(crate) mod permissions;
 pub(crate) mod plain;
 pub(crate) mod tags;
+mod wording;
 pub(crate) mod xml;

@@ -119,12 +119,28 @@ async fn certificate(visit: &Visit) -> Answer {
     }
 }
 
+/// The response of SQS to a request that names no operation.
+fn unknown_operation() -> Answer {
+    let mut response = Response::new(Bytes::from_static(b"<UnknownOperationException/>\n"));
+    *response.status_mut() = StatusCode::NOT_FOUND;
+    let kind = HeaderValue::from_static("text/xml");
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    Answer {
+        action: None,
+        problem: Some("not_found".to_owned()),
+        response,
+    }
+}
+
 async fn answer(settings: Arc<Settings>, mut visit: Visit) -> Answer {
     if event_grid::is_asked(&visit.head) {
         return event_grid::answer(visit).await;
     }
     if is_certificate(&visit.head) {
         return certificate(&visit).await;
+    }
+    if recognise::is_bare_queue_url(&visit.head) {
+        return unknown_operation();
     }
     let request = visit.id.clone();
     let is_told_below = cmq::may_be_signed_below(&visit.head);

@@ -39,10 +39,27 @@ pub(crate) fn may_be(head: &Parts) -> bool {
     if target(&head.headers).is_some() {
         return true;
     }
-    let is_place = head.uri.path() == "/" || queue_of_path(head.uri.path()).is_some();
+    let path = head.uri.path();
+    if path.starts_with("/v1/") {
+        return false;
+    }
+    // `curl -d` calls every body a form. At a mistyped path of the HTTP API it gets that API's 404.
+    let is_place = path.ends_with('/')
+        || path.starts_with("/queue/")
+        || queue_of_path(path).is_some()
+        || service(head).is_some();
     let query = head.uri.query().unwrap_or("");
     let has_action = query.starts_with("Action=") || query.contains("&Action=");
-    is_place && (has_action || head.method == Method::POST && is_form(&head.headers))
+    let is_posted = is_place && head.method == Method::POST && is_form(&head.headers);
+    has_action || is_posted || is_bare_queue_url(head)
+}
+
+/// Whether a request is a `GET` of the URL of a queue, without parameters.
+pub(crate) fn is_bare_queue_url(head: &Parts) -> bool {
+    head.method == Method::GET
+        && head.uri.query().is_none_or(str::is_empty)
+        && target(&head.headers).is_none()
+        && queue_of_path(head.uri.path()).is_some()
 }
 
 /// Whether the body has parameters, as the older protocol of AWS sends them.
@@ -104,7 +121,7 @@ pub(crate) fn region(head: &Parts) -> Option<&str> {
 
 /// Account and name of a path that ends as the URLs of queues do: `/000000000000/orders`.
 pub(crate) fn queue_of_path(path: &str) -> Option<(&str, &str)> {
-    let (rest, name) = path.rsplit_once('/')?;
+    let (rest, name) = path.strip_suffix('/').unwrap_or(path).rsplit_once('/')?;
     let account = rest.rsplit('/').next()?;
     let is_account = account.len() == 12 && account.bytes().all(|it| it.is_ascii_digit());
     (is_account && !name.is_empty()).then_some((account, name))
@@ -136,6 +153,8 @@ mod tests {
             ("POST", "/000000000000/orders", &json),
             ("POST", "/", &form),
             ("POST", "/000000000000/orders", &form),
+            ("POST", "/queue/orders", &form),
+            ("GET", "/000000000000/orders", &[]),
             ("POST", "/?Action=ListQueues", &[]),
             ("GET", "/?Action=ListQueues&Version=2012-11-05", &[]),
             ("GET", "/?Version=2012-11-05&Action=ListQueues", &[]),
@@ -151,7 +170,8 @@ mod tests {
             ("POST", "/elsewhere", &[]),
             ("POST", "/v1/queues/q", &[]),
             ("POST", "/elsewhere", &other),
-            ("GET", "/000000000000/orders", &[]),
+            ("POST", "/queues/q/messages", &form),
+            ("POST", "/v1/queues/", &form),
         ] {
             assert!(!may_be(&head(method, target, headers)), "{method} {target}");
         }

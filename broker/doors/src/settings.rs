@@ -14,7 +14,7 @@ pub struct Settings {
     /// Where clients reach the broker, as in `https://queues.example.com`, if that is not the
     /// address that they ask: behind a proxy.
     pub public_url: Option<String>,
-    /// Whether a queue can be purged, and created anew after its deletion, once a minute only.
+    /// Whether to refuse harmless requests that AWS refuses, such as a second purge in a minute.
     pub is_strict: bool,
 }
 

@@ -2,6 +2,7 @@
 
 mod attributes;
 mod batch;
+mod label;
 mod permissions;
 mod policy;
 mod queues;

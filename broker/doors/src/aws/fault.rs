@@ -4,6 +4,8 @@ use http::StatusCode;
 use millrace_model::problem::excerpt;
 use millrace_service::Denied;
 
+use super::wording;
+
 /// A kind of error: SDKs make an exception class of each.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Kind {
@@ -219,7 +221,7 @@ impl From<Denied> for Fault {
         };
         Self {
             kind,
-            message: told.detail,
+            message: wording::message(&told),
             problem: told.code,
         }
     }

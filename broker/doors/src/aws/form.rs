@@ -34,6 +34,14 @@ const NAMES: [(&str, &str); 14] = [
     ("tags", "Tags"),
 ];
 
+/// Maps of SQS whose only pair needs no number, as in `Attribute.Name=DelaySeconds`.
+const MAPS: [&str; 4] = [
+    "Attribute",
+    "MessageAttribute",
+    "MessageSystemAttribute",
+    "Tag",
+];
+
 /// Parameters on their way to a JSON value.
 #[derive(Default)]
 struct Node {
@@ -91,9 +99,14 @@ impl Node {
             return list(items.into_iter().map(|(_, item)| item.value()).collect());
         }
         let members = parts.into_iter().filter_map(|(name, part)| {
+            let is_pair = MAPS.contains(&name.as_str())
+                && ["Name", "Key"]
+                    .iter()
+                    .any(|it| part.parts.contains_key(*it));
             let known = NAMES.iter().find(|(query, _)| *query == name);
             let name = known.map_or(name, |(_, json)| (*json).to_owned());
             let value = part.value();
+            let value = if is_pair { list(vec![value]) } else { value };
             // SDKs write a list or map without items as an empty text.
             let is_empty = value == "" && NAMES.iter().any(|(_, json)| *json == name);
             (!is_empty).then_some((name, value))

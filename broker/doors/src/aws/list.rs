@@ -1,4 +1,5 @@
-//! Reads lists and maps in requests. An empty one arrives as an empty string.
+//! Reads lists and maps in requests. An empty one may arrive as an empty string, as null or as
+//! `[]`, and a list of one string as that string.
 
 use millrace_model::document::JsonDocument;
 use serde::de::{DeserializeOwned, Error as _};
@@ -14,7 +15,12 @@ where
     T: DeserializeOwned + Default,
 {
     match JsonDocument::deserialize(deserializer)?.0 {
+        Value::Null => Ok(T::default()),
+        Value::Array(items) if items.is_empty() => Ok(T::default()),
         Value::String(text) if text.is_empty() => Ok(T::default()),
+        item @ Value::String(_) => {
+            serde_json::from_value(Value::Array(vec![item])).map_err(D::Error::custom)
+        }
         value => {
             let is_repeated = value.as_array().is_some_and(|items| has_keys(items));
             let read = serde_json::from_value(value);

@@ -27,7 +27,7 @@ const ATTEMPTS_MAX: usize = 8;
 pub(crate) struct Request {
     pub(crate) queue_url: Option<String>,
     pub(crate) topic_arn: Option<String>,
-    label: String,
+    pub(crate) label: String,
     #[serde(rename = "AWSAccountIds", deserialize_with = "list::read")]
     pub(crate) accounts: Vec<String>,
     #[serde(deserialize_with = "list::read")]

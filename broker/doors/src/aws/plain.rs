@@ -14,13 +14,26 @@ pub(crate) fn answer(action: &str, shape: &[u8], request: &str) -> Vec<u8> {
         let value = listed(&name, value);
         (name, value)
     });
+    let mut result: Map<_, _> = shape.collect();
+    if action == "ReceiveMessage" {
+        // The name that SQS uses here. `Messages` stays for clients of release 0.1.0.
+        let messages = result.get("Messages").and_then(Value::as_array);
+        let messages = messages.map(|all| all.iter().map(message).collect::<Value>());
+        result.insert("messages".to_owned(), messages.unwrap_or_default());
+    }
     let answer = json!({
-        format!("{action}Result"): shape.collect::<Map<_, _>>(),
+        format!("{action}Result"): result,
         "ResponseMetadata": { "RequestId": request },
     });
     json!({ format!("{action}Response"): answer })
         .to_string()
         .into()
+}
+
+fn message(message: &Value) -> Value {
+    let members = message.as_object().into_iter().flatten();
+    let members = members.map(|(name, value)| (name.clone(), listed(name, value.clone())));
+    Value::Object(members.collect())
 }
 
 fn listed(name: &str, value: Value) -> Value {

@@ -6,6 +6,7 @@ use millrace_model::catalog::Queue;
 use millrace_model::queue::QueueCounters;
 use millrace_model::{QueueConfig, QueueKind, Timestamp};
 
+use super::label::label;
 use super::{permissions, policy};
 use crate::aws::call::{Call, RETRIES};
 use crate::aws::fault::{Fault, Kind};
@@ -16,14 +17,11 @@ use crate::aws::tags::{TAGS_MAX, is_reserved};
 /// Attributes of a queue that a client sets, under their AWS names.
 pub(super) type Attributes = BTreeMap<String, String>;
 
-/// Prefix of the labels that keep settings of SQS which the broker does not follow.
-const KEPT: &str = "aws:sqs:";
-
 /// Attributes that are kept for clients to read again.
 const KEPT_NAMES: [&str; 5] = [LIMIT, KMS_SECONDS, KMS_KEY, SSE, RETRIES];
 
 /// Whether AWS limits the throughput of a FIFO queue per queue or per message group.
-const LIMIT: &str = "FifoThroughputLimit";
+pub(super) const LIMIT: &str = "FifoThroughputLimit";
 
 /// The scope of deduplication ids in a FIFO queue: the whole queue, or one message group.
 const SCOPE: &str = "DeduplicationScope";
@@ -33,6 +31,9 @@ const KMS_KEY: &str = "KmsMasterKeyId";
 
 /// How long AWS uses a key before it asks for it again.
 const KMS_SECONDS: &str = "KmsDataKeyReusePeriodSeconds";
+
+/// The default of [`KMS_SECONDS`].
+const KMS_SECONDS_DEFAULT: &str = "300";
 
 /// Whether SQS encrypts a queue with a key of its own.
 const SSE: &str = "SqsManagedSseEnabled";
@@ -63,15 +64,10 @@ const SET_NAMES: [&str; 11] = [
     "MessageRetentionPeriod",
     POLICY,
     "ReceiveMessageWaitTimeSeconds",
-    "RedriveAllowPolicy",
-    "RedrivePolicy",
+    policy::ALLOW,
+    policy::REDRIVE,
     "VisibilityTimeout",
 ];
-
-/// The label of a setting that is kept.
-pub(super) fn label(name: &str) -> String {
-    [KEPT, name].concat()
-}
 
 /// Whether a queue deduplicates a message that an SDK sends again in a retry.
 pub(super) fn knows_retries(config: &QueueConfig) -> bool {
@@ -83,12 +79,13 @@ pub(super) fn is_of_aws(name: &str) -> bool {
     name != RETRIES
 }
 
-/// Sets attributes of a queue.
+/// Sets attributes in the configuration of `queue`.
 ///
 /// # Errors
 /// `InvalidAttributeName`, or `InvalidAttributeValue`.
 pub(super) fn set(
     call: &Call,
+    queue: &str,
     config: &mut QueueConfig,
     attributes: &Attributes,
 ) -> Result<(), Fault> {
@@ -97,7 +94,7 @@ pub(super) fn set(
         config.kind = QueueKind::Fifo;
     }
     for (name, value) in attributes {
-        set_one(call, config, (name.trim(), value.trim()))?;
+        set_one(call, queue, config, (name.trim(), value.trim()))?;
     }
     check_encryption(config, attributes)
 }
@@ -112,21 +109,26 @@ pub(super) fn fifo_flag(attributes: &Attributes) -> Result<Option<bool>, Fault> 
     given.map(|(_, it)| boolean(("FifoQueue", it))).transpose()
 }
 
-/// Checks that a queue has one kind of encryption. A key takes the place of the other kind.
+/// Checks that a queue has one kind of encryption. The kind that is set replaces the other one.
 fn check_encryption(config: &mut QueueConfig, attributes: &Attributes) -> Result<(), Fault> {
-    let labels = &mut config.labels;
-    if attributes.contains_key(KMS_KEY) && !attributes.contains_key(SSE) {
-        labels.0.remove(&label(SSE));
+    if config.labels.get(&label(KMS_KEY)).is_none() || !kept_flag(config, SSE) {
+        return Ok(());
     }
-    let has_both = labels.get(&label(KMS_KEY)).is_some() && labels.get(&label(SSE)) == Some("true");
-    match has_both {
-        false => Ok(()),
-        true => {
+    let replaced = match (
+        attributes.contains_key(KMS_KEY),
+        attributes.contains_key(SSE),
+    ) {
+        (true, false) => SSE,
+        (false, true) => KMS_KEY,
+        (false, false) => return Ok(()),
+        (true, true) => {
             let message = "You can use one type of server-side encryption (SSE) at one time. You \
                            can either enable KMS SSE or SQS SSE.";
-            Err(Fault::new(&Kind::ATTRIBUTE_NAME, message))
+            return Err(Fault::new(&Kind::ATTRIBUTE_NAME, message));
         }
-    }
+    };
+    config.labels.0.remove(&label(replaced));
+    Ok(())
 }
 
 /// Checks that a change keeps the kind of the queue: standard or FIFO.
@@ -146,7 +148,12 @@ pub(super) fn check_kind(config: &QueueConfig, attributes: &Attributes) -> Resul
     }
 }
 
-fn set_one(call: &Call, config: &mut QueueConfig, given: (&str, &str)) -> Result<(), Fault> {
+fn set_one(
+    call: &Call,
+    queue: &str,
+    config: &mut QueueConfig,
+    given: (&str, &str),
+) -> Result<(), Fault> {
     let (name, value) = given;
     let is_fifo = config.kind == QueueKind::Fifo;
     match name {
@@ -182,8 +189,8 @@ fn set_one(call: &Call, config: &mut QueueConfig, given: (&str, &str)) -> Result
                 config.max_message_bytes = Some(most);
             }
         }
-        "RedrivePolicy" => policy::set_redrive(call, config, value)?,
-        "RedriveAllowPolicy" => policy::set_allow(call, config, value)?,
+        policy::REDRIVE => policy::set_redrive(call, queue, config, value)?,
+        policy::ALLOW => policy::set_allow(call, config, value)?,
         "ContentBasedDeduplication" if is_fifo || !boolean(given)? => {
             config.content_deduplication = boolean(given)?;
         }
@@ -244,7 +251,7 @@ fn number<N: TryFrom<u64>>((name, value): (&str, &str), least: u64, most: u64) -
     number.ok_or_else(|| wrong_value(name))
 }
 
-fn unknown(name: &str) -> Fault {
+pub(super) fn unknown(name: &str) -> Fault {
     Fault::new(&Kind::ATTRIBUTE_NAME, format!("Unknown Attribute {name}."))
 }
 
@@ -263,6 +270,23 @@ pub(super) fn check_names(names: &[String]) -> Result<(), Fault> {
 /// The policy of a queue, as its client wrote it.
 pub(super) fn document(call: &Call, queue: &Queue) -> Option<String> {
     permissions::of(call, queue.name.clone()).shown(queue.policy.as_ref()?)
+}
+
+/// [`KMS_SECONDS`] as SQS returns it: the default appears only together with a key.
+fn reuse_period(config: &QueueConfig) -> Option<String> {
+    let seconds = config.labels.get(&label(KMS_SECONDS));
+    let seconds = seconds.unwrap_or(KMS_SECONDS_DEFAULT);
+    let has_key = config.labels.get(&label(KMS_KEY)).is_some();
+    (has_key || seconds != KMS_SECONDS_DEFAULT).then(|| seconds.to_owned())
+}
+
+/// A configuration of `queue` in a form that is equal for all attributes with the same meaning.
+pub(super) fn normalized(call: &Call, queue: &str, mut config: QueueConfig) -> QueueConfig {
+    policy::normalize(call, queue, &mut config);
+    if config.labels.get(&label(KMS_SECONDS)) == Some(KMS_SECONDS_DEFAULT) {
+        config.labels.0.remove(&label(KMS_SECONDS));
+    }
+    config
 }
 
 /// All attributes of a queue.
@@ -298,7 +322,7 @@ pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Vec<(S
         ("DelaySeconds", Some(config.delay_seconds.to_string())),
         ("FifoQueue", is_fifo.then(|| "true".to_owned())),
         (LIMIT, is_fifo.then(|| or(LIMIT, PER_QUEUE))),
-        (KMS_SECONDS, kept(KMS_SECONDS)),
+        (KMS_SECONDS, reuse_period(config)),
         (KMS_KEY, kept(KMS_KEY)),
         (RETRIES, Some(or(RETRIES, "false"))),
         ("LastModifiedTimestamp", Some(seconds(settings.updated_at))),
@@ -313,8 +337,11 @@ pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Vec<(S
             "ReceiveMessageWaitTimeSeconds",
             Some(config.wait_seconds.to_string()),
         ),
-        ("RedriveAllowPolicy", policy::allow(call, config)),
-        ("RedrivePolicy", policy::redrive(call, config)),
+        (policy::ALLOW, policy::allow(call, config)),
+        (
+            policy::REDRIVE,
+            policy::redrive(call, queue.name.as_str(), config),
+        ),
         (SSE, Some(kept_flag(config, SSE).to_string())),
         (
             "VisibilityTimeout",

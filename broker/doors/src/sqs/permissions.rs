@@ -12,6 +12,22 @@ use crate::aws::permissions::{Guarded, Request, Words};
 /// Most actions of a statement.
 const ACTIONS_MAX: usize = 7;
 
+/// Actions that exist, and that `AddPermission` cannot grant.
+const OWNER_ACTIONS: [&str; 12] = [
+    "AddPermission",
+    "CancelMessageMoveTask",
+    "CreateQueue",
+    "DeleteQueue",
+    "ListMessageMoveTasks",
+    "ListQueueTags",
+    "ListQueues",
+    "RemovePermission",
+    "SetQueueAttributes",
+    "StartMessageMoveTask",
+    "TagQueue",
+    "UntagQueue",
+];
+
 const WORDS: &Words = &Words {
     prefix: "SQS",
     shared: &[
@@ -26,9 +42,13 @@ const WORDS: &Words = &Words {
         "SendMessage",
     ],
     unknown: |action| {
+        let reason = if OWNER_ACTIONS.contains(&action) {
+            "Only the queue owner is allowed to invoke this action."
+        } else {
+            "Please refer to the appropriate WSDL for a list of valid actions."
+        };
         Fault::parameter(format!(
-            "Value SQS:{action} for parameter ActionName is invalid. Reason: Only the queue owner \
-             is allowed to invoke this action."
+            "Value SQS:{action} for parameter ActionName is invalid. Reason: {reason}"
         ))
     },
     exists: |label| wrong_label(label, "Already exists."),
@@ -39,7 +59,7 @@ const WORDS: &Words = &Words {
     },
     empty: |_, arn| {
         let id = format!("{arn}/SQSDefaultPolicy");
-        json!({ "Version": "2012-10-17", "Id": id, "Statement": [] })
+        json!({ "Version": "2008-10-17", "Id": id, "Statement": [] })
     },
 };
 
@@ -75,7 +95,14 @@ pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
 /// `RemovePermission`.
 pub(super) async fn remove(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    asked(call, &request)?.remove(&request).await?;
+    let guarded = asked(call, &request)?;
+    let (service, principal) = (call.service(), call.principal);
+    if let Err(denied) = service.resource_policy(principal, &guarded.owner).await
+        && denied.code() == "policy_not_found"
+    {
+        return Err(wrong_label(&request.label, "can't find label."));
+    }
+    guarded.remove(&request).await?;
     Ok(Output::nothing())
 }
 

@@ -1,11 +1,16 @@
 //! `RedrivePolicy` and `RedriveAllowPolicy`: where the dead letters of a queue go, and from which
 //! queues it accepts dead letters.
+//!
+//! Tools such as Terraform compare what they set with what they read. So a policy that cannot be
+//! rebuilt from the queue's settings is also kept in a label, and returned for as long as it agrees
+//! with those settings.
 
 use millrace_model::queue::DeadLetter;
-use millrace_model::{Name, QueueConfig, limit};
+use millrace_model::{Name, QueueConfig, document, limit};
 use serde::Deserialize;
 use serde_json::json;
 
+use super::label::label;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 use crate::aws::number;
@@ -13,16 +18,26 @@ use crate::aws::number;
 /// The attribute that says where dead letters go.
 pub(super) const REDRIVE: &str = "RedrivePolicy";
 
+/// The attribute that says whose dead letters a queue accepts.
+pub(super) const ALLOW: &str = "RedriveAllowPolicy";
+
 /// The reason for refusing a `RedrivePolicy` whose target queue does not exist.
 pub(super) const NO_TARGET: &str = "Dead letter target does not exist.";
 
-/// `RedrivePolicy`.
+/// `RedrivePolicy` as a client sends it.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Redrive {
+struct RedriveInput {
     dead_letter_target_arn: Option<String>,
     #[serde(default, deserialize_with = "number::read")]
     max_receive_count: Option<i64>,
+}
+
+/// A valid `RedrivePolicy`.
+struct Redrive {
+    arn: String,
+    target: Name,
+    max_receives: u32,
 }
 
 /// `RedriveAllowPolicy`.
@@ -30,100 +45,170 @@ struct Redrive {
 #[serde(rename_all = "camelCase")]
 struct Allow {
     redrive_permission: String,
-    #[serde(default)]
-    source_queue_arns: Vec<String>,
+    source_queue_arns: Option<Vec<String>>,
 }
 
-/// Sets `RedrivePolicy`; an empty one takes it away.
-pub(super) fn set_redrive(call: &Call, config: &mut QueueConfig, text: &str) -> Result<(), Fault> {
-    if is_empty(text) {
-        config.dead_letter = None;
-        return Ok(());
-    }
-    let wrong = |why: &str| {
-        Fault::parameter(format!(
-            "Value {text} for parameter RedrivePolicy is invalid. Reason: {why}"
-        ))
-    };
-    let policy: Redrive =
-        serde_json::from_str(text).map_err(|_| wrong("Redrive policy is not a valid JSON map."))?;
-    let arn = policy.dead_letter_target_arn;
-    let arn = arn.ok_or_else(|| wrong("Redrive policy does not contain deadLetterTargetArn."))?;
-    if !arn.starts_with("arn:") {
-        return Err(wrong("Invalid value for deadLetterTargetArn."));
-    }
-    let receives = policy.max_receive_count;
-    let receives =
-        receives.ok_or_else(|| wrong("Redrive policy does not contain maxReceiveCount."))?;
-    let most = limit::DEAD_LETTER_RECEIVES_MAX;
-    let receives = u32::try_from(receives)
-        .ok()
-        .filter(|it| (1..=most).contains(it));
-    let receives = receives.ok_or_else(|| wrong("Invalid value for maxReceiveCount."))?;
-    let name = call
-        .queue_of_arn(&arn)
-        .and_then(|name| Name::new(name).ok());
-    config.dead_letter = Some(DeadLetter {
-        queue: name.ok_or_else(|| wrong(NO_TARGET))?,
-        max_receives: receives,
-        expired: config.dead_letter.as_ref().is_some_and(|it| it.expired),
-    });
-    Ok(())
-}
-
-/// `RedrivePolicy` of a queue.
-pub(super) fn redrive(call: &Call, config: &QueueConfig) -> Option<String> {
-    let dead_letter = config.dead_letter.as_ref()?;
-    let (arn, receives) = (
-        call.queue_arn(dead_letter.queue.as_str()),
-        dead_letter.max_receives,
-    );
-    Some(format!(
-        "{{\"deadLetterTargetArn\": \"{arn}\", \"maxReceiveCount\": {receives}}}"
+/// The refusal of `text` as the value of a policy.
+pub(super) fn invalid(attribute: &str, text: &str, reason: &str) -> Fault {
+    Fault::parameter(format!(
+        "Value {text} for parameter {attribute} is invalid. Reason: {reason}"
     ))
 }
 
-/// Sets `RedriveAllowPolicy`; an empty one takes it away.
+impl Redrive {
+    fn parse(call: &Call, text: &str) -> Result<Self, Fault> {
+        let wrong = |reason: &str| invalid(REDRIVE, text, reason);
+        let missing = |name: &str| {
+            wrong(&format!(
+                "Redrive policy does not contain mandatory attribute: {name}."
+            ))
+        };
+        let input: RedriveInput = serde_json::from_str(text)
+            .map_err(|_| wrong("Redrive policy is not a valid JSON map."))?;
+        let arn = input.dead_letter_target_arn;
+        let arn = arn.ok_or_else(|| missing("deadLetterTargetArn"))?;
+        if !arn.starts_with("arn:") {
+            return Err(wrong("Invalid value for deadLetterTargetArn."));
+        }
+        let count = input.max_receive_count;
+        let count = count.ok_or_else(|| missing("maxReceiveCount"))?;
+        let most = limit::DEAD_LETTER_RECEIVES_MAX;
+        let max_receives = u32::try_from(count).ok();
+        let Some(max_receives) = max_receives.filter(|it| (1..=most).contains(it)) else {
+            return Err(wrong(&format!(
+                "Invalid value for maxReceiveCount: {count}, valid values are from 1 to {most} \
+                 both inclusive."
+            )));
+        };
+        let target = queue_of(call, &arn).ok_or_else(|| wrong(NO_TARGET))?;
+        Ok(Self {
+            arn,
+            target,
+            max_receives,
+        })
+    }
+}
+
+/// A `RedrivePolicy` as SQS returns it: compact, with the count as a number.
+fn redrive_text(arn: &str, max_receives: u32) -> String {
+    json!({ "deadLetterTargetArn": arn, "maxReceiveCount": max_receives }).to_string()
+}
+
+/// Sets the `RedrivePolicy` of `queue`; an empty one removes it.
+pub(super) fn set_redrive(
+    call: &Call,
+    queue: &str,
+    config: &mut QueueConfig,
+    text: &str,
+) -> Result<(), Fault> {
+    config.labels.0.remove(&label(REDRIVE));
+    let before = config.dead_letter.take();
+    if is_empty(text) {
+        return Ok(());
+    }
+    let policy = Redrive::parse(call, text)?;
+    // A queue that is its own dead-letter queue keeps its messages, like one without any.
+    if policy.target.as_str() != queue {
+        config.dead_letter = Some(DeadLetter {
+            queue: policy.target,
+            max_receives: policy.max_receives,
+            expired: before.is_some_and(|it| it.expired),
+        });
+    }
+    let text = redrive_text(&policy.arn, policy.max_receives);
+    if redrive(call, queue, config).as_ref() != Some(&text) {
+        config.labels.0.insert(label(REDRIVE), text);
+    }
+    Ok(())
+}
+
+/// The `RedrivePolicy` of `queue`.
+pub(super) fn redrive(call: &Call, queue: &str, config: &QueueConfig) -> Option<String> {
+    let dead_letter = config.dead_letter.as_ref();
+    let agrees = |policy: &Redrive| match dead_letter {
+        Some(it) => it.queue == policy.target && it.max_receives == policy.max_receives,
+        None => policy.target.as_str() == queue,
+    };
+    let stored = config.labels.get(&label(REDRIVE));
+    let stored = stored.and_then(|text| Redrive::parse(call, text).ok());
+    match stored.filter(agrees) {
+        Some(policy) => Some(redrive_text(&policy.arn, policy.max_receives)),
+        None => {
+            dead_letter.map(|it| redrive_text(&call.queue_arn(it.queue.as_str()), it.max_receives))
+        }
+    }
+}
+
+/// Whether the `RedrivePolicy` of `queue` names that queue itself.
+pub(super) fn targets_itself(call: &Call, queue: &str, config: &QueueConfig) -> bool {
+    config.dead_letter.is_none() && redrive(call, queue, config).is_some()
+}
+
+/// The source queues that a `RedriveAllowPolicy` allows; `None` means all.
+fn parse_allow(call: &Call, text: &str) -> Result<Option<Vec<Name>>, Fault> {
+    let wrong = |reason: &str| invalid(ALLOW, text, reason);
+    let policy: Allow = serde_json::from_str(text).map_err(|_| {
+        wrong("It must be a JSON map with redrivePermission and, optionally, sourceQueueArns.")
+    })?;
+    match policy.redrive_permission.as_str() {
+        "allowAll" => Ok(None),
+        "denyAll" => Ok(Some(Vec::new())),
+        "byQueue" => {
+            let arns = policy.source_queue_arns.unwrap_or_default();
+            let names: Option<Vec<_>> = arns.iter().map(|arn| queue_of(call, arn)).collect();
+            let reason = "sourceQueueArns must be ARNs of queues of this account.";
+            names.map(Some).ok_or_else(|| wrong(reason))
+        }
+        _ => Err(wrong(
+            "redrivePermission must be allowAll, denyAll or byQueue.",
+        )),
+    }
+}
+
+/// Sets `RedriveAllowPolicy`; an empty one removes it.
 pub(super) fn set_allow(call: &Call, config: &mut QueueConfig, text: &str) -> Result<(), Fault> {
+    config.labels.0.remove(&label(ALLOW));
     if is_empty(text) {
         config.dead_letter_sources = None;
         return Ok(());
     }
-    let wrong = || {
-        Fault::parameter(format!(
-            "Value {text} for parameter RedriveAllowPolicy is invalid."
-        ))
-    };
-    let policy: Allow = serde_json::from_str(text).map_err(|_| wrong())?;
-    let name = |arn: &String| call.queue_of_arn(arn).and_then(|name| Name::new(name).ok());
-    config.dead_letter_sources = match policy.redrive_permission.as_str() {
-        "allowAll" => None,
-        "denyAll" => Some(Vec::new()),
-        "byQueue" => {
-            let names = policy
-                .source_queue_arns
-                .iter()
-                .map(name)
-                .collect::<Option<Vec<_>>>();
-            Some(names.ok_or_else(wrong)?)
-        }
-        _ => return Err(wrong()),
-    };
+    config.dead_letter_sources = parse_allow(call, text)?;
+    let compact = document::parameter(text.as_bytes())
+        .map_err(|error| invalid(ALLOW, text, &error.to_string()))?
+        .to_string();
+    if allow(call, config).as_ref() != Some(&compact) {
+        config.labels.0.insert(label(ALLOW), compact);
+    }
     Ok(())
 }
 
-/// `RedriveAllowPolicy` of a queue.
+/// The `RedriveAllowPolicy` of a queue.
 pub(super) fn allow(call: &Call, config: &QueueConfig) -> Option<String> {
-    let sources = config.dead_letter_sources.as_ref()?;
-    let arns: Vec<_> = sources
-        .iter()
-        .map(|name| call.queue_arn(name.as_str()))
-        .collect();
-    let policy = match arns.is_empty() {
-        true => json!({ "redrivePermission": "denyAll" }),
-        false => json!({ "redrivePermission": "byQueue", "sourceQueueArns": arns }),
+    if let Some(text) = config.labels.get(&label(ALLOW))
+        && parse_allow(call, text).is_ok_and(|sources| sources == config.dead_letter_sources)
+    {
+        return Some(text.to_owned());
+    }
+    let sources = config.dead_letter_sources.as_ref()?.iter();
+    let arns: Vec<_> = sources.map(|it| call.queue_arn(it.as_str())).collect();
+    let policy = if arns.is_empty() {
+        json!({ "redrivePermission": "denyAll" })
+    } else {
+        json!({ "redrivePermission": "byQueue", "sourceQueueArns": arns })
     };
     Some(policy.to_string())
+}
+
+/// Removes the labels that only keep the form in which the policies were set.
+pub(super) fn normalize(call: &Call, queue: &str, config: &mut QueueConfig) {
+    config.labels.0.remove(&label(ALLOW));
+    if !targets_itself(call, queue, config) {
+        config.labels.0.remove(&label(REDRIVE));
+    }
+}
+
+fn queue_of(call: &Call, arn: &str) -> Option<Name> {
+    Name::new(call.queue_of_arn(arn)?).ok()
 }
 
 fn is_empty(text: &str) -> bool {

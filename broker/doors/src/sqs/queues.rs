@@ -8,19 +8,19 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use millrace_model::access::ResourcePolicyConfig;
 use millrace_model::catalog::Queue;
 use millrace_model::document;
-use millrace_model::{Name, QueueConfig};
+use millrace_model::{Name, QueueConfig, Refusal};
 use millrace_service::{Denied, Precondition, Span, Tag};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::attributes::{self, Attributes};
-use super::policy::{NO_TARGET, REDRIVE};
+use super::policy::{self, ALLOW, NO_TARGET, REDRIVE};
 use super::{permissions, strict};
 use crate::aws::action::Output;
 use crate::aws::call::{Call, missing_queue};
 use crate::aws::fault::{Fault, Kind};
-use crate::aws::number;
 use crate::aws::permissions::POLICY;
+use crate::aws::{list, number};
 
 /// Most attempts at a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 8;
@@ -41,11 +41,13 @@ struct Request {
     #[serde(rename = "QueueOwnerAWSAccountId")]
     owner: Option<String>,
     queue_url: Option<String>,
+    #[serde(deserialize_with = "list::read")]
     attributes: Attributes,
+    #[serde(deserialize_with = "list::read")]
     attribute_names: Vec<String>,
-    #[serde(alias = "tags")]
+    #[serde(alias = "tags", deserialize_with = "list::read")]
     tags: BTreeMap<String, String>,
-    queue_name_prefix: String,
+    queue_name_prefix: Option<String>,
     #[serde(deserialize_with = "number::read")]
     max_results: Option<i64>,
     next_token: Option<String>,
@@ -57,7 +59,9 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let given = request.queue_name.as_deref().unwrap_or("");
     let name = queue_name(given, &request.attributes)?;
     let mut config = QueueConfig::default();
-    attributes::set(call, &mut config, &request.attributes)?;
+    attributes::set(call, given, &mut config, &request.attributes)?;
+    strict::check_attributes(call, &config, &request.attributes)?;
+    strict::check_tags(call, &request.tags)?;
     attributes::set_tags(given, &mut config, &request.tags)?;
     let policy = read_policy(call, &name, &request.attributes).await?;
     strict::create(call, &name).await?;
@@ -73,7 +77,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
             let present = service.queue(call.principal, name.as_str()).await?;
             check_same(call, &present, &request.attributes)?;
         }
-        Err(denied) => return Err(config_fault(denied, &request.attributes)),
+        Err(denied) => return Err(config_fault(denied, given, &request.attributes)),
     }
     Ok(Output::of(
         &json!({ "QueueUrl": call.queue_url(name.as_str()) }),
@@ -110,13 +114,8 @@ async fn set_policy(
 /// The name of a new queue.
 fn queue_name(name: &str, attributes: &Attributes) -> Result<Name, Fault> {
     let is_fifo = attributes::fifo_flag(attributes)? == Some(true);
-    let letters = name.strip_suffix(FIFO);
-    if is_fifo && letters.is_none() {
-        let message = "Queue name must end in .fifo for FIFO queues";
-        return Err(Fault::parameter(message));
-    }
     let letters = if is_fifo {
-        letters.unwrap_or(name)
+        name.strip_suffix(FIFO).unwrap_or("")
     } else {
         name
     };
@@ -124,20 +123,25 @@ fn queue_name(name: &str, attributes: &Attributes) -> Result<Name, Fault> {
     let is_name =
         !letters.is_empty() && letters.bytes().all(is_letter) && name.len() <= NAME_BYTES_MAX;
     let name = Name::new(name).ok().filter(|_| is_name);
-    name.ok_or_else(|| {
-        let message = "Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 \
-                       in length";
-        Fault::parameter(message)
-    })
+    let message = if is_fifo {
+        "The name of a FIFO queue can only include alphanumeric characters, hyphens, or \
+         underscores, must end with .fifo suffix and be 1 to 80 in length."
+    } else {
+        "Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 in length"
+    };
+    name.ok_or_else(|| Fault::parameter(message))
 }
 
 /// Checks that a queue has the attributes that somebody wants to create it with.
 fn check_same(call: &Call, queue: &Queue, wanted: &Attributes) -> Result<(), Fault> {
+    let own = queue.name.as_str();
+    let present = attributes::normalized(call, own, queue.settings.config.clone());
     for (name, value) in wanted {
-        let mut config = queue.settings.config.clone();
+        let mut config = present.clone();
         let one = [(name.clone(), value.clone())].into();
-        attributes::set(call, &mut config, &one)?;
-        if config != queue.settings.config || name == POLICY && !has_policy(call, queue, value) {
+        attributes::set(call, own, &mut config, &one)?;
+        let config = attributes::normalized(call, own, config);
+        if config != present || name == POLICY && !has_policy(call, queue, value) {
             let message = format!(
                 "A queue already exists with the same name and a different value for attribute \
                  {name}"
@@ -155,17 +159,33 @@ fn has_policy(call: &Call, queue: &Queue, wanted: &str) -> bool {
     own.and_then(|text| read(&text)) == read(wanted)
 }
 
-/// Translates the broker's refusal of a configuration with these attributes to an AWS error.
-fn config_fault(denied: Denied, attributes: &Attributes) -> Fault {
-    let why = match denied.code() {
-        "kinds_differ" | "dead_letter_cycle" | "dead_letter_not_allowed" => denied.to_string(),
-        "queue_not_found" if attributes.contains_key(REDRIVE) => NO_TARGET.to_owned(),
+/// Translates the broker's refusal of these attributes of `queue` to an AWS error.
+fn config_fault(denied: Denied, queue: &str, attributes: &Attributes) -> Fault {
+    let Denied::Refused(refusal) = &denied else {
+        return denied.into();
+    };
+    let has_redrive = attributes.contains_key(REDRIVE);
+    let (attribute, reason) = match refusal {
+        Refusal::DeadLetterNotAllowed { to, from } if to == queue || !has_redrive => (
+            ALLOW,
+            format!("The {REDRIVE} of queue {from} names this queue: change that first."),
+        ),
+        Refusal::DeadLetterNotAllowed { to, .. } => (
+            REDRIVE,
+            format!("The {ALLOW} of queue {to} does not allow this source queue."),
+        ),
+        Refusal::KindsDiffer(_) => (
+            REDRIVE,
+            "Dead-letter queue must be same type of queue as the source.".to_owned(),
+        ),
+        Refusal::QueueNotFound(_) if has_redrive => (REDRIVE, NO_TARGET.to_owned()),
+        Refusal::DeadLetterCycle(_) | Refusal::AlreadyExists(_) if has_redrive => {
+            (REDRIVE, refusal.to_string())
+        }
         _ => return denied.into(),
     };
-    let policy = attributes.get(REDRIVE).map_or("", String::as_str);
-    Fault::parameter(format!(
-        "Value {policy} for parameter {REDRIVE} is invalid. Reason: {why}"
-    ))
+    let text = attributes.get(attribute).map_or("", String::as_str);
+    policy::invalid(attribute, text, &reason)
 }
 
 /// `GetQueueUrl`.
@@ -199,6 +219,8 @@ pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let counted = call.service().counted_queue(call.principal, name).await;
     let counted = counted.map_err(unnamed)?;
     attributes::check_names(&request.attribute_names)?;
+    let config = &counted.queue.settings.config;
+    strict::check_names(call, config, &request.attribute_names)?;
     let wanted = |name: &String| {
         let mut names = request.attribute_names.iter();
         names.any(|own| own == name || own == "All" && attributes::is_of_aws(name))
@@ -220,7 +242,8 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
     let policy = read_policy(call, &own, &request.attributes).await?;
     let edited = edit(call, name, &request.attributes, |config| {
         attributes::check_kind(config, &request.attributes)?;
-        attributes::set(call, config, &request.attributes)
+        attributes::set(call, name, config, &request.attributes)?;
+        strict::check_attributes(call, config, &request.attributes)
     });
     edited.await?;
     set_policy(call, &own, policy).await?;
@@ -250,7 +273,7 @@ pub(super) async fn edit(
         match put.await {
             Ok(put) => return Ok(put.thing),
             Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
-            Err(denied) => return Err(config_fault(denied, attributes)),
+            Err(denied) => return Err(config_fault(denied, name, attributes)),
         }
     }
 }
@@ -259,7 +282,7 @@ pub(super) async fn edit(
 pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let all = |after: String| {
-        let prefix = request.queue_name_prefix.clone();
+        let prefix = request.queue_name_prefix.clone().unwrap_or_default();
         async move {
             let span = Span {
                 prefix: &prefix,
@@ -270,10 +293,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         }
     };
     let max = request.max_results;
-    if let Some(max) = max.filter(|max| !(1..=PAGE_MAX).contains(max)) {
-        let reason = format!("MaxResults must be between 1 and {PAGE_MAX}.");
-        return Err(Fault::out_of_range("MaxResults", max, &reason));
-    }
+    check_page(max)?;
     let after = after(request.next_token.as_deref())?;
     let mut queues = all(after).await?;
     let page = limit_of(max) as usize;
@@ -288,6 +308,14 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         urls,
         next.filter(|_| max.is_some()),
     )))
+}
+
+fn check_page(max: Option<i64>) -> Result<(), Fault> {
+    let Some(max) = max.filter(|max| !(1..=PAGE_MAX).contains(max)) else {
+        return Ok(());
+    };
+    let reason = format!("MaxResults must be between 1 and {PAGE_MAX}.");
+    Err(Fault::out_of_range("MaxResults", max, &reason))
 }
 
 fn limit_of(max: Option<i64>) -> u32 {
@@ -326,7 +354,16 @@ pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
         .service()
         .dead_letter_sources(call.principal, name)
         .await;
-    let sources = sources.map_err(unnamed)?;
+    let mut sources = sources.map_err(unnamed)?;
+    if call.settings.is_strict {
+        check_page(request.max_results)?;
+    }
+    if let Some(queue) = call.service().known_queue(name)
+        && policy::targets_itself(call, name, &queue.settings.config)
+    {
+        sources.push(queue.name.clone());
+        sources.sort();
+    }
     let sources = call.service().visible_queues(call.principal, sources);
     let after = after(request.next_token.as_deref())?;
     let mut sources = sources

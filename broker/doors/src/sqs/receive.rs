@@ -14,7 +14,7 @@ use crate::aws::action::Output;
 use crate::aws::call::{Call, Input};
 use crate::aws::fault::Fault;
 use crate::aws::message::{self, Attributes};
-use crate::aws::{number, xml};
+use crate::aws::{list, number, xml};
 
 /// Most messages of one receive.
 const MESSAGES_MAX: i64 = 10;
@@ -26,8 +26,11 @@ const WAIT_SECONDS_MAX: i64 = 20;
 #[serde(rename_all = "PascalCase", default)]
 struct Receive {
     queue_url: Option<String>,
+    #[serde(deserialize_with = "list::read")]
     attribute_names: Vec<String>,
+    #[serde(deserialize_with = "list::read")]
     message_system_attribute_names: Vec<String>,
+    #[serde(deserialize_with = "list::read")]
     message_attribute_names: Vec<String>,
     #[serde(deserialize_with = "number::read")]
     max_number_of_messages: Option<i64>,
@@ -88,6 +91,16 @@ pub(crate) fn message_id(queue: QueueId, sequence: u64, stamp: Stamp, event: &[u
     uuid::Builder::from_custom_bytes(bytes)
         .into_uuid()
         .to_string()
+}
+
+/// The id of a received message. A dead letter keeps the id that it had.
+fn id_of(leased: &Leased) -> String {
+    let lease = &leased.lease;
+    let (queue, sequence) = match &lease.dead_letter {
+        Some(letter) => (letter.queue, letter.sequence),
+        None => (lease.receipt.queue, lease.receipt.sequence),
+    };
+    message_id(queue, sequence, lease.stamp, &leased.event)
 }
 
 fn unstamped_id(queue: QueueId, sequence: u64) -> [u8; 16] {
@@ -210,13 +223,8 @@ impl Wanted {
                 attributes
             }
         };
-        // A dead letter keeps the id that it had.
-        let (queue, sequence) = match &leased.lease.dead_letter {
-            Some(letter) => (letter.queue, letter.sequence),
-            None => (receipt.queue, receipt.sequence),
-        };
         Message {
-            message_id: message_id(queue, sequence, leased.lease.stamp, &leased.event),
+            message_id: id_of(leased),
             receipt_handle: receipt_handle(call, receipt),
             body_digest: digest,
             attributes: self.system(call, leased, &event, &body),
@@ -254,6 +262,8 @@ impl Wanted {
         let sent_at = sent_at
             .filter(|_| letter.is_some())
             .unwrap_or(lease.enqueued_at);
+        let first_received_at = letter.and_then(|letter| letter.first_received_at);
+        let first_received_at = first_received_at.unwrap_or(lease.first_received_at);
         let is_wanted = |name: &str| self.system.iter().any(|own| own == name || own == "All");
         let attribute = |name: &str| event.attribute(name).map(std::borrow::Cow::into_owned);
         let content = || message::hex(&Sha256::digest(body.as_bytes()));
@@ -262,7 +272,10 @@ impl Wanted {
         // A standard queue hides the group id and the deduplication id of a FIFO topic's messages.
         let is_told = self.is_fifo || event.extension(SEQUENCE).is_none();
         let own = |name: &str| attribute(name).filter(|_| is_told);
-        let duplicate = own("deduplicationid").or_else(|| attribute(IGNORED_ID));
+        // SQS replaces the deduplication id of a FIFO dead letter with its message id.
+        let duplicate = letter.filter(|_| has_digest).map(|_| id_of(leased));
+        let duplicate = duplicate.or_else(|| own("deduplicationid"));
+        let duplicate = duplicate.or_else(|| attribute(IGNORED_ID));
         let duplicate = duplicate.or_else(|| has_digest.then(content));
         let sender = || call.settings.account.clone();
         let all = [
@@ -274,7 +287,7 @@ impl Wanted {
             ),
             (
                 "ApproximateFirstReceiveTimestamp",
-                Some(lease.first_received_at.0.to_string()),
+                Some(first_received_at.0.to_string()),
             ),
             (
                 "SequenceNumber",

@@ -16,7 +16,7 @@ use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::{Fault, Kind};
 use crate::aws::message::{self, Attributes};
-use crate::aws::number;
+use crate::aws::{list, number};
 use crate::sqs::receive::message_id;
 
 /// Longest delay of a message, in seconds.
@@ -44,9 +44,9 @@ struct Message {
     message_body: Option<String>,
     #[serde(default, deserialize_with = "number::read")]
     delay_seconds: Option<i64>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "list::read")]
     message_attributes: Attributes,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "list::read")]
     message_system_attributes: Attributes,
     message_deduplication_id: Option<String>,
     message_group_id: Option<String>,

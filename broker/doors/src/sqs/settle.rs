@@ -130,8 +130,17 @@ impl Entry {
     fn receipt(&self) -> Result<Receipt, Fault> {
         let handle = self.receipt_handle.as_deref();
         let handle = handle.ok_or_else(|| Fault::missing("ReceiptHandle"))?;
-        let invalid = |_| Fault::new(&Kind::RECEIPT, "The input receipt handle is invalid.");
-        handle.parse().map_err(invalid)
+        handle.parse().map_err(|_| self.malformed())
+    }
+
+    /// The error for a handle that no receive has returned. SQS quotes it if it looks like base64.
+    fn malformed(&self) -> Fault {
+        let handle = self.receipt_handle.as_deref().unwrap_or_default();
+        let is_base64 = |it: u8| it.is_ascii_alphanumeric() || b"+/=".contains(&it);
+        if handle.bytes().all(is_base64) {
+            return Fault::new(&Kind::RECEIPT, not_a_handle(handle));
+        }
+        Fault::new(&Kind::RECEIPT, "The input receipt handle is invalid.")
     }
 
     fn seconds(&self) -> Result<u32, Fault> {
@@ -168,9 +177,7 @@ impl Entry {
 
     fn fault(&self, denied: Denied) -> Fault {
         match denied {
-            Denied::Refused(Refusal::ReceiptInvalid) => {
-                Fault::new(&Kind::RECEIPT, "The input receipt handle is invalid.")
-            }
+            Denied::Refused(Refusal::ReceiptInvalid) => self.malformed(),
             Denied::Refused(Refusal::ReceiptExpired) => {
                 self.invalid("The receipt handle has expired")
             }
@@ -189,11 +196,14 @@ impl Entry {
         let mut fault = self.fault(denied);
         if fault.kind == &Kind::RECEIPT {
             let handle = self.receipt_handle.unwrap_or_default();
-            fault.message =
-                format!("The input receipt handle \"{handle}\" is not a valid receipt handle.");
+            fault = Fault::new(&Kind::RECEIPT, not_a_handle(&handle));
         }
         Failed::new(self.id, fault)
     }
+}
+
+fn not_a_handle(handle: &str) -> String {
+    format!("The input receipt handle \"{handle}\" is not a valid receipt handle.")
 }
 
 /// Whether the queue is a FIFO queue, whose receipts expire with their lease.

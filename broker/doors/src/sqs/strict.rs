@@ -1,13 +1,25 @@
-//! Requests that SQS refuses for a minute after a purge or a deletion. The broker refuses them only
-//! with `aws_strict`, for programs that are tested against the broker and run against SQS.
+//! Requests that SQS refuses although they do no harm here. The broker refuses them only with
+//! `aws_strict`, for programs that are tested against the broker and run against SQS.
+
+use std::collections::BTreeMap;
 
 use millrace_model::access::{Action, Resource};
-use millrace_model::{Name, Timestamp};
+use millrace_model::{Name, QueueConfig, QueueKind, Timestamp};
 use millrace_service::{Precondition, Principal, Tag};
 
-use super::attributes::label;
+use super::attributes::{Attributes, LIMIT, unknown};
+use super::label::label;
 use crate::aws::call::Call;
 use crate::aws::fault::{Fault, Kind};
+
+/// Attributes that standard queues of SQS do not have, not even as `false`.
+const FIFO_NAMES: [&str; 2] = ["FifoQueue", "ContentBasedDeduplication"];
+
+/// Longest key of a tag, in characters.
+const TAG_KEY_CHARS_MAX: usize = 128;
+
+/// Longest value of a tag, in characters.
+const TAG_VALUE_CHARS_MAX: usize = 256;
 
 /// How long a purge blocks the next purge, and a deletion blocks the name, in milliseconds.
 const PAUSE_MS: u64 = 60_000;
@@ -17,6 +29,62 @@ const CHANGES: u32 = 1_000;
 
 /// The setting with the time of the last purge, in milliseconds since 1970.
 const PURGED_AT: &str = "PurgedAt";
+
+/// Refuses the names of FIFO attributes for a standard queue.
+///
+/// # Errors
+/// `InvalidAttributeName`.
+pub(super) fn check_names<'a>(
+    call: &Call,
+    config: &QueueConfig,
+    names: impl IntoIterator<Item = &'a String>,
+) -> Result<(), Fault> {
+    if !call.settings.is_strict || config.kind == QueueKind::Fifo {
+        return Ok(());
+    }
+    let mut names = names.into_iter().map(|name| name.trim());
+    match names.find(|name| FIFO_NAMES.contains(name)) {
+        Some(name) => Err(unknown(name)),
+        None => Ok(()),
+    }
+}
+
+/// Checks attributes that were just set in `config`.
+///
+/// # Errors
+/// `InvalidAttributeName`, or `InvalidAttributeValue`.
+pub(super) fn check_attributes(
+    call: &Call,
+    config: &QueueConfig,
+    attributes: &Attributes,
+) -> Result<(), Fault> {
+    check_names(call, config, attributes.keys())?;
+    let is_per_group = config.labels.get(&label(LIMIT)).is_some();
+    if call.settings.is_strict && is_per_group && !config.deduplication_by_key {
+        let message = format!(
+            "Invalid value for the parameter {LIMIT}. Reason: perMessageGroupId requires the \
+             DeduplicationScope messageGroup."
+        );
+        return Err(Fault::new(&Kind::ATTRIBUTE_VALUE, message));
+    }
+    Ok(())
+}
+
+/// Refuses tags that are longer than SQS allows.
+///
+/// # Errors
+/// `InvalidParameterValue`.
+pub(super) fn check_tags(call: &Call, tags: &BTreeMap<String, String>) -> Result<(), Fault> {
+    let is_long = |(key, value): (&String, &String)| {
+        key.chars().count() > TAG_KEY_CHARS_MAX || value.chars().count() > TAG_VALUE_CHARS_MAX
+    };
+    if call.settings.is_strict && tags.iter().any(is_long) {
+        return Err(Fault::parameter(format!(
+            "Tag keys may have {TAG_KEY_CHARS_MAX} characters, and values {TAG_VALUE_CHARS_MAX}."
+        )));
+    }
+    Ok(())
+}
 
 /// Refuses to purge a queue again within a minute, and notes the time.
 ///

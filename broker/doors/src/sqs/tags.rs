@@ -5,18 +5,21 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::attributes;
 use super::queues::edit;
+use super::{attributes, strict};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
+use crate::aws::list;
 use crate::aws::tags::is_reserved;
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Request {
     queue_url: Option<String>,
+    #[serde(deserialize_with = "list::read")]
     tags: BTreeMap<String, String>,
+    #[serde(deserialize_with = "list::read")]
     tag_keys: Vec<String>,
 }
 
@@ -41,6 +44,7 @@ pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
     if request.tags.is_empty() {
         return Err(Fault::missing("Tags"));
     }
+    strict::check_tags(call, &request.tags)?;
     edit(call, queue.name.as_str(), &BTreeMap::new(), |config| {
         attributes::set_tags(name, config, &request.tags)
     })
