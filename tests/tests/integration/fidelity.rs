@@ -2,8 +2,11 @@
 
 mod advice;
 mod event_data;
+mod large_messages;
 mod logs;
 mod protocols;
+mod sqs_attributes;
+mod sqs_requests;
 mod storage;
 
 use millrace_tests::{Broker, Client};

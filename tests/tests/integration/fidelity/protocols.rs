@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::broker_with;
 use crate::scene::{counter, drain, queue, receive, send};
 
-const TOPIC_ARN: &str = "arn:aws:sns:us-east-1:000000000000:t";
+pub(super) const TOPIC_ARN: &str = "arn:aws:sns:us-east-1:000000000000:t";
 
 const PADDED: [&str; 5] = [
     "{\"k\":\"v\"}",
@@ -18,7 +18,7 @@ const PADDED: [&str; 5] = [
     "\n\t{\n \"k\": \"v\"\n}\n ",
 ];
 
-fn sqs(client: &Client, action: &str, input: &Value) -> Answer {
+pub(super) fn sqs(client: &Client, action: &str, input: &Value) -> Answer {
     let target = format!("AmazonSQS.{action}");
     let headers = [
         ("x-amz-target", target.as_str()),
@@ -27,7 +27,7 @@ fn sqs(client: &Client, action: &str, input: &Value) -> Answer {
     client.send("POST", "/", &headers, input.to_string().as_bytes())
 }
 
-fn sns(
+pub(super) fn sns(
     client: &Client,
     action: &str,
     input: &[(&str, &str)],
@@ -60,7 +60,7 @@ fn cmq(client: &Client, action: &str, input: &Value) -> Answer {
     client.send("POST", "/", &headers, input.to_string().as_bytes())
 }
 
-fn url(queue: &str) -> String {
+pub(super) fn url(queue: &str) -> String {
     format!("http://localhost/000000000000/{queue}")
 }
 
