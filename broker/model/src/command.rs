@@ -6,6 +6,7 @@
 
 mod across;
 mod adopt;
+mod close;
 mod conclude;
 mod cursor;
 mod deed;
@@ -38,6 +39,7 @@ use crate::version::FormatVersion;
 
 pub use across::{Carried, CarriedTo, Deliver, Delivered, Elsewhere};
 pub use adopt::{Adopt, Change};
+pub use close::{Close, CloseIf};
 pub use conclude::{Conclude, Concluded};
 pub use cursor::{Advance, Migrate, Replay, SetState};
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
@@ -112,6 +114,8 @@ pub enum Command {
     ReceiveAfter(ReceiveAfter),
     /// Stores copies of another broker's messages or parked events.
     Import(Import),
+    /// Closes a queue that is to be deleted on a condition.
+    Close(Close),
 }
 
 json_text::texts!(CatalogCommand, Adopt);
@@ -459,6 +463,13 @@ pub enum CatalogCommand {
     StartAtVersion {
         /// The version of the cluster.
         to: FormatVersion,
+    },
+    /// Runs a deletion that rests on a [`Close`], unless that may have ended.
+    Before {
+        /// The outcome of the [`Close`].
+        deadline: crate::Timestamp,
+        /// The deletion.
+        command: Box<CatalogCommand>,
     },
 }
 

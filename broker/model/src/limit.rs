@@ -98,6 +98,9 @@ pub const VISIBILITY_SECONDS_MAX: u32 = 43_200;
 /// Shortest time after which an unused queue is deleted, in seconds: longer than two long polls.
 pub const IDLE_SECONDS_MIN: u64 = 60;
 
+/// Time in which the catalog must delete a queue that was closed for that, in milliseconds.
+pub const CLOSED_DELETE_MS: u64 = 5_000;
+
 /// Longest name of an attempt to receive, in bytes: that of SQS.
 pub const ATTEMPT_BYTES_MAX: usize = 128;
 

@@ -187,6 +187,8 @@ pub enum Outcome {
     Redo(Box<RedoTask>),
     /// How far an import is.
     Imported(Imported),
+    /// The deadline for deleting a queue that was closed; `None` if the condition does not hold.
+    Closed(Option<crate::Timestamp>),
 }
 
 /// What came of one step of a rewind.

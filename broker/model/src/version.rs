@@ -66,6 +66,8 @@ pub enum Feature {
     Import,
     /// A rewind stops when its queue is full.
     BoundedRewind,
+    /// A queue is closed before it is deleted for being empty or idle.
+    ClosedDeletes,
     /// A push can have custom headers and its own certificate authority.
     PushCredentials,
     /// A receive drops the expired entries that it finds, without waiting for a tick.
@@ -98,6 +100,7 @@ impl Feature {
             | Self::PaddedJson
             | Self::HexReceipts
             | Self::Import
+            | Self::ClosedDeletes
             | Self::PushCredentials
             | Self::ExpiryOnReceive
             | Self::RedriveCursor

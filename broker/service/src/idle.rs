@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::Receive;
+use millrace_model::command::{CatalogCommand, CloseIf, Expect, Receive};
 use millrace_model::{Answer, Proposal, Query, QueueConfig, QueueId, Timestamp};
 
 use crate::detach::{leading_only_to, sources, unchanged};
@@ -65,18 +65,30 @@ impl Service {
         // Checked before any subscription is deleted: a queue that stays must keep getting events.
         let topology = self.fresh().await?;
         let known = topology.queues.get(&queue.name);
-        let same_queue = unchanged(queue.settings.version);
-        same_queue.expect(known.map(|known| known.settings.version))?;
+        let expect =
+            unchanged(queue.settings.version).expect(known.map(|it| it.settings.version))?;
         let sources = sources(&topology, &queue.name);
         let subscriptions = leading_only_to(&topology, &queue.name);
         let Some(subscriptions) = subscriptions.filter(|_| sources.is_empty()) else {
             return Ok(now.plus_ms(TRY_AGAIN_MS));
         };
+        let idle = CloseIf::IdleFor(idle_ms(queue));
+        let Some(closed) = self.close(&topology, queue, idle).await?? else {
+            // A consumer came back. The next round reads when.
+            return Ok(now);
+        };
         for (topic, name, version) in subscriptions {
-            self.delete_subscription(Principal::BROKER, topic, name, &unchanged(version))
+            let deletion = CatalogCommand::DeleteSubscription {
+                topic,
+                name,
+                expect: Expect::Version(version),
+            };
+            self.delete(Principal::BROKER, closed.guard(deletion))
                 .await?;
         }
-        self.delete_queue(Principal::BROKER, queue.name.clone(), false, &same_queue)
+        let name = queue.name.clone();
+        let deletion = CatalogCommand::DeleteQueue { name, expect };
+        self.delete(Principal::BROKER, closed.guard(deletion))
             .await?;
         let seconds = queue.settings.config.idle_seconds;
         tracing::info!(queue = %queue.name, seconds, "deleted: nobody received from the queue");

@@ -19,6 +19,7 @@ mod backup;
 mod candidate;
 mod catalog;
 mod clock;
+mod close;
 mod cursor;
 mod dead_letters;
 mod denied;

@@ -149,8 +149,7 @@ impl Service {
         self.put(principal, command).await
     }
 
-    /// Deletes a queue with everything in it; with `if_empty` only when there was nothing in it a
-    /// moment before.
+    /// Deletes a queue with everything in it; with `if_empty` only when it has no message.
     ///
     /// # Errors
     /// `queue_not_found`, `queue_not_empty`, `in_use`, `precondition_failed`, or what keeps the
@@ -166,12 +165,7 @@ impl Service {
             .await?;
         let expect = precondition.expect(version(&*self.fresh().await?, &name))?;
         if if_empty {
-            let left = self.counted_queue(principal, name.as_str()).await?;
-            let left = left.counters.entries() + left.entries_left.unwrap_or(0);
-            if left > 0 {
-                let detail = format!("queue {name} has messages: {left}");
-                return Err(Denied::problem("if_empty", "queue_not_empty", detail));
-            }
+            return self.delete_empty_queue(principal, name, expect).await;
         }
         self.delete(principal, CatalogCommand::DeleteQueue { name, expect })
             .await

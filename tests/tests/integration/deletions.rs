@@ -107,3 +107,41 @@ fn a_lowered_limit_trims_a_backlog_to_its_newest_messages_across_a_restart() {
     });
     assert_eq!(drain(&client, "last"), [19_998, 19_999, 20_000]);
 }
+
+#[test]
+fn a_queue_that_is_deleted_if_empty_takes_no_accepted_message_along() {
+    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--groups", "2"]);
+    broker.restart();
+    let (sender, deleter) = (broker.client(), broker.client());
+    for round in 0..40 {
+        let name = format!("q{round}");
+        queue(&sender, &name);
+        let path = format!("/v1/queues/{name}");
+        let (sent, deleted) = thread::scope(|scope| {
+            let deleting = scope.spawn(|| deleter.delete(&format!("{path}?if_empty=true")));
+            // Each round sends at another step of the deletion.
+            thread::sleep(Duration::from_micros(200 * round));
+            let sent = sender.post(&format!("{path}/messages"), &json!(round));
+            (sent, deleting.join().unwrap())
+        });
+        if sent.status == 200 {
+            deleted.refused(409, "queue_not_empty");
+            assert_eq!(counter(&sender, &name, "ready"), 1);
+        } else {
+            sent.refused(404, "queue_not_found");
+            deleted.expect(204);
+        }
+    }
+}
+
+#[test]
+fn an_empty_queue_that_is_in_use_stays_open() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "dead");
+    let source = json!({"dead_letter": {"queue": "dead", "max_receives": 1}});
+    queue_with(&client, "work", &source);
+    let refused = client.delete("/v1/queues/dead?if_empty=true");
+    refused.refused(409, "in_use");
+    send(&client, "dead", &json!(1));
+}

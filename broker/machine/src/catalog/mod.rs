@@ -236,6 +236,8 @@ impl Changing<'_> {
                 config,
             } => self.add_key(user, digest, config),
             C::DeleteKey { user, key } => self.delete_key(&user, key),
+            C::Before { deadline, command } if self.at() > deadline => Err(self.too_late(&command)),
+            C::Before { command, .. } => return self.run(*command, places, body),
             C::By { actor, command } => return self.run_by(actor, *command, places, body),
             C::Note {
                 actor,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::{Change, Expect};
+use millrace_model::command::{CatalogCommand, Change, Expect};
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, limit, row};
 
@@ -194,10 +194,7 @@ impl Changing<'_> {
         let queue = self.topology.queues.get(name).cloned();
         let queue = queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))?;
         check(expect, Some(queue.settings.version))?;
-        if let Some(user) = self.queue_user(name) {
-            let reason = format!("queue {name:?} is used by {user}: change or delete that first");
-            return Err(Refusal::InUse(reason));
-        }
+        self.check_unused(name)?;
         self.revise();
         let mut groups = BTreeSet::from([queue.group, queue.delivered_to(), queue.target()]);
         groups.extend(&queue.left);
@@ -218,6 +215,24 @@ impl Changing<'_> {
         placement.remove_queue(queue.id, group);
         self.tell_visitors(name);
         Ok(Outcome::Deleted)
+    }
+
+    /// The refusal of a deletion that missed its deadline. A retry cannot help if the queue is in
+    /// use, so that reason comes first.
+    pub(super) fn too_late(&self, deletion: &CatalogCommand) -> Refusal {
+        let in_use = match deletion {
+            CatalogCommand::DeleteQueue { name, .. } => self.check_unused(name).err(),
+            _ => None,
+        };
+        in_use.unwrap_or(Refusal::StalePlan(self.state.revision))
+    }
+
+    fn check_unused(&self, name: &Name) -> Result<(), Refusal> {
+        let Some(user) = self.queue_user(name) else {
+            return Ok(());
+        };
+        let reason = format!("queue {name:?} is used by {user}: change or delete that first");
+        Err(Refusal::InUse(reason))
     }
 
     /// Who refers to a queue, in words.

@@ -5,6 +5,7 @@ mod across;
 mod adopt;
 mod carry;
 mod catalog;
+mod close;
 mod conclude;
 mod cursor;
 mod discard;
@@ -55,6 +56,7 @@ impl Machine<dyn Tables> {
             Command::RedriveParked(redrive) => return self.redrive_parked(&redrive, places),
             Command::Discard(discard) => return self.discard(discard),
             Command::Import(import) => return self.import(&import, places),
+            Command::Close(close) => self.close(close),
             Command::Tick => return self.tick(),
             Command::Deliver(deliver) => return self.take_in(deliver, places),
             Command::Delivered(delivered) => return self.delivered(&delivered),

@@ -13,6 +13,7 @@ use millrace_model::{
 };
 
 use super::across::{self, Parted};
+use super::close::refuse_closed;
 use crate::deduplication::{Deduplications, EventResult, whole};
 use crate::machine::Machine;
 use crate::queue::Arrival;
@@ -283,8 +284,10 @@ impl Machine<dyn Tables> {
                 "it has not one payload for each event",
             ));
         }
-        if self.queues.get(send.queue).is_none() {
-            return Ok(self.refuse_queue(send.queue));
+        match self.queues.get(send.queue) {
+            None => return Ok(self.refuse_queue(send.queue)),
+            Some(queue) if queue.is_closed_to_entries() => return Ok(refuse_closed(send.queue)),
+            Some(_) => {}
         }
         let scope = KeyScope::Queue(send.queue);
         if let Some(outcome) = self.recalled(scope, send.deduplication.as_ref())? {

@@ -14,6 +14,9 @@ impl Machine<dyn Tables> {
         let Some(queue) = self.queues.touch(receive.queue) else {
             return Ok(self.refuse_queue(receive.queue));
         };
+        if queue.is_closed_to_receives() {
+            return Ok(super::close::refuse_closed(receive.queue));
+        }
         let at = self.state.at;
         let leases = queue.receive(&mut self.tables, at, receive, after)?;
         // A lease of zero length ends at once.

@@ -19,6 +19,7 @@ impl Queue {
         at: Timestamp,
         budget: usize,
     ) -> Result<(usize, Vec<Dead>), Fault> {
+        self.reopen(at);
         let mut dead = Vec::new();
         let mut work = self.end_leases(tables, at, budget, &mut dead)?;
         work += self.end_delays(tables, at, budget - work)?;

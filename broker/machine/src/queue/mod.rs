@@ -3,6 +3,7 @@
 mod acked;
 mod append;
 mod audit;
+mod close;
 mod coming;
 mod delays;
 mod ends;
@@ -334,6 +335,9 @@ impl Queue {
 
     /// How many entries it may take in yet.
     pub(crate) fn room(&self) -> u64 {
+        if self.is_closed_to_entries() {
+            return 0;
+        }
         if self.rules.drops_oldest {
             return u64::MAX;
         }
@@ -367,7 +371,8 @@ impl Queue {
             self.expiring.next_at().filter(|_| self.gap().is_none()),
             retention.map(|ms| oldest.plus_ms(ms)),
             self.acked_until(),
-            self.row.trim_at,
+            self.row.timers.trim_at,
+            self.row.timers.closed.map(|(_, until)| until),
         ];
         lists.into_iter().flatten().min()
     }

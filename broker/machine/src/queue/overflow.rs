@@ -21,7 +21,7 @@ impl Queue {
         if !self.rules.drops_oldest || self.gap().is_some() {
             return Ok(());
         }
-        let budget = match self.row.trim_at {
+        let budget = match self.row.timers.trim_at {
             Some(_) => DROPS_WHILE_TRIMMING,
             None if self.rules.format.has(Feature::BoundedOverflow) => limit::OVERFLOW_DROPS_MAX,
             None => usize::MAX,
@@ -32,7 +32,7 @@ impl Queue {
         };
         self.drop_oldest(tables, budget, is_full)?;
         if is_full(self) {
-            self.row.trim_at.get_or_insert(at);
+            self.row.timers.trim_at.get_or_insert(at);
         }
         Ok(())
     }
@@ -44,7 +44,7 @@ impl Queue {
         at: Timestamp,
         budget: usize,
     ) -> Result<usize, Fault> {
-        if self.row.trim_at.is_none() {
+        if self.row.timers.trim_at.is_none() {
             return Ok(0);
         }
         // The newest entry stays, even if it exceeds `max_bytes` alone.
@@ -54,7 +54,7 @@ impl Queue {
         };
         let dropped = self.drop_oldest(tables, budget, has_excess)?;
         // The new time puts the queue behind others whose work is due.
-        self.row.trim_at = has_excess(self).then_some(at);
+        self.row.timers.trim_at = has_excess(self).then_some(at);
         Ok(dropped)
     }
 

@@ -1,6 +1,7 @@
 //! The cursors and counts of a queue.
 
 use millrace_model::Timestamp;
+use millrace_model::command::CloseIf;
 use millrace_model::totals::QueueTotals;
 use serde::{Deserialize, Serialize};
 
@@ -44,10 +45,24 @@ pub(crate) struct QueueRow {
     pub(crate) totals: QueueTotals,
     /// The last purge dropped all entries before this one.
     pub(crate) purged_to: u64,
-    /// Set while ticks drop the excess of a `drop_oldest` queue: when the next step is due. Never
-    /// set at format 1, and not written when unset.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// Never set at format 1, and not written when unset.
+    #[serde(skip_serializing_if = "Timers::is_unset")]
+    pub(crate) timers: Timers,
+}
+
+/// States of a queue that a tick ends. One field of the row, since only the last may be left out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Timers {
+    /// Set while ticks drop the excess of a `drop_oldest` queue: when the next step is due.
     pub(crate) trim_at: Option<Timestamp>,
+    /// Set while the queue is being deleted on a condition: when it opens again.
+    pub(crate) closed: Option<(CloseIf, Timestamp)>,
+}
+
+impl Timers {
+    fn is_unset(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl Default for QueueRow {
@@ -67,7 +82,7 @@ impl Default for QueueRow {
             used_at: Timestamp(0),
             totals: QueueTotals::default(),
             purged_to: 1,
-            trim_at: None,
+            timers: Timers::default(),
         }
     }
 }

@@ -127,6 +127,8 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
         }
         Outcome::Settled(settled) => self::settled(settled),
         Outcome::Purged(count) => format!("purged {count}"),
+        Outcome::Closed(None) => "stays open".to_owned(),
+        Outcome::Closed(Some(deadline)) => format!("closed: delete before {}", deadline.0),
         Outcome::Redriven(count) => format!("redriven {count}"),
         Outcome::RedriveTask(task) => redrive(task),
         Outcome::ParkedRedriven(redriven) => {

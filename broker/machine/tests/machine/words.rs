@@ -4,8 +4,9 @@ mod leases;
 
 use bytes::Bytes;
 use millrace_model::command::{
-    CatalogCommand, Conclude, Deduplication, Delivered, Discard, Elsewhere, Expect, Publish, Purge,
-    Redrive, RedriveParked, Rewind, Send, Settlement, StartRedrive, StopRedrive, Verb,
+    CatalogCommand, Close, CloseIf, Conclude, Deduplication, Delivered, Discard, Elsewhere, Expect,
+    Publish, Purge, Redrive, RedriveParked, Rewind, Send, Settlement, StartRedrive, StopRedrive,
+    Verb,
 };
 use millrace_model::deployment::{Cause, OldState};
 use millrace_model::document::JsonDocument;
@@ -43,6 +44,7 @@ const OPTIONS: &[&str] = &[
     "from",
     "group",
     "id",
+    "idle",
     "ids",
     "key",
     "left",
@@ -339,6 +341,13 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
         "raise-version" => CatalogCommand::RaiseVersion { to: format() },
         _ => rights::command(line).or_else(|| alarms::command(line))?,
     };
+    let command = match line.number("before") {
+        Some(deadline) => CatalogCommand::Before {
+            deadline: Timestamp(deadline),
+            command: Box::new(command),
+        },
+        None => command,
+    };
     let command = match line.option("by") {
         Some(_) => CatalogCommand::By {
             actor: rights::actor(line),
@@ -425,6 +434,10 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
             since: Timestamp(line.number("since").unwrap_or(0)),
             from: line.number("from").unwrap_or(0),
             until: None,
+        }),
+        "close" => Command::Close(Close {
+            queue: queue(),
+            condition: line.number("idle").map_or(CloseIf::Empty, CloseIf::IdleFor),
         }),
         "purge" => Command::Purge(Purge {
             queue: queue(),

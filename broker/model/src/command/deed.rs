@@ -50,6 +50,7 @@ impl CatalogCommand {
             }
             C::AddKey { user, .. } => (Action::CreateKey, Resource::User(user.as_str())),
             C::DeleteKey { user, .. } => (Action::DeleteKey, Resource::User(user.as_str())),
+            C::Before { command, .. } => return command.deed(),
             C::Forget { .. }
             | C::PutPart { .. }
             | C::RaiseVersion { .. }

@@ -1,10 +1,11 @@
 //! Commands with the outcomes that belong to them.
 
 use super::{
-    Advance, Command, Conclude, Deliver, Delivered, Discard, Import, Migrate, Publish, Purge,
-    Receive, ReceiveAfter, Redo, Redrive, RedriveParked, Replay, Rewind, Send, SetState, Settle,
-    StartRedo, StartRedrive, StopRedo, StopRedrive, TakeOver,
+    Advance, Close, Command, Conclude, Deliver, Delivered, Discard, Import, Migrate, Publish,
+    Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, Replay, Rewind, Send, SetState,
+    Settle, StartRedo, StartRedrive, StopRedo, StopRedrive, TakeOver,
 };
+use crate::Timestamp;
 use crate::cursor::Cursor;
 use crate::outcome::{Accepted, Imported, Lease, Outcome, ParkedRedriven, Rewound, Settled, Taken};
 use crate::redo::RedoTask;
@@ -49,6 +50,7 @@ paired! {
     ReceiveAfter => Received(Vec<Lease>),
     Settle => Settled(Settled),
     Purge => Purged(u64),
+    Close => Closed(Option<Timestamp>),
     Redrive => Redriven(u64),
     Rewind => Rewound(Rewound),
     StartRedrive => RedriveTask(RedriveTask),

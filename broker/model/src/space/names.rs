@@ -337,7 +337,7 @@ impl Names for CatalogCommand {
             }
             C::PutAccount { name, .. } | C::DeleteAccount { name, .. } => change(Role::Part, name),
             // Who asks is known by a full name everywhere.
-            C::By { command, .. } => command.names(change),
+            C::By { command, .. } | C::Before { command, .. } => command.names(change),
             C::Forget { .. }
             | C::RaiseVersion { .. }
             | C::StartAtVersion { .. }

@@ -1,0 +1,43 @@
+//! A queue that is closed while the catalog deletes it.
+
+use millrace_model::command::CloseIf;
+use millrace_model::{Timestamp, limit};
+
+use super::Queue;
+
+impl Queue {
+    /// Closes the queue if `condition` holds, and returns the deadline for deleting it.
+    pub(crate) fn close(&mut self, at: Timestamp, condition: CloseIf) -> Option<Timestamp> {
+        let holds = match condition {
+            CloseIf::Empty => self.row.entries + self.missing() == 0,
+            CloseIf::IdleFor(ms) => self.row.used_at.plus_ms(ms) <= at,
+        };
+        if !holds {
+            return None;
+        }
+        // Twice as long as the deletion may take, since the catalog has another leader's clock.
+        let until = at.plus_ms(2 * limit::CLOSED_DELETE_MS);
+        self.row.timers.closed = Some((condition, until));
+        Some(at.plus_ms(limit::CLOSED_DELETE_MS))
+    }
+
+    /// Whether the queue is closed, on whichever condition.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.row.timers.closed.is_some()
+    }
+
+    /// Whether the queue must stay empty.
+    pub(crate) fn is_closed_to_entries(&self) -> bool {
+        matches!(self.row.timers.closed, Some((CloseIf::Empty, _)))
+    }
+
+    /// Whether the queue must stay idle.
+    pub(crate) fn is_closed_to_receives(&self) -> bool {
+        matches!(self.row.timers.closed, Some((CloseIf::IdleFor(_), _)))
+    }
+
+    /// Opens a queue that was not deleted in time.
+    pub(super) fn reopen(&mut self, at: Timestamp) {
+        self.row.timers.closed.take_if(|(_, until)| *until <= at);
+    }
+}
