@@ -21,6 +21,10 @@ pub(super) const REDRIVE: &str = "RedrivePolicy";
 /// The attribute that says whose dead letters a queue accepts.
 pub(super) const ALLOW: &str = "RedriveAllowPolicy";
 
+/// Label with the queues, separated by commas, that were sources already when a policy excluded
+/// them. They stay in `dead_letter_sources`, because the broker refuses a list without them.
+const EXEMPT: &str = "RedriveAllowPolicy.Exempt";
+
 /// The reason for refusing a `RedrivePolicy` whose target queue does not exist.
 pub(super) const NO_TARGET: &str = "Dead letter target does not exist.";
 
@@ -107,6 +111,9 @@ pub(super) fn set_redrive(
         return Ok(());
     }
     let policy = Redrive::parse(call, text)?;
+    if is_former_source(call, queue, &policy.target) {
+        return Err(invalid(REDRIVE, text, &not_allowed(policy.target.as_str())));
+    }
     // A queue that is its own dead-letter queue keeps its messages, like one without any.
     if policy.target.as_str() != queue {
         config.dead_letter = Some(DeadLetter {
@@ -120,6 +127,25 @@ pub(super) fn set_redrive(
         config.labels.0.insert(label(REDRIVE), text);
     }
     Ok(())
+}
+
+/// The reason for refusing a source queue that the policy of `target` excludes.
+pub(super) fn not_allowed(target: &str) -> String {
+    format!("The {ALLOW} of queue {target} does not allow this source queue.")
+}
+
+/// Whether `queue` was exempt from the policy of `target`, and has left that target since.
+fn is_former_source(call: &Call, queue: &str, target: &Name) -> bool {
+    let service = call.service();
+    let is_exempt = service.known_queue(target.as_str()).is_some_and(|target| {
+        let config = &target.settings.config;
+        stored_allow(call, config).is_some() && exempt(config).any(|name| name == queue)
+    });
+    let is_source = service.known_queue(queue).is_some_and(|source| {
+        let dead_letter = source.settings.config.dead_letter.as_ref();
+        dead_letter.is_some_and(|it| it.queue == *target)
+    });
+    is_exempt && !is_source
 }
 
 /// The `RedrivePolicy` of `queue`.
@@ -168,6 +194,7 @@ fn parse_allow(call: &Call, text: &str) -> Result<Option<Vec<Name>>, Fault> {
 /// Sets `RedriveAllowPolicy`; an empty one removes it.
 pub(super) fn set_allow(call: &Call, config: &mut QueueConfig, text: &str) -> Result<(), Fault> {
     config.labels.0.remove(&label(ALLOW));
+    config.labels.0.remove(&label(EXEMPT));
     if is_empty(text) {
         config.dead_letter_sources = None;
         return Ok(());
@@ -182,11 +209,44 @@ pub(super) fn set_allow(call: &Call, config: &mut QueueConfig, text: &str) -> Re
     Ok(())
 }
 
+/// Lets the current `sources` keep their dead-letter queue after [`set_allow`]: the policy applies
+/// when a source sets its `RedrivePolicy`. Terraform changes both queues in any order.
+pub(super) fn keep_sources(call: &Call, config: &mut QueueConfig, sources: &[Name]) {
+    let (Some(text), Some(listed)) = (allow(call, config), &mut config.dead_letter_sources) else {
+        return;
+    };
+    let excluded = sources.iter().filter(|it| !listed.contains(it));
+    let excluded: Vec<_> = excluded.cloned().collect();
+    if excluded.is_empty() {
+        return;
+    }
+    let names: Vec<_> = excluded.iter().map(Name::as_str).collect();
+    config.labels.0.insert(label(EXEMPT), names.join(","));
+    config.labels.0.insert(label(ALLOW), text);
+    listed.extend(excluded);
+}
+
+fn exempt(config: &QueueConfig) -> impl Iterator<Item = &str> {
+    let names = config.labels.get(&label(EXEMPT));
+    names.into_iter().flat_map(|names| names.split(','))
+}
+
+/// The queues that the `RedriveAllowPolicy` itself allows; `None` means all.
+fn allowed(config: &QueueConfig) -> Option<Vec<Name>> {
+    let mut sources = config.dead_letter_sources.clone()?;
+    sources.retain(|source| exempt(config).all(|name| name != source.as_str()));
+    Some(sources)
+}
+
+/// The `RedriveAllowPolicy` as it was set, unless the HTTP API has changed the sources since.
+fn stored_allow<'a>(call: &Call, config: &'a QueueConfig) -> Option<&'a str> {
+    let text = config.labels.get(&label(ALLOW))?;
+    (parse_allow(call, text).ok()? == allowed(config)).then_some(text)
+}
+
 /// The `RedriveAllowPolicy` of a queue.
 pub(super) fn allow(call: &Call, config: &QueueConfig) -> Option<String> {
-    if let Some(text) = config.labels.get(&label(ALLOW))
-        && parse_allow(call, text).is_ok_and(|sources| sources == config.dead_letter_sources)
-    {
+    if let Some(text) = stored_allow(call, config) {
         return Some(text.to_owned());
     }
     let sources = config.dead_letter_sources.as_ref()?.iter();
@@ -199,9 +259,11 @@ pub(super) fn allow(call: &Call, config: &QueueConfig) -> Option<String> {
     Some(policy.to_string())
 }
 
-/// Removes the labels that only keep the form in which the policies were set.
+/// Reduces the policies to their meaning, for comparing two configurations.
 pub(super) fn normalize(call: &Call, queue: &str, config: &mut QueueConfig) {
+    config.dead_letter_sources = allowed(config);
     config.labels.0.remove(&label(ALLOW));
+    config.labels.0.remove(&label(EXEMPT));
     if !targets_itself(call, queue, config) {
         config.labels.0.remove(&label(REDRIVE));
     }

@@ -170,10 +170,7 @@ fn config_fault(denied: Denied, queue: &str, attributes: &Attributes) -> Fault {
             ALLOW,
             format!("The {REDRIVE} of queue {from} names this queue: change that first."),
         ),
-        Refusal::DeadLetterNotAllowed { to, .. } => (
-            REDRIVE,
-            format!("The {ALLOW} of queue {to} does not allow this source queue."),
-        ),
+        Refusal::DeadLetterNotAllowed { to, .. } => (REDRIVE, policy::not_allowed(to)),
         Refusal::KindsDiffer(_) => (
             REDRIVE,
             "Dead-letter queue must be same type of queue as the source.".to_owned(),
@@ -240,9 +237,15 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
     let name = call.queue_name(request.queue_url.as_deref())?;
     let own = Name::new(name).map_err(|_| missing_queue())?;
     let policy = read_policy(call, &own, &request.attributes).await?;
+    let sources = if request.attributes.contains_key(ALLOW) {
+        source_queues(call, name).await?
+    } else {
+        Vec::new()
+    };
     let edited = edit(call, name, &request.attributes, |config| {
         attributes::check_kind(config, &request.attributes)?;
         attributes::set(call, name, config, &request.attributes)?;
+        policy::keep_sources(call, config, &sources);
         strict::check_attributes(call, config, &request.attributes)
     });
     edited.await?;
@@ -346,15 +349,18 @@ fn page_of(name: &str, urls: Vec<String>, next: Option<String>) -> Value {
     page
 }
 
+/// The queues whose `RedrivePolicy` names the queue `name`, as far as the caller may see them.
+async fn source_queues(call: &Call, name: &str) -> Result<Vec<Name>, Fault> {
+    let service = call.service();
+    let sources = service.dead_letter_sources(call.principal, name).await;
+    Ok(service.visible_queues(call.principal, sources.map_err(unnamed)?))
+}
+
 /// `ListDeadLetterSourceQueues`.
 pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
-    let sources = call
-        .service()
-        .dead_letter_sources(call.principal, name)
-        .await;
-    let mut sources = sources.map_err(unnamed)?;
+    let mut sources = source_queues(call, name).await?;
     if call.settings.is_strict {
         check_page(request.max_results)?;
     }
@@ -364,7 +370,6 @@ pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
         sources.push(queue.name.clone());
         sources.sort();
     }
-    let sources = call.service().visible_queues(call.principal, sources);
     let after = after(request.next_token.as_deref())?;
     let mut sources = sources
         .into_iter()

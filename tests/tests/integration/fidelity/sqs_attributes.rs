@@ -86,6 +86,29 @@ fn redrive_policies_are_returned_compact_and_as_set() {
 }
 
 #[test]
+fn an_allow_policy_spares_current_sources_until_they_leave() {
+    let broker = Broker::start();
+    let client = broker.client();
+    let deny = json!({"RedriveAllowPolicy": r#"{"redrivePermission":"denyAll"}"#});
+    let to_dead = json!({ "RedrivePolicy": redrive(&arn("dead")) });
+    create(&client, "dead", &json!({})).expect(200);
+    create(&client, "q", &to_dead).expect(200);
+    set(&client, "dead", &deny).expect(200);
+    set(&client, "dead", &json!({"DelaySeconds": "1"})).expect(200);
+    let shown = get(&client, "dead", "RedriveAllowPolicy");
+    assert_eq!(shown, deny["RedriveAllowPolicy"]);
+    create(&client, "dead", &deny).expect(200);
+    create(&client, "q", &to_dead).expect(200);
+    set(&client, "q", &json!({"VisibilityTimeout": "5"})).expect(200);
+    assert_refused(create(&client, "new", &to_dead), &["does not allow"]);
+
+    set(&client, "q", &json!({"RedrivePolicy": ""})).expect(200);
+    assert_refused(set(&client, "q", &to_dead), &["does not allow"]);
+    set(&client, "dead", &json!({"RedriveAllowPolicy": ""})).expect(200);
+    set(&client, "q", &to_dead).expect(200);
+}
+
+#[test]
 fn a_queue_that_is_its_own_dead_letter_queue_keeps_its_messages() {
     let broker = Broker::start();
     let client = broker.client();
@@ -146,14 +169,10 @@ fn refusals_name_the_attributes_of_aws() {
     assert_refused(set(&client, "rewound", &short), &names);
 
     let deny = json!({"RedriveAllowPolicy": r#"{"redrivePermission":"denyAll"}"#});
+    set(&client, "q", &deny).expect(200);
     let to_q = json!({ "RedrivePolicy": redrive(&arn("q")) });
-    create(&client, "source", &to_q).expect(200);
-    let parts = ["parameter RedriveAllowPolicy", "source"];
-    assert_refused(set(&client, "q", &deny), &parts);
-    set(&client, "source", &deny).expect(200);
-    let to_source = json!({ "RedrivePolicy": redrive(&arn("source")) });
     let parts = ["parameter RedrivePolicy", "RedriveAllowPolicy"];
-    assert_refused(create(&client, "other", &to_source), &parts);
+    assert_refused(create(&client, "other", &to_q), &parts);
     let many = json!({"redrivePermission": "byQueue", "sourceQueueArns": vec![arn("a"); 11]});
     let many = json!({ "RedriveAllowPolicy": many.to_string() });
     assert_refused(create(&client, "other", &many), &["RedriveAllowPolicy"]);
