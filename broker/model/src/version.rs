@@ -84,6 +84,8 @@ pub enum Feature {
     LateSettlement,
     /// Message attributes that escaping would make too large are stored in base64.
     PackedAttributes,
+    /// The patterns of a schema may have ECMA-262's `[^]`, `[]` and further escapes.
+    EcmaPatterns,
 }
 
 impl Feature {
@@ -109,6 +111,7 @@ impl Feature {
             | Self::RestingLimit
             | Self::LateSettlement
             | Self::PackedAttributes
+            | Self::EcmaPatterns
             | Self::BoundedRewind => FormatVersion(2),
         }
     }

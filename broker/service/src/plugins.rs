@@ -215,7 +215,7 @@ impl Service {
     async fn inspect(&self, component: Bytes) -> Result<Inspection, Denied> {
         let inspection = self.router().inspect(component).await?;
         let config_schema = inspection.description.config_schema.0.clone();
-        match schema::problem(self.account(), config_schema).await? {
+        match schema::problem(self.account(), config_schema, self.whole().version).await? {
             None => Ok(inspection),
             Some(problem) => {
                 let detail = problem.detail;

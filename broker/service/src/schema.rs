@@ -4,6 +4,7 @@
 //! data is computed before the work begins. Long work runs in lanes, off the serving threads.
 
 mod compiled;
+mod ecma;
 mod footprint;
 mod keywords;
 mod looks;
@@ -15,7 +16,9 @@ use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 
 use millrace_lane::Lane;
 use millrace_model::catalog::Topic;
-use millrace_model::{Account, PluginVersion, Problem, Revision, TopicId, Topology, limit};
+use millrace_model::{
+    Account, FormatVersion, PluginVersion, Problem, Revision, TopicId, Topology, limit,
+};
 use serde_json::Value;
 
 use crate::Denied;
@@ -141,8 +144,12 @@ pub(crate) async fn in_lane<R: Send + 'static>(
 ///
 /// # Errors
 /// A bug: the compilation panicked.
-pub(crate) async fn problem(account: Account, schema: Value) -> Result<Option<Problem>, Denied> {
-    let check = move || Schema::compile(schema, Origin::New).err();
+pub(crate) async fn problem(
+    account: Account,
+    schema: Value,
+    format: FormatVersion,
+) -> Result<Option<Problem>, Denied> {
+    let check = move || Schema::check_new(&schema, format).err();
     let problem = COMPILATIONS.run(account, check).await;
     problem.map_err(|_| Denied::bug("the compilation of a schema panicked"))
 }

@@ -99,7 +99,8 @@ impl Service {
         if route.is_some_and(|route| route.topic.settings.config.schema == config.schema) {
             return Ok(());
         }
-        let found = schema::problem(self.account(), document.0.clone()).await?;
+        let found =
+            schema::problem(self.account(), document.0.clone(), self.whole().version).await?;
         Denied::check(problem::below("/schema", found.into_iter().collect()))
     }
 

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use jsonschema::error::ValidationErrorKind;
 use jsonschema::{Draft, Validator};
-use millrace_model::{Event, Problem, limit, problem};
+use millrace_model::{Event, Feature, FormatVersion, Problem, limit, problem};
 use serde_json::{Map, Value};
 
+use super::ecma::{self, Originals};
 use super::footprint::Footprint;
 use super::keywords::{self, INVALID, find};
 use super::looks::{Affordable, Counter};
@@ -73,8 +75,9 @@ pub(super) enum Origin {
 #[derive(Debug)]
 pub(crate) struct Schema {
     validator: Validator,
-    /// The text of the schema.
+    /// The text of the schema, with its patterns rewritten.
     text: Value,
+    originals: Originals,
     patterns: BTreeMap<String, Pattern>,
     /// A bound on the work for each byte of data: the bytes of the text, and more for expensive
     /// keywords. `None` with references or backtracking, which have no such bound.
@@ -103,11 +106,31 @@ impl Budget {
 }
 
 impl Schema {
+    /// Checks that a new schema compiles on every node of a cluster with this format.
+    ///
+    /// # Errors
+    /// Those of [`Schema::compile`].
+    pub(super) fn check_new(schema: &Value, format: FormatVersion) -> Result<(), Problem> {
+        let compiled = Self::compile(schema.clone(), Origin::New)?;
+        if format.has(Feature::EcmaPatterns) || compiled.originals.is_empty() {
+            return Ok(());
+        }
+        pattern::validator(schema, BACKTRACKS_MAX).map(drop).map_err(|error| {
+            let detail = format!(
+                "`[^]`, `[]`, `[\\b]`, `\\0` and escaped surrogate pairs in a pattern need format \
+                 {}, and the cluster is at format {format}: finish its upgrade",
+                Feature::EcmaPatterns.since()
+            );
+            Problem::new(error.instance_path().as_str(), INVALID, detail)
+        })
+    }
+
     /// Compiles a schema by the draft that its `$schema` names, 2020-12 when it names none.
     ///
     /// # Errors
     /// What is wrong with it, with a pointer into the schema.
-    pub(super) fn compile(schema: Value, origin: Origin) -> Result<Self, Problem> {
+    pub(super) fn compile(mut schema: Value, origin: Origin) -> Result<Self, Problem> {
+        let originals = ecma::rewrite(&mut schema);
         let (mut is_slow, mut has_unique_items, mut readers, mut pattern_uses) =
             (false, false, 0, 0);
         let mut look = |keywords: &Map<String, Value>, pointer: &str| {
@@ -135,7 +158,8 @@ impl Schema {
             return Err(Problem::new("", INVALID, detail));
         }
         let validator = pattern::validator(&schema, BACKTRACKS_MAX).map_err(|error| {
-            let detail = format!("the schema cannot be used: {}", error.masked());
+            let why = pattern::explain(&error).unwrap_or_else(|| error.masked().to_string());
+            let detail = format!("the schema cannot be used: {why}");
             Problem::new(error.instance_path().as_str(), INVALID, detail)
         })?;
         // `null` has no children to descend into, so a reference cycle shows up as too many looks.
@@ -161,6 +185,7 @@ impl Schema {
             validator,
             memory: memory.min(limit::SCHEMA_MEMORY_BYTES_MAX) + keywords::memory(&schema),
             text: schema,
+            originals,
             patterns,
             weight,
             has_unique_items,
@@ -266,7 +291,12 @@ impl Schema {
     /// The text of an error. Few people can read a pattern, so the `description` that stands beside
     /// a pattern in the schema follows.
     fn detail(&self, error: &jsonschema::ValidationError<'_>) -> String {
-        let detail = error.masked().to_string();
+        let mut detail = error.masked().to_string();
+        if let ValidationErrorKind::Pattern { pattern } = pattern::cause(error).kind()
+            && let Some(original) = self.originals.get(pattern)
+        {
+            detail = detail.replace(pattern.as_str(), original);
+        }
         let place = error.schema_path().as_str().strip_suffix("/pattern");
         let keywords = place.and_then(|place| self.text.pointer(place));
         let description = keywords.and_then(|it| it.get("description")?.as_str());

@@ -1,7 +1,7 @@
 //! The cost of the regular expressions of a schema, estimated without compiling them.
 
 use jsonschema::error::ValidationErrorKind;
-use jsonschema::{PatternOptions, Validator};
+use jsonschema::{PatternOptions, ValidationError, Validator};
 use jsonschema_regex::Search;
 use regex_syntax::hir::{Class, Hir, HirKind};
 use regex_syntax::utf8::Utf8Sequences;
@@ -21,18 +21,58 @@ const PROBE_BACKTRACKS_MAX: usize = 256;
 const BASE_BYTES: usize = 8 * 1024;
 const RANGE_BYTES: usize = 96;
 
+/// How much of a pattern an error quotes, in characters.
+const QUOTED_CHARS_MAX: usize = 24;
+
 const LOOK_AROUNDS: [&str; 4] = ["(?=", "(?!", "(?<=", "(?<!"];
 
 /// Builds a validator whose patterns backtrack at most so often.
 pub(super) fn validator(
     schema: &Value,
     backtracks: usize,
-) -> Result<Validator, jsonschema::ValidationError<'static>> {
+) -> Result<Validator, ValidationError<'static>> {
     let patterns = PatternOptions::fancy_regex()
         .backtrack_limit(backtracks)
         .size_limit(COMPILED_BYTES_MAX);
     let options = jsonschema::options().offline();
     options.with_pattern_options(patterns).build(schema)
+}
+
+/// The error itself, or the one that it wraps for the name of a member.
+pub(super) fn cause<'e, 'v>(error: &'e ValidationError<'v>) -> &'e ValidationError<'v> {
+    match error.kind() {
+        ValidationErrorKind::PropertyNames { error } => error,
+        _ => error,
+    }
+}
+
+/// Names the construct that keeps a pattern from compiling, if `error` is about a pattern.
+pub(super) fn explain(error: &ValidationError<'_>) -> Option<String> {
+    let error = cause(error);
+    let is_pattern =
+        matches!(error.kind(), ValidationErrorKind::Format { format } if format == "regex");
+    let source = error.instance().as_str().filter(|_| is_pattern)?;
+    let regex = match jsonschema_regex::to_rust_regex(source) {
+        Ok(translated) => without_backtracking(&translated),
+        Err(()) => source.to_owned(),
+    };
+    let (span, why) = match regex_syntax::parse(&regex) {
+        Err(regex_syntax::Error::Parse(error)) => (*error.span(), error.kind().to_string()),
+        Err(regex_syntax::Error::Translate(error)) => (*error.span(), error.kind().to_string()),
+        _ => {
+            return Some(format!(
+                "a pattern is not ECMA-262, has a look-behind of variable length or a \
+                 back-reference without a group, or compiles to more than {COMPILED_BYTES_MAX} bytes"
+            ));
+        }
+    };
+    // The span of a bad code point leaves out the `\u` in front of it.
+    let before = &regex[..span.start.offset];
+    let start = before.strip_suffix(r"\u").unwrap_or(before).len();
+    let construct: String = regex[start..].chars().take(QUOTED_CHARS_MAX).collect();
+    Some(format!(
+        "a pattern cannot be compiled at `{construct}`: {why}"
+    ))
 }
 
 /// The cost of one pattern.
