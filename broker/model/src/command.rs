@@ -10,7 +10,9 @@ mod close;
 mod conclude;
 mod cursor;
 mod deed;
+mod expect;
 mod import;
+mod keyed;
 mod moving;
 mod paired;
 mod parked;
@@ -42,7 +44,9 @@ pub use adopt::{Adopt, Change};
 pub use close::{Close, CloseIf};
 pub use conclude::{Conclude, Concluded};
 pub use cursor::{Advance, Migrate, Replay, SetState};
+pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
+pub use keyed::Keyed;
 pub use moving::{Kept, Leaving, Moved, Part, TakeOver};
 pub use paired::Paired;
 pub use parked::{Discard, RedriveParked, Replanned};
@@ -116,6 +120,8 @@ pub enum Command {
     Import(Import),
     /// Closes a queue that is to be deleted on a condition.
     Close(Close),
+    /// Runs another command once for an idempotency key.
+    Keyed(Keyed),
 }
 
 json_text::texts!(CatalogCommand, Adopt);
@@ -471,23 +477,6 @@ pub enum CatalogCommand {
         /// The deletion.
         command: Box<CatalogCommand>,
     },
-}
-
-/// What a change expects of the thing it changes (`If-Match`, `If-None-Match: *`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Expect {
-    /// Nothing.
-    #[default]
-    Any,
-    /// It does not exist.
-    Absent,
-    /// It exists.
-    Present,
-    /// It has this version.
-    Version(Revision),
-    /// It does not exist, and no queue whose name differs in the case of letters alone. For other
-    /// things than queues the same as [`Expect::Absent`].
-    Unlike,
 }
 
 /// Deletes entries of a queue.

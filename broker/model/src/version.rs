@@ -86,6 +86,10 @@ pub enum Feature {
     PackedAttributes,
     /// The patterns of a schema may have ECMA-262's `[^]`, `[]` and further escapes.
     EcmaPatterns,
+    /// The command that runs another command once for an idempotency key.
+    KeyedRequests,
+    /// A step of a cron expression may start at a single number, as in `0/5`.
+    CronSteps,
 }
 
 impl Feature {
@@ -112,6 +116,8 @@ impl Feature {
             | Self::LateSettlement
             | Self::PackedAttributes
             | Self::EcmaPatterns
+            | Self::KeyedRequests
+            | Self::CronSteps
             | Self::BoundedRewind => FormatVersion(2),
         }
     }

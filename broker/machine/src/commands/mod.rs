@@ -12,6 +12,7 @@ mod discard;
 mod give_way;
 mod hand_over;
 mod import;
+mod keyed;
 mod migrate;
 mod moves;
 mod publish;
@@ -57,6 +58,7 @@ impl Machine<dyn Tables> {
             Command::Discard(discard) => return self.discard(discard),
             Command::Import(import) => return self.import(&import, places),
             Command::Close(close) => self.close(close),
+            Command::Keyed(keyed) => return self.keyed(keyed, places, body),
             Command::Tick => return self.tick(),
             Command::Deliver(deliver) => return self.take_in(deliver, places),
             Command::Delivered(delivered) => return self.delivered(&delivered),

@@ -1,5 +1,6 @@
 //! The words of a script line become a command.
 
+mod keyed;
 mod leases;
 
 use bytes::Bytes;
@@ -487,5 +488,6 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
         _ => cursors::command(line, revision, &mut payloads)
             .or_else(|| redos::command(line, revision, &mut payloads))?,
     };
+    let command = keyed::wrap(line, command);
     Some(Proposal { command, payloads })
 }

@@ -81,6 +81,7 @@ impl Naive {
             Command::StopRedrive(stop) => self.stop_redrive(*stop),
             Command::TakeOver(_)
             | Command::Import(_)
+            | Command::Keyed(_)
             | Command::Close(_)
             | Command::Advance(_)
             | Command::Replay(_)
