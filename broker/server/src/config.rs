@@ -37,6 +37,9 @@ const THREADS_MAX: usize = 256;
 /// Longest time that an idle connection may stay open, in seconds: a day.
 const IDLE_TIMEOUT_SECONDS_MAX: u64 = 86_400;
 
+/// Longest drain period, in seconds.
+const DRAIN_SECONDS_MAX: u64 = 600;
+
 /// Default memory for the history, in bytes: enough for 3,000 busy queues, or some 100,000 idle
 /// ones.
 const HISTORY_BYTES: usize = 128 * 1024 * 1024;
@@ -48,6 +51,10 @@ const HISTORY_BYTES: usize = 128 * 1024 * 1024;
 pub(crate) struct Config {
     /// Directory that holds everything the broker keeps. Created when missing.
     pub(crate) data: PathBuf,
+    /// File in the format of `config export` that is applied before the node reports ready.
+    pub(crate) apply: Option<PathBuf>,
+    /// Seconds after SIGTERM in which the node reports that it is not ready, and still serves.
+    pub(crate) drain_seconds: u64,
     /// Address for clients. Port 0 takes a free one.
     pub(crate) listen: ListenAddress,
     /// Number of this node in its cluster, from 1.
@@ -174,6 +181,8 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             data: PathBuf::from("./millrace-data"),
+            apply: None,
+            drain_seconds: 0,
             listen: ListenAddress::local(7440),
             node: 1,
             peer_listen: ListenAddress::local(7441),
@@ -266,6 +275,10 @@ impl Config {
             return Err(Usage::new(format!(
                 "idle_timeout_seconds: must be 1 to {IDLE_TIMEOUT_SECONDS_MAX}"
             )));
+        }
+        if self.drain_seconds > DRAIN_SECONDS_MAX {
+            let why = format!("drain_seconds: must be 0 to {DRAIN_SECONDS_MAX}");
+            return Err(Usage::new(why));
         }
         let is_wrong = |it: &&String| *it != "*" && !is_origin(it);
         if let Some(wrong) = self.cors_origins.iter().find(is_wrong) {

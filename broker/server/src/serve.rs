@@ -1,12 +1,15 @@
 //! `millrace serve`: reads the configuration, and runs the broker with it.
 
+mod apply;
 mod background;
 mod certificates;
 mod components;
 mod damage;
+mod filesystem;
 mod greeting;
 mod history;
 mod house;
+mod lifecycle;
 mod listeners;
 mod logging;
 mod peers;
@@ -20,7 +23,6 @@ mod tokens;
 
 use std::sync::Arc;
 
-use millrace_cli::failure::Usage;
 use millrace_model::FormatVersion;
 use millrace_watch::{SpanCounts, Traces};
 
@@ -36,6 +38,7 @@ pub(crate) const COMPILE_PLUGIN: &str = "compile-plugin";
 /// When the configuration is wrong, the broker cannot start, or it had to stop by itself.
 pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
     let config = Config::load(args)?;
+    let startup = apply::read(&config)?;
     // Before anything is written to a directory that is not ours to change.
     let newest = config
         .format_version_max
@@ -46,10 +49,16 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
     let runtime = crate::runtime::start(config.threads)?;
     let spans = Arc::new(SpanCounts::default());
     let traces = Traces::from_environment(config.node, runtime.handle().clone(), &spans);
-    let traces = traces.map_err(Usage::new)?;
-    logging::start(config.log_format, traces.as_ref())?;
+    logging::start(
+        config.log_format,
+        traces.as_ref().ok().and_then(Option::as_ref),
+    )?;
+    let traces = traces.unwrap_or_else(|reason| {
+        tracing::warn!(reason, "tracing is off");
+        None
+    });
     permissions::warn_if_public(&config.data);
-    let end = runtime.block_on(house::run(config, spans));
+    let end = runtime.block_on(house::run(config, startup, spans));
     if let Some(traces) = traces {
         traces.stop();
     }

@@ -39,6 +39,28 @@ pub(crate) struct ServeArgs {
     #[serde(skip)]
     pub(crate) config: Option<PathBuf>,
 
+    /// Queues, topics and other resources to start with, as `config export` prints them
+    ///
+    /// The node applies the file at each start, before it reports ready. It creates and changes
+    /// resources, and never deletes one. If any part of the file is refused, the node changes
+    /// nothing and exits. All nodes of a cluster may have the same file.
+    #[arg(long, value_name = "FILE", env = "MILLRACE_APPLY", hide_env = true)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) apply: Option<PathBuf>,
+
+    /// Time to keep serving after SIGTERM, 0 to 600 seconds [default: 0]
+    ///
+    /// /readyz responds with 503 during this time, so that a load balancer stops sending requests
+    /// before the port closes. Ctrl-C or a second signal ends it at once.
+    #[arg(
+        long,
+        value_name = "S",
+        env = "MILLRACE_DRAIN_SECONDS",
+        hide_env = true
+    )]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) drain_seconds: Option<u64>,
+
     /// Form of the log on standard error [default: text]
     #[arg(
         long,
@@ -192,7 +214,7 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) aws_account: Option<String>,
 
-    /// Refuse what SQS refuses for a minute: a second purge, and the name of a deleted queue
+    /// Also refuse harmless requests that SQS refuses, such as a second purge within a minute
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_AWS_STRICT", hide_env = true, help_heading = OTHERS)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) aws_strict: Option<bool>,

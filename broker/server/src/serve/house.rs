@@ -11,20 +11,22 @@ use millrace_doors::{Doors, Settings};
 use millrace_gateway::{Docs, DocsFile, Door, Gateway, GatewayConfig, Providers};
 use millrace_model::board::Board;
 use millrace_model::report::FailingPushes;
-use millrace_model::{Fault, FormatVersion, Ledger, Router, Watch};
+use millrace_model::{FormatVersion, Ledger, Router, Watch};
 use millrace_plugin_host::{Compilation, Host, Limits, LogRing, ScoreBoard};
 use millrace_push::{Mailer, Pusher, Teller};
 use millrace_service::{Clock, Entropy, Service};
 use millrace_trust::{PluginKeys, Tokens};
 use millrace_watch::{SpanCounts, Watcher};
 use prometheus_client::registry::Registry;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::Config;
 use crate::files;
+use crate::serve::apply::Startup;
 use crate::serve::background::Background;
 use crate::serve::certificates::Certificates;
 use crate::serve::components::Catalog;
+use crate::serve::filesystem::Filesystem;
+use crate::serve::lifecycle::{Lifecycle, Signals};
 use crate::serve::listeners::{Listeners, resolve};
 use crate::serve::{
     COMPILE_PLUGIN, damage, greeting, history, plugins, process, shared, spans, supervisor, tokens,
@@ -33,15 +35,16 @@ use crate::serve::{
 /// How long log and tables may take to become durable at the end.
 const STOP_MAX: Duration = Duration::from_secs(30);
 
-/// How long it may take to hand the leadership of groups to other nodes.
-const HAND_OVER_MAX: Duration = Duration::from_secs(5);
-
 /// Starts log, tables, groups, sandbox and gateway; serves until a signal or a fault; stops them in
 /// reverse order.
 ///
 /// # Errors
 /// What kept the broker from starting, or made it stop.
-pub(super) async fn run(config: Config, spans: Arc<SpanCounts>) -> anyhow::Result<()> {
+pub(super) async fn run(
+    config: Config,
+    startup: Option<Startup>,
+    spans: Arc<SpanCounts>,
+) -> anyhow::Result<()> {
     let mut signals = Signals::listen()?;
     let listeners = Listeners::open(&config)?;
     let (address, is_local) = (listeners.address()?, listeners.are_local()?);
@@ -57,7 +60,7 @@ pub(super) async fn run(config: Config, spans: Arc<SpanCounts>) -> anyhow::Resul
     greeting::greet(&config, address)?;
     let cluster = tokio::select! {
         cluster = Cluster::start(options) => cluster,
-        () = signals.next() => return Ok(()),
+        _ = signals.next() => return Ok(()),
     };
     let cluster = Arc::new(cluster.map_err(|fault| damage::at_start(&config, &fault))?);
     let ledger = Arc::clone(&cluster) as Arc<dyn Ledger>;
@@ -69,9 +72,10 @@ pub(super) async fn run(config: Config, spans: Arc<SpanCounts>) -> anyhow::Resul
         (&config, config.mailer()?, failing),
         (&certificates, tokens.clone(), providers.clone(), is_local),
         tokens::plugin_keys(&config)?,
-        registry(spans),
+        registry(spans, &config.data),
     );
     call_default_account(&config, &service)?;
+    service.set_unready(startup.as_ref().map(|_| Startup::PENDING));
     let mut background = follow(&service, nodes);
     if let Some(file) = shared::file(&config)? {
         shared::share(&file, &service)?;
@@ -88,8 +92,8 @@ pub(super) async fn run(config: Config, spans: Arc<SpanCounts>) -> anyhow::Resul
     background.keep("history", Arc::clone(&watcher), Watcher::run);
     // These two restart their own tasks.
     let (pushing, telling) = (tokio::spawn(pusher.run()), tokio::spawn(teller.run()));
-    greeting::announce(address, certificates.clients.is_some())?;
-    let end = serve(&cluster, listeners, (&service, &gateway), signals).await;
+    let lifecycle = Lifecycle::new(&config, &cluster, &service, &gateway);
+    let end = lifecycle.serve(listeners, startup, signals).await;
     drop(background);
     telling.abort();
     if let Err(panic) = pushing.await {
@@ -97,10 +101,9 @@ pub(super) async fn run(config: Config, spans: Arc<SpanCounts>) -> anyhow::Resul
     }
     watcher.save();
     let stopped = tokio::time::timeout(STOP_MAX, cluster.stop()).await;
-    let told = |fault| damage::while_running(&config, &fault);
-    end.map_err(told)?;
+    end?;
     let stopped = stopped.context("log and tables did not become durable in time")?;
-    stopped.map_err(told)?;
+    stopped.map_err(|fault| damage::while_running(&config, &fault))?;
     tracing::info!("stopped");
     Ok(())
 }
@@ -190,9 +193,10 @@ type Proofs<'c> = (
 );
 
 /// The registry for the metrics of all rooms, with those that belong to none.
-fn registry(spans: Arc<SpanCounts>) -> Registry {
+fn registry(spans: Arc<SpanCounts>, data: &Path) -> Registry {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(process::Process));
+    registry.register_collector(Box::new(Filesystem::inspect(data)));
     registry.register_collector(Box::new(spans::Spans(spans)));
     registry
 }
@@ -274,64 +278,5 @@ fn doors(config: &Config) -> Vec<Arc<dyn Door>> {
     match config.other_apis {
         true => vec![Arc::new(Doors::new(settings))],
         false => Vec::new(),
-    }
-}
-
-async fn serve(
-    cluster: &Arc<Cluster>,
-    listeners: Listeners,
-    (service, gateway): (&Service, &Gateway),
-    mut signals: Signals,
-) -> Result<(), Fault> {
-    let (stop, stopped) = tokio::sync::watch::channel(());
-    let servers = listeners.serve(gateway, &stopped);
-    let fault = tokio::select! {
-        fault = cluster.failed() => Some(fault),
-        () = signals.next() => None,
-    };
-    match &fault {
-        Some(fault) => tracing::error!(%fault, "the broker has failed and stops"),
-        None => {
-            tracing::info!("stopping");
-            supervisor::stopping();
-            // Before the listeners close: requests that still come go to the new leaders.
-            let handed_over = tokio::time::timeout(HAND_OVER_MAX, cluster.hand_over()).await;
-            if handed_over.is_err() {
-                tracing::warn!("not everything was handed over in time: an election follows");
-            }
-        }
-    }
-    service.stop();
-    cluster.drain();
-    drop(stop);
-    for server in servers {
-        match server.await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "the HTTP server has failed"),
-            Err(panic) => tracing::error!(%panic, "the HTTP server has failed"),
-        }
-    }
-    fault.map_or(Ok(()), Err)
-}
-
-/// The signals that order a stop.
-struct Signals {
-    terminate: tokio::signal::unix::Signal,
-    interrupt: tokio::signal::unix::Signal,
-}
-
-impl Signals {
-    fn listen() -> std::io::Result<Self> {
-        Ok(Self {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-        })
-    }
-
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-        }
     }
 }
