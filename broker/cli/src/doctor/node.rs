@@ -15,6 +15,16 @@ pub(super) const CLOCK_OFFSET_MAX: f64 = 5.0;
 /// Slowest sync of the log on average, in seconds: each publish waits for one.
 const SYNC_MAX: f64 = 0.05;
 
+/// Most journals of healthy tables: the broker removes old ones when there are four.
+const JOURNALS_MAX: f64 = 5.0;
+
+/// File systems that do not keep data, and when they lose it.
+const EPHEMERAL: [(&str, &str); 3] = [
+    ("tmpfs", "at a reboot"),
+    ("ramfs", "at a reboot"),
+    ("overlayfs", "when its container is removed"),
+];
+
 /// Certificates are to be replaced so long before their end, in seconds.
 pub(super) const CERTIFICATE_LEFT_MIN: f64 = 14.0 * 86_400.0;
 
@@ -109,7 +119,33 @@ fn judge_one(node: &View) -> Vec<Finding> {
         let fix = "Set both by NTP: signed requests and delays follow them.";
         Finding::new(Severity::Warn, "clock_offset", text, fix)
     });
-    not_ready.chain(clock).chain(measured(node)).collect()
+    let findings = not_ready.chain(clock).chain(measured(node));
+    findings.chain(storage(node)).collect()
+}
+
+/// Findings about the data directory of a node.
+fn storage(node: &View) -> Vec<Finding> {
+    let name = &node.name;
+    let metric = |series: &str| samples(&node.metrics, series).sum::<f64>();
+    let mut findings = Vec::new();
+    for (filesystem, when) in EPHEMERAL {
+        if metric(&format!(
+            "millrace_data_ephemeral{{filesystem=\"{filesystem}\"}}"
+        )) > 0.0
+        {
+            let text = format!("{name} has its data on {filesystem}, and loses all of it {when}");
+            let fix = "Unless this broker is for tests, put `--data` on a disk or a volume.";
+            // Often intended, so the command does not fail.
+            findings.push(Finding::new(Severity::Info, "data_ephemeral", text, fix));
+        }
+    }
+    let journals = metric("millrace_tables_journals");
+    if journals > JOURNALS_MAX {
+        let text = format!("{name} keeps {journals} journals of its tables, each of 64 MB or more");
+        let fix = "They take disk space and slow down a start. Is the disk slow, or nearly full?";
+        findings.push(Finding::new(Severity::Warn, "journals_pile_up", text, fix));
+    }
+    findings
 }
 
 /// What the metrics of a node say.
@@ -208,6 +244,8 @@ mod tests {
     fn a_node_is_judged_by_its_clock_its_metrics_and_its_version() {
         let well = "\
 millrace_log_full 0
+millrace_tables_journals 4
+millrace_data_ephemeral{filesystem=\"tmpfs\"} 0
 millrace_log_sync_duration_seconds_count 100
 millrace_log_sync_duration_seconds_sum 0.1
 millrace_http_problems_total{code=\"internal\"} 0
@@ -222,6 +260,8 @@ millrace_http_problems_total{code=\"not_found\"} 7
         assert_eq!(codes(&[view("1", 1, well), view("1", -1, well)]), [""; 0]);
         let ill = "\
 millrace_log_full 1
+millrace_tables_journals 6
+millrace_data_ephemeral{filesystem=\"overlayfs\"} 1
 millrace_log_sync_duration_seconds_count 100
 millrace_log_sync_duration_seconds_sum 9
 millrace_http_problems_total{code=\"internal\"} 2
@@ -235,6 +275,8 @@ millrace_certificate_expires_timestamp_seconds{certificate=\"peers\"} 12
             "certificate_ends",
             "push_fails",
             "bug",
+            "data_ephemeral",
+            "journals_pile_up",
             "versions_differ",
         ];
         assert_eq!(codes(&[view("1", 60, ill), view("2", 0, well)]), expected);
