@@ -111,7 +111,8 @@ fn restrain(order: &Order) -> io::Result<()> {
     limit(Resource::Cpu, order.seconds_max)?;
     limit(Resource::Data, data_bytes()? + order.memory_bytes_max)?;
     nice(19)?;
-    // When the machine has no memory left, the kernel kills this process before the broker.
+    // When the machine has no memory left, the kernel kills this process before the broker. A
+    // container may be killed as a whole, so the order also respects the limit of the cgroup.
     std::fs::write("/proc/self/oom_score_adj", "1000")
 }
 

@@ -45,6 +45,7 @@ mod backtest;
 mod batching;
 mod binding;
 mod cache;
+mod cgroup;
 mod child;
 mod clock;
 mod comparison;

@@ -7,13 +7,21 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, ChildStdin, Command};
+use tokio::sync::{Mutex, MutexGuard};
 
+use crate::cgroup::Cgroup;
 use crate::engine::Form;
 use crate::limits::Limits;
 use crate::order::{Order, code};
 
 /// Longest sentence that is taken from the process, in bytes.
 const SENTENCE_BYTES_MAX: u64 = 4096;
+
+/// Memory of the cgroup that no compiler gets, in bytes: the broker keeps serving meanwhile.
+const CGROUP_RESERVE_BYTES: u64 = 128 << 20;
+
+/// The least memory with which a compiler is started, in bytes.
+const COMPILER_BYTES_MIN: u64 = 16 << 20;
 
 /// How components are compiled on this node.
 #[derive(Clone, Debug)]
@@ -46,6 +54,9 @@ pub(crate) struct CompilerProcess {
     form: Form,
     memory_bytes_max: u64,
     artifact_bytes_max: u64,
+    cgroup: Option<Cgroup>,
+    /// Held during a compilation while the cgroup has no memory for two of them.
+    only_compiler: Mutex<()>,
 }
 
 impl CompilerProcess {
@@ -57,7 +68,39 @@ impl CompilerProcess {
             form,
             memory_bytes_max: limits.compile_memory_bytes_max,
             artifact_bytes_max: limits.artifact_bytes_max,
+            cgroup: Cgroup::own(),
+            only_compiler: Mutex::new(()),
         }
+    }
+
+    /// The memory that the next compilation may take. At the limit of a container the kernel may
+    /// kill all of its processes, so compilers must stay below that limit together.
+    async fn memory_budget(&self) -> (u64, Option<MutexGuard<'_, ()>>) {
+        let spare = || {
+            let available = self.cgroup.as_ref().and_then(Cgroup::available_bytes);
+            available.map_or(u64::MAX, |bytes| bytes.saturating_sub(CGROUP_RESERVE_BYTES))
+        };
+        if spare() / 2 >= self.memory_bytes_max {
+            return (self.memory_bytes_max, None);
+        }
+        let turn = self.only_compiler.lock().await;
+        (spare().min(self.memory_bytes_max), Some(turn))
+    }
+
+    /// The error of a compilation that needs more than `budget` bytes.
+    fn out_of_memory(&self, budget: u64) -> ProcessError {
+        let mib = budget >> 20;
+        if budget < self.memory_bytes_max {
+            // Not the component's fault: another attempt may have more memory.
+            return ProcessError::Failed(format!(
+                "compiling it takes more than the {mib} MiB of memory that the broker's container \
+                 (cgroup) can spare: raise its memory limit"
+            ));
+        }
+        ProcessError::Invalid(format!(
+            "compiling it takes more than {mib} MiB of memory: split its large functions, or \
+             optimise it"
+        ))
     }
 
     /// Compiles `component` into the file `output` within `time`. The process ends when this does.
@@ -70,17 +113,21 @@ impl CompilerProcess {
         output: &Path,
         time: Duration,
     ) -> Result<(), ProcessError> {
+        let (budget, _turn) = self.memory_budget().await;
+        if budget < COMPILER_BYTES_MIN {
+            return Err(self.out_of_memory(budget));
+        }
         let order = Order {
             form: self.form.clone(),
             output: output.to_owned(),
             output_bytes_max: self.artifact_bytes_max,
-            memory_bytes_max: self.memory_bytes_max,
+            memory_bytes_max: budget,
             seconds_max: time.as_secs().max(1),
         };
         let mut child = self.spawn()?;
         let ended = tokio::time::timeout(time, run(&mut child, &order, component)).await;
         match ended {
-            Ok(Ok((status, sentence))) => self.judge(status, sentence),
+            Ok(Ok((status, sentence))) => self.judge(status, sentence, budget),
             Ok(Err(error)) => Err(ProcessError::Failed(format!("the compiler: {error}"))),
             Err(_) => {
                 // It is killed when it is dropped, too; this waits until its memory is free.
@@ -105,7 +152,7 @@ impl CompilerProcess {
             .map_err(|error| ProcessError::Failed(format!("the compiler does not start: {error}")))
     }
 
-    fn judge(&self, status: ExitStatus, sentence: String) -> Result<(), ProcessError> {
+    fn judge(&self, status: ExitStatus, sentence: String, budget: u64) -> Result<(), ProcessError> {
         if status.code() == Some(code::DONE.into()) {
             return Ok(());
         }
@@ -117,10 +164,7 @@ impl CompilerProcess {
         }
         // Rust prints this text when an allocation fails, and then aborts.
         if sentence.contains("memory allocation of") {
-            let mib = self.memory_bytes_max >> 20;
-            return Err(ProcessError::Invalid(format!(
-                "compiling it takes more than {mib} MiB of memory: split its large functions, or optimise it"
-            )));
+            return Err(self.out_of_memory(budget));
         }
         match status.signal() {
             Some(signal) if signal == rustix::process::Signal::XCPU.as_raw() => {
