@@ -2,6 +2,7 @@
 //! all up to some point behind the last sync. Keyspaces, and what is ingested, are durable at once,
 //! as fjall has them.
 
+mod maintenance;
 mod options;
 
 use std::collections::BTreeMap;
@@ -342,18 +343,6 @@ impl Keyspace {
     pub(crate) fn disk_space(&self) -> u64 {
         let size = |rows: Arc<Rows>| rows.values().map(|value| value.len() as u64).sum();
         self.rows().map_or(0, size)
-    }
-
-    pub(crate) fn is_kv_separated(&self) -> bool {
-        false
-    }
-
-    pub(crate) fn rotate_memtable_and_wait(&self) -> Result<()> {
-        Ok(())
-    }
-
-    pub(crate) fn major_compact(&self) -> Result<()> {
-        Ok(())
     }
 
     pub(crate) fn start_ingestion(&self) -> Result<Ingestion<'_>> {

@@ -15,6 +15,12 @@ use crate::tables::state::{Frozen, HOLD_PAUSE, View};
 use crate::tables::threads::Engine;
 use crate::tables::{TableMetrics, TableOptions, write};
 
+/// Most journals that fjall has while it is able to remove old ones.
+const JOURNALS_MAX: usize = 3;
+
+/// A key that no payload has.
+const NO_PAYLOAD: &[u8] = &[0];
+
 /// The state that the flusher shares with the owners of all groups' tables.
 pub(crate) struct Desk {
     signal: Mutex<Signal>,
@@ -103,6 +109,8 @@ pub(crate) struct Flusher {
     pub(crate) metrics: Arc<TableMetrics>,
     pub(crate) room: Room,
     pub(crate) synced_at: Instant,
+    /// The number of journals at the end of the last turn.
+    pub(crate) journals: usize,
 }
 
 impl Flusher {
@@ -136,6 +144,7 @@ impl Flusher {
             self.write_due(cell)?;
         }
         self.refill()?;
+        self.release_journals(cells)?;
         if self.sync_is_due(cells) {
             self.sync(cells)?;
         }
@@ -200,10 +209,35 @@ impl Flusher {
             .fetch_add(frozen.rows.len() as u64, Relaxed);
         metrics.rows_elided.fetch_add(frozen.rows.elided(), Relaxed);
         metrics.flush_nanos.fetch_add(nanos_since(start), Relaxed);
-        metrics
-            .journals
-            .store(self.db.journal_count() as u64, Relaxed);
         Ok(removals)
+    }
+
+    /// Lets fjall remove old journals when they pile up.
+    ///
+    /// fjall removes a journal once the files of each keyspace in it have a write that is at least
+    /// as new. Payloads pass through the journal only as tombstones, and a compaction can drop all
+    /// of these: then that journal and all later ones stay. A newer tombstone in a file frees them.
+    /// If a compaction drops that one first, the next new journal brings another attempt.
+    fn release_journals(&mut self, cells: &[Arc<Cell>]) -> Result<(), Fault> {
+        let journals = self.db.journal_count();
+        self.metrics.journals.store(journals as u64, Relaxed);
+        if self.room.is_short() {
+            return Ok(());
+        }
+        let before = std::mem::replace(&mut self.journals, journals);
+        if journals <= before.max(JOURNALS_MAX) {
+            return Ok(());
+        }
+        for cell in cells {
+            let payloads = cell.lock().home.payloads.clone();
+            let mut batch = self.db.batch();
+            batch.remove(&payloads, NO_PAYLOAD);
+            batch.commit().map_err(fault("release journals"))?;
+            payloads
+                .rotate_memtable()
+                .map_err(fault("release journals"))?;
+        }
+        Ok(())
     }
 
     fn sync_is_due(&self, cells: &[Arc<Cell>]) -> bool {

@@ -165,6 +165,7 @@ impl StoreInner {
             metrics: Arc::clone(&metrics),
             room,
             synced_at: Instant::now(),
+            journals: 0,
         };
         let flusher = FlusherThread::start(flusher)?;
         Ok(Self {
