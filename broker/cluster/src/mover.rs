@@ -140,7 +140,7 @@ fn waits() -> Unavailable {
 fn begun(portion: &Portion) -> Vec<QueueId> {
     match &portion.take_over.part {
         Part::Begin(queues) => queues.iter().map(|leaving| leaving.queue).collect(),
-        Part::Entries { .. } | Part::Keys { .. } | Part::Ask(_) => vec![],
+        Part::Entries { .. } | Part::Acked { .. } | Part::Keys { .. } | Part::Ask(_) => vec![],
     }
 }
 

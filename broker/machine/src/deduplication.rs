@@ -8,7 +8,7 @@ use millrace_model::{
 use serde::{Deserialize, Serialize};
 
 use crate::keys;
-use crate::scan::{damaged, each_row};
+use crate::scan::{after, damaged, each_row};
 use crate::state::State;
 
 /// A remembered request.
@@ -34,6 +34,22 @@ pub(crate) type EventResult = Result<Accepted, Refusal>;
 #[derive(Debug, Default)]
 pub(crate) struct Deduplications {
     next: Option<Timestamp>,
+}
+
+/// Records of the machine that are stored among the keys of a queue, to expire and move with them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Marker {
+    /// Which entries of a block of sequences a purge has dropped.
+    Purged = 1,
+    /// The lease whose end made an entry a dead letter.
+    LastLease = 2,
+}
+
+impl Marker {
+    /// The key of a record. It sorts before the digests of clients, so a move hands it over first.
+    pub(crate) fn key(self, number: u64) -> [u8; 16] {
+        ((u128::from(self as u8) << 64) | u128::from(number)).to_be_bytes()
+    }
 }
 
 /// Bytes of a scope with a key: kind, number, key.
@@ -113,29 +129,40 @@ impl Deduplications {
         }))
     }
 
-    /// Forgets an event that was accepted under this key, if its entry was before `purged_to`: what
-    /// a purge has dropped can be sent again.
-    pub(crate) fn forget_purged(
+    /// The row under a key, even if its window has ended.
+    pub(crate) fn stored(
+        tables: &dyn Tables,
+        scope: KeyScope,
+        key: [u8; 16],
+    ) -> Result<Option<Kept>, Fault> {
+        let remembered = read(tables, &remembered_at(scope, &key))?;
+        Ok(remembered.map(|remembered| Kept {
+            key,
+            request: remembered.request,
+            expires: remembered.expires,
+            outcome: remembered.outcome,
+        }))
+    }
+
+    /// Whether a scope has no rows.
+    pub(crate) fn is_empty(tables: &dyn Tables, scope: KeyScope) -> Result<bool, Fault> {
+        let from = remembered_at(scope, &[0; 16]);
+        let until = after(&remembered_at(scope, &[u8::MAX; 16]));
+        Ok(tables.scan(&from, &until, 1)?.is_empty())
+    }
+
+    /// Removes a row that [`Deduplications::stored`] returned.
+    pub(crate) fn forget(
         &mut self,
         tables: &mut dyn Tables,
         state: &State,
-        (scope, key): (KeyScope, &[u8; 16]),
-        purged_to: u64,
+        scope: KeyScope,
+        kept: &Kept,
     ) -> Result<(), Fault> {
-        if purged_to <= 1 {
-            return Ok(());
-        }
-        let key = remembered_at(scope, key);
-        let Some(event) = read(tables, &key)? else {
-            return Ok(());
-        };
-        let mut accepted = event.outcome.iter().flatten();
-        if accepted.all(|accepted| accepted.sequence < purged_to) {
-            tables.remove(&key);
-            tables.remove(&expiry(event.expires, &key));
-            self.find_next(tables, state)?;
-        }
-        Ok(())
+        let key = remembered_at(scope, &kept.key);
+        tables.remove(&key);
+        tables.remove(&expiry(kept.expires, &key));
+        self.find_next(tables, state)
     }
 
     /// Remembers a request, unless nothing of it was accepted: then a retry must be tried anew.

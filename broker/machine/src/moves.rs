@@ -6,8 +6,8 @@
 //!    old group, which serves nothing of it any more.
 //! 3. [`Part::Begin`]: the queue lives in the new group, which serves everything, although some
 //!    entries have not *come* yet.
-//! 4. [`Part::Entries`], [`Part::Keys`]: the old group reads the frozen rows in order. The new
-//!    group takes each in once, behind a cursor.
+//! 4. [`Part::Entries`], [`Part::Acked`], [`Part::Keys`]: the old group reads the frozen rows in
+//!    order. The new group takes each in once, behind a cursor.
 //! 5. A revision ends the move. The queue has *left*: the old group removes its rows.
 //!
 //! The frozen rows are the outbox of the move: they stand still, so a part can be read and taken

@@ -134,50 +134,47 @@ impl Queues {
         }
     }
 
-    /// Moves entries that were received too often or rejected. The dead-letter queue takes them
+    /// Moves an entry that has died, and returns its new sequence. The dead-letter queue takes it
     /// whatever it holds: a limit must not lose an event. Without one (it cannot be deleted while
-    /// it is used) they start anew.
+    /// it is used) the entry starts anew.
     pub(crate) fn bury(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
-        dead: Vec<Dead>,
-    ) -> Result<(), Fault> {
-        for dead in dead {
-            let (to, letter) = if self.get(dead.to).is_some() {
-                (dead.to, Some(dead.letter))
-            } else {
-                (dead.letter.queue, None)
-            };
-            let arrival = Arrival {
-                payload: dead.payload,
-                delay_ms: Some(0),
-                letter,
-                accepted_at: None,
-                marks: dead.marks,
-                how: Entrance::DeadLetter,
-            };
-            let queue = self
-                .touch(to)
-                .expect("the source is there, if nothing else");
-            queue.append(tables, at, arrival)?;
-        }
-        Ok(())
+        dead: Dead,
+    ) -> Result<u64, Fault> {
+        let (to, letter) = if self.get(dead.to).is_some() {
+            (dead.to, Some(dead.letter))
+        } else {
+            (dead.letter.queue, None)
+        };
+        let arrival = Arrival {
+            payload: dead.payload,
+            delay_ms: Some(0),
+            letter,
+            accepted_at: None,
+            marks: dead.marks,
+            how: Entrance::DeadLetter,
+        };
+        let queue = self
+            .touch(to)
+            .expect("the source is there, if nothing else");
+        queue.append(tables, at, arrival)
     }
 
-    /// Does what is due of one queue, at most `budget` entries of it.
+    /// Does what is due of one queue, at most `budget` entries of it. Returns the number of
+    /// entries handled, and the dead letters.
     pub(crate) fn expire(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         id: QueueId,
         budget: usize,
-    ) -> Result<usize, Fault> {
+    ) -> Result<(usize, Vec<Dead>), Fault> {
         let queue = self.touch(id).expect("what is listed is there");
-        let (work, dead) = queue.expire(tables, at, budget)?;
+        let expired = queue.expire(tables, at, budget)?;
         self.list(id);
-        self.bury(tables, at, dead)?;
-        Ok(work)
+        Ok(expired)
     }
 
     /// The queue whose work is due first, and when.

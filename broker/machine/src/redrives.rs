@@ -1,6 +1,7 @@
 //! Redrives that go on by themselves: the last few of each dead-letter queue.
 
-use millrace_model::redrive::{RedriveState, RedriveTask};
+use millrace_model::command::QueueHistory;
+use millrace_model::redrive::{RedriveCursor, RedriveState, RedriveTask};
 use millrace_model::{QueueId, Timestamp, limit};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,9 @@ pub(crate) struct QueueRedrives {
     tasks: Vec<RedriveTask>,
     /// When the running one goes on.
     next_at: Timestamp,
+    /// The position of the last one. Never set at format 1, and not written when unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cursor: Option<RedriveCursor>,
 }
 
 impl Record for QueueRedrives {
@@ -36,6 +40,26 @@ impl Record for QueueRedrives {
 }
 
 impl QueueRedrives {
+    /// The redrives that came with a queue; `None` if it never had one.
+    pub(crate) fn from_history(history: &QueueHistory) -> Option<Self> {
+        Some(Self {
+            last: history.redrives.last()?.id,
+            tasks: history.redrives.clone(),
+            next_at: history.redrive_at,
+            cursor: history.redrive_cursor.clone(),
+        })
+    }
+
+    /// The history with which the queue is handed over.
+    pub(crate) fn into_history(self, acked_from: Option<u64>) -> QueueHistory {
+        QueueHistory {
+            acked_from,
+            redrives: self.tasks,
+            redrive_at: self.next_at,
+            redrive_cursor: self.cursor,
+        }
+    }
+
     pub(crate) fn tasks(&self) -> &[RedriveTask] {
         &self.tasks
     }
@@ -85,9 +109,9 @@ impl QueueRedrives {
 pub(crate) type Redrives = Records<QueueRedrives>;
 
 impl Redrives {
-    /// The queue whose redrive goes on first, and when.
-    pub(crate) fn first_due(&self) -> Option<(Timestamp, QueueId)> {
+    /// The queues with a running redrive, and when each goes on.
+    pub(crate) fn due(&self) -> impl Iterator<Item = (Timestamp, QueueId)> {
         let running = self.iter().filter(|(_, it)| it.running().is_some());
-        running.map(|(id, it)| (it.next_at, id)).min()
+        running.map(|(id, it)| (it.next_at, id))
     }
 }

@@ -103,18 +103,19 @@ impl Sweeps {
         tables.put(&keys::sweep(id.0, id.1), row::encode(sweep));
     }
 
-    /// Removes dead rows, at most `budget` of them.
+    /// Removes dead rows, at most `budget` of them. Adds the entries among them to `swept`.
     pub(crate) fn run(
         &mut self,
         tables: &mut dyn Tables,
         gaps: &StateGaps,
         budget: usize,
+        swept: &mut Vec<(QueueId, u64)>,
     ) -> Result<usize, Fault> {
         let mut work = 0;
         while work < budget
             && let Some((&id, sweep)) = self.sweeps.iter_mut().next()
         {
-            let removed = sweep.step(tables, gaps, id, budget - work)?;
+            let removed = sweep.step(tables, gaps, id, budget - work, swept)?;
             if sweep.next == sweep.until {
                 self.sweeps.remove(&id);
                 tables.remove(&keys::sweep(id.0, id.1));
@@ -160,6 +161,7 @@ impl Sweep {
         gaps: &StateGaps,
         (kind, id): (u8, u32),
         budget: usize,
+        swept: &mut Vec<(QueueId, u64)>,
     ) -> Result<usize, Fault> {
         if kind == keys::VALUE {
             let most = budget.div_ceil(VALUE_WORK);
@@ -179,6 +181,7 @@ impl Sweep {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("a sweep"))?;
             remove(tables, (kind, id), sequence, value)?;
             tables.remove(key);
+            swept.extend((kind == keys::ENTRY).then_some((QueueId(id), sequence)));
             self.next = sequence + 1;
         }
         if rows.len() < most {

@@ -47,12 +47,12 @@ pub use cursor::{Advance, Migrate, Replay, SetState};
 pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
 pub use keyed::Keyed;
-pub use moving::{Kept, Leaving, Moved, Part, TakeOver};
+pub use moving::{Kept, Leaving, Moved, MovedAcked, Part, QueueHistory, TakeOver};
 pub use paired::Paired;
 pub use parked::{Discard, RedriveParked, Replanned};
 pub use publish::{Deduplication, Delivery, EventOptions, Once, Park, Publish, Routed, Send};
 pub use redo::{Difference, Redo, StartRedo, StopRedo};
-pub use redrives::{Redrive, StartRedrive, StopRedrive};
+pub use redrives::{Redrive, RedriveStep, StartRedrive, StopRedrive};
 pub use settle::{Receive, ReceiveAfter, Rewind, Settle, Settlement, Verb};
 
 /// One command. Variants are only ever added at the end: their order is part of the log's format.
@@ -122,6 +122,8 @@ pub enum Command {
     Close(Close),
     /// Runs another command once for an idempotency key.
     Keyed(Keyed),
+    /// Moves dead letters back, from a cursor on.
+    RedriveStep(RedriveStep),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

@@ -15,7 +15,7 @@ use crate::letter::Letter;
 use crate::plugin::PluginVersion;
 use crate::receipt::Receipt;
 use crate::redo::RedoTask;
-use crate::redrive::RedriveTask;
+use crate::redrive::{RedriveProgress, RedriveTask};
 use crate::refusal::Refusal;
 use crate::stamp::{Stamp, Stamped};
 use crate::time::Timestamp;
@@ -189,6 +189,8 @@ pub enum Outcome {
     Imported(Imported),
     /// The deadline for deleting a queue that was closed; `None` if the condition does not hold.
     Closed(Option<crate::Timestamp>),
+    /// How far a step of a redrive came.
+    RedriveProgress(RedriveProgress),
 }
 
 /// What came of one step of a rewind.
@@ -219,6 +221,11 @@ pub enum Taken {
     Done,
     /// The beginning: it is ready.
     Begin,
+    /// Acked entries from this sequence on.
+    Acked {
+        /// The sequence.
+        next: u64,
+    },
 }
 
 /// One accepted event.

@@ -1,8 +1,9 @@
 //! Empties a queue: dead letters go back, or everything is dropped.
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::{Purge, Redrive};
-use millrace_model::{Name, Proposal, Refusal, Topology, limit};
+use millrace_model::command::{Purge, Redrive, RedriveStep};
+use millrace_model::redrive::{RedriveCursor, RedriveProgress};
+use millrace_model::{Feature, Name, Proposal, Refusal, Topology, limit};
 
 use crate::access::{Action, Resource};
 use crate::redrives::to_same_kind;
@@ -39,11 +40,40 @@ impl Service {
         let most = limit::REDRIVE_MESSAGES_MAX;
         Denied::check_range("/max", request.max.into(), 1, most.into())?;
         self.fresh().await?;
-        let moved = self.located(queue, |topology, queue| async move {
-            let redrive = command(&topology, &queue, request)?;
-            self.commit(queue.group, Proposal::bare(redrive)).await
+        // Each step is bounded, and may find only entries that have to stay.
+        let (mut moved, mut cursor) = (0, None);
+        loop {
+            let left = u64::from(request.max) - moved;
+            let step = self.redrive_step(queue, request, left, cursor.as_ref());
+            let step = step.await?;
+            moved += step.moved;
+            cursor = step.next;
+            if cursor.is_none() || moved >= u64::from(request.max) {
+                return Ok(moved);
+            }
+        }
+    }
+
+    /// Moves at most `left` dead letters from `cursor` on. At format 1 the first step is the last.
+    async fn redrive_step(
+        &self,
+        queue: &str,
+        request: &RedriveRequest,
+        left: u64,
+        cursor: Option<&RedriveCursor>,
+    ) -> Result<RedriveProgress, Denied> {
+        let step = self.located(queue, |topology, queue| async move {
+            let mut redrive = command(&topology, &queue, request)?;
+            redrive.max = u32::try_from(left).unwrap_or(request.max);
+            if !topology.has(Feature::RedriveCursor) {
+                let moved = self.commit(queue.group, Proposal::bare(redrive)).await?;
+                return Ok(moved.map(|moved| RedriveProgress { moved, next: None }));
+            }
+            let cursor = cursor.cloned();
+            let step = RedriveStep { redrive, cursor };
+            self.commit(queue.group, Proposal::bare(step)).await
         });
-        moved.await
+        step.await
     }
 
     /// Refuses whoever may not have messages of a queue moved to another one that he chooses: he

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, Topic};
-use millrace_model::command::{Delivery, Elsewhere};
+use millrace_model::command::{Delivery, Elsewhere, RedriveStep};
 use millrace_model::ledger::Relay;
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{Command, GroupId, Name, QueueId, QueueKind, Topology};
@@ -41,7 +41,7 @@ impl Service {
             Command::RedriveParked(it) => planned!(it, event => event),
             Command::Advance(it) => planned!(it, event => event),
             Command::Redo(it) => planned!(it, event => event),
-            Command::Redrive(it) => {
+            Command::Redrive(it) | Command::RedriveStep(RedriveStep { redrive: it, .. }) => {
                 let addressed = it.to.zip(it.group).into_iter();
                 addressed_to(&self.whole(), home, addressed)
             }

@@ -60,6 +60,7 @@ mod programs;
 mod providers;
 mod proxy;
 mod push;
+mod queue_edges;
 mod queues;
 mod readme;
 mod redos;

@@ -2,7 +2,9 @@
 
 use millrace_model::command::{Leaving, Moved, Part, TakeOver};
 use millrace_model::outcome::Taken;
-use millrace_model::{Fault, GroupId, KeyScope, PayloadRef, QueueId, Revision, Tables, limit};
+use millrace_model::{
+    Fault, Feature, GroupId, KeyScope, PayloadRef, QueueId, Revision, Tables, limit,
+};
 
 use crate::deduplication::Deduplications;
 use crate::keys;
@@ -53,8 +55,19 @@ impl Machine<dyn Tables> {
     pub fn begin_part(&self, revision: Revision) -> Portion {
         let queues = self.moves.away().iter();
         let queues = queues.filter(|(_, away)| away.onward.revision == revision);
-        let leaving = queues.filter_map(|(id, away)| Some(away.frozen.as_ref()?.leaving(*id)));
+        let leaving = queues.filter_map(|(_, away)| Some(self.leaving(away.frozen.as_ref()?)));
         self.part(revision, Part::Begin(leaving.collect()), vec![])
+    }
+
+    fn leaving(&self, frozen: &Queue) -> Leaving {
+        let mut leaving = frozen.cursors();
+        leaving.purged_to = self.purged_to_on_leaving(leaving.queue, leaving.purged_to);
+        if self.format.has(Feature::CompleteMoves) {
+            let redrives = self.redrives.get(leaving.queue).cloned();
+            let redrives = redrives.unwrap_or_default();
+            leaving.history = Some(redrives.into_history(frozen.first_acked()));
+        }
+        leaving
     }
 
     /// The next part of a queue that leaves; `None` after the last one. Bounded by
@@ -74,6 +87,10 @@ impl Machine<dyn Tables> {
             Taken::Begin => Some(self.begin_part(revision)),
             Taken::Entries { next } => {
                 let (part, places) = self.entries_part(queue, frozen, next)?;
+                Some(self.part(revision, part, places))
+            }
+            Taken::Acked { next } => {
+                let (part, places) = frozen.acked_part(&self.tables, next)?;
                 Some(self.part(revision, part, places))
             }
             Taken::Keys { after } => {
@@ -156,11 +173,5 @@ impl Queue {
             is_late: entry.is_late,
             marks,
         }
-    }
-
-    fn leaving(&self, queue: QueueId) -> Leaving {
-        let mut leaving = self.cursors();
-        leaving.queue = queue;
-        leaving
     }
 }

@@ -3,6 +3,7 @@
 
 mod across;
 mod adopt;
+mod bury;
 mod carry;
 mod catalog;
 mod close;
@@ -16,6 +17,7 @@ mod keyed;
 mod migrate;
 mod moves;
 mod publish;
+mod purged_ids;
 mod redo;
 mod redrive;
 mod redrive_parked;
@@ -52,6 +54,7 @@ impl Machine<dyn Tables> {
             Command::Settle(settle) => return self.settle(&settle),
             Command::Purge(purge) => return self.purge(purge),
             Command::Redrive(redrive) => return self.redrive(&redrive),
+            Command::RedriveStep(step) => return self.redrive_step(step),
             Command::StartRedrive(start) => self.start_redrive(start),
             Command::StopRedrive(stop) => self.stop_redrive(stop),
             Command::RedriveParked(redrive) => return self.redrive_parked(&redrive, places),

@@ -2,7 +2,7 @@
 
 use millrace_model::command::CarriedTo;
 use millrace_model::{
-    Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, Timestamp,
+    Fault, Feature, GroupId, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, Timestamp,
 };
 
 use crate::keys;
@@ -23,8 +23,9 @@ impl Machine<dyn Tables> {
             return Ok(());
         };
         queue.freeze(&mut self.tables)?;
-        // A running redrive ends here. The dead letters that it has not moved are handed over.
-        self.redrives.remove(&mut self.tables, id);
+        if !self.format.has(Feature::CompleteMoves) {
+            self.redrives.remove(&mut self.tables, id);
+        }
         let onward = Onward {
             to,
             revision,
@@ -87,6 +88,7 @@ impl Machine<dyn Tables> {
 
     /// Lets all rows of a queue be swept.
     pub(crate) fn sweep_queue(&mut self, id: QueueId, mut queue: Queue) {
+        self.redrives.remove(&mut self.tables, id);
         let purged = queue.purge();
         self.sweeps.entries(&mut self.tables, id, purged.rows);
         self.sweeps.turns(&mut self.tables, id, purged.turns);

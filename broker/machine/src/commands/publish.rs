@@ -95,11 +95,9 @@ impl Machine<dyn Tables> {
         let Some(once) = &options.once else {
             return accept(self);
         };
-        let known = (scope, &once.key.key);
-        let purged_to = self.purged_to(scope);
-        self.deduplications
-            .forget_purged(&mut self.tables, &self.state, known, purged_to)?;
-        match Deduplications::recall(&self.tables, self.state.at, scope, &once.key)? {
+        let earlier = Deduplications::recall(&self.tables, self.state.at, scope, &once.key)?;
+        let is_purged = self.forget_if_purged(scope, once.key.key, earlier.is_some())?;
+        match earlier.filter(|_| !is_purged) {
             Some(Ok(results)) => {
                 let first = results.into_iter().next();
                 let first = first.expect("what is remembered was accepted");
@@ -116,14 +114,6 @@ impl Machine<dyn Tables> {
         self.deduplications
             .remember(&mut self.tables, &self.state, scope, once, results)?;
         Ok(result)
-    }
-
-    /// Where the entries of a queue begin that no purge has dropped. Topics are not purged.
-    fn purged_to(&self, scope: KeyScope) -> u64 {
-        match scope {
-            KeyScope::Queue(id) => self.queues.get(id).map_or(1, |queue| queue.purged_to()),
-            KeyScope::Topic(_) => 1,
-        }
     }
 
     /// Why plans cannot be followed: they are not for the revision that this group adopted, or name

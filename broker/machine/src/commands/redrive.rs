@@ -1,16 +1,124 @@
 //! A redrive: dead letters go back to the queues that they came from.
 
-use millrace_model::command::{CarriedTo, Redrive};
+use millrace_model::command::{CarriedTo, Redrive, RedriveStep};
+use millrace_model::redrive::{RedriveCursor, RedriveProgress};
 use millrace_model::totals::Entrance;
 use millrace_model::{Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Tables, limit};
 
 use crate::machine::Machine;
 use crate::outbox::Outgoing;
-use crate::queue::{Arrival, Entry};
+use crate::queue::{Arrival, Availability, Entry};
+
+/// Fewest rows that one scan reads: some of them may have to stay.
+const SCAN_MIN: u64 = 64;
+
+/// The work of one step.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Scanned {
+    pub(super) moved: u64,
+    pub(super) examined: u64,
+}
 
 impl Machine<dyn Tables> {
-    /// Moves ready entries of a queue, oldest first. An entry stays when its target is gone or
-    /// full.
+    /// Moves ready entries of a queue, oldest first, from a cursor on.
+    pub(crate) fn redrive_step(&mut self, step: RedriveStep) -> Result<Outcome, Fault> {
+        let redrive = &step.redrive;
+        if let Err(refusal) = self.redrivable(redrive) {
+            return Ok(Outcome::Refused(refusal));
+        }
+        let tail = self.queues.get(redrive.queue).expect("it was found").tail();
+        let mut cursor = step.cursor.unwrap_or_else(|| RedriveCursor::new(tail));
+        let scanned = self.redrive_from(redrive, &mut cursor, limit::REDRIVE_EXAMINED_MAX)?;
+        Ok(Outcome::RedriveProgress(RedriveProgress {
+            moved: scanned.moved,
+            next: (!cursor.is_at_end()).then_some(cursor),
+        }))
+    }
+
+    /// Advances the cursor of a redrive that is not refused, over at most `budget` entries.
+    pub(super) fn redrive_from(
+        &mut self,
+        redrive: &Redrive,
+        cursor: &mut RedriveCursor,
+        budget: u64,
+    ) -> Result<Scanned, Fault> {
+        let most = u64::from(redrive.max.min(limit::REDRIVE_MESSAGES_MAX));
+        let (mut done, mut entries) = (Scanned::default(), Vec::new().into_iter());
+        while done.moved < most && done.examined < budget && !cursor.is_at_end() {
+            if entries.as_slice().is_empty() {
+                let rows = (most - done.moved).max(SCAN_MIN);
+                let rows = usize::try_from(rows).expect("a redrive moves few entries");
+                let queue = self.queues.get(redrive.queue).expect("it was found");
+                let found = queue.entries_in(&self.tables, cursor.next..cursor.until, rows)?;
+                entries = found.into_iter();
+            }
+            let Some((sequence, entry)) = entries.next() else {
+                cursor.next = cursor.until;
+                break;
+            };
+            cursor.next = sequence + 1;
+            done.examined += 1;
+            done.moved += u64::from(self.redrive_entry(redrive, cursor, (sequence, &entry))?);
+        }
+        let queue = self.queues.touch(redrive.queue).expect("it was found");
+        queue.skip_removed(&self.tables)?;
+        Ok(done)
+    }
+
+    /// Moves an entry, or notes in the cursor why it stays. Returns whether it moved.
+    fn redrive_entry(
+        &mut self,
+        redrive: &Redrive,
+        cursor: &mut RedriveCursor,
+        (sequence, entry): (u64, &Entry),
+    ) -> Result<bool, Fault> {
+        let queue = self.queues.get(redrive.queue).expect("it was found");
+        let (at, retry_from) = (self.state.at, cursor.retry_from);
+        match queue.availability(&self.tables, at, (sequence, entry), retry_from)? {
+            Availability::Unavailable => return Ok(false),
+            Availability::Ready | Availability::Blocked
+                if !self.has_target(redrive, cursor, entry) =>
+            {
+                self.leave_behind(redrive, cursor, entry);
+                return Ok(false);
+            }
+            Availability::Held | Availability::Blocked => {
+                cursor.retry_from.get_or_insert(sequence);
+                return Ok(false);
+            }
+            Availability::Ready => {}
+        }
+        let queue = self.queues.touch(redrive.queue).expect("it was found");
+        queue.detach(&mut self.tables, (sequence, entry))?;
+        let moves = self.move_taken(redrive, sequence, entry)?;
+        assert!(moves, "the target was checked");
+        Ok(true)
+    }
+
+    fn has_target(&self, redrive: &Redrive, cursor: &RedriveCursor, entry: &Entry) -> bool {
+        match redrive.group {
+            Some(group) => redrive.to.is_some() && self.outboxes.room([group]).is_ok(),
+            None => self
+                .target(redrive, entry)
+                .is_some_and(|to| !cursor.full.contains(&to)),
+        }
+    }
+
+    /// Notes an entry whose target is missing or full. Ends the redrive if nothing else can move.
+    fn leave_behind(&self, redrive: &Redrive, cursor: &mut RedriveCursor, entry: &Entry) {
+        cursor.has_leftovers = true;
+        let source = entry.letter.as_ref().map(|letter| letter.queue);
+        let full = source.filter(|id| self.queues.get(*id).is_some() && !cursor.full.contains(id));
+        let is_too_many = full.is_some() && cursor.full.len() >= limit::REDRIVE_FULL_QUEUES_MAX;
+        if redrive.to.is_some() || is_too_many {
+            (cursor.next, cursor.retry_from) = (cursor.until, None);
+        } else {
+            cursor.full.extend(full);
+        }
+    }
+
+    /// The redrive of format 1: takes entries as a receive would, always from the front, and puts
+    /// back those whose target is gone or full.
     pub(crate) fn redrive(&mut self, redrive: &Redrive) -> Result<Outcome, Fault> {
         if let Err(refusal) = self.redrivable(redrive) {
             return Ok(Outcome::Refused(refusal));
@@ -24,10 +132,7 @@ impl Machine<dyn Tables> {
                 break;
             };
             examined += 1;
-            let moves = match redrive.group {
-                Some(group) => self.move_across(redrive, group, sequence, &entry),
-                None => self.move_back(redrive, sequence, &entry)?,
-            };
+            let moves = self.move_taken(redrive, sequence, &entry)?;
             moved += u64::from(moves);
             stay.extend((!moves).then_some((sequence, entry.lane)));
         }
@@ -71,6 +176,19 @@ impl Machine<dyn Tables> {
         let target = redrive.to.or(source)?;
         let room = self.queues.get(target)?.room();
         (room > 0 && target != redrive.queue).then_some(target)
+    }
+
+    /// Moves an entry that was taken out of the ready ones. Returns whether its target took it.
+    fn move_taken(
+        &mut self,
+        redrive: &Redrive,
+        sequence: u64,
+        entry: &Entry,
+    ) -> Result<bool, Fault> {
+        match redrive.group {
+            Some(group) => Ok(self.move_across(redrive, group, sequence, entry)),
+            None => self.move_back(redrive, sequence, entry),
+        }
     }
 
     /// The entry starts anew in its queue, if that takes it; the reference to its payload moves

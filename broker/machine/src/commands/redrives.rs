@@ -1,10 +1,17 @@
 //! Redrives that go on by themselves: they begin, take a step with each tick, and end.
 
 use millrace_model::command::{Redrive, StartRedrive, StopRedrive};
-use millrace_model::redrive::{RedriveState, RedriveTask};
-use millrace_model::{Fault, Outcome, QueueId, Refusal, Tables, limit};
+use millrace_model::redrive::{RedriveCursor, RedriveState, RedriveTask};
+use millrace_model::{Fault, Feature, Outcome, QueueId, Refusal, Tables, Timestamp, limit};
 
 use crate::machine::Machine;
+
+/// Pause of a task whose entries are still moving to this group, in milliseconds.
+const ARRIVAL_PAUSE_MS: u64 = 100;
+
+/// Bounds of the pause between two passes, in milliseconds. It is one for each sequence that the
+/// next pass covers, so that waiting for a lease does not keep the group busy.
+const RETRY_PAUSE_MS: (u64, u64) = (1_000, 60_000);
 
 impl Machine<dyn Tables> {
     /// Begins to move the dead letters back that are ready now.
@@ -18,7 +25,14 @@ impl Machine<dyn Tables> {
         if let Some(running) = running {
             return Outcome::Refused(Refusal::RedriveRunning(running.id));
         }
-        let ready = self.queues.get(id).map_or(0, |queue| queue.ready());
+        let queue = self.queues.get(id).expect("it was found");
+        let (ready, cursor) = if self.format.has(Feature::RedriveCursor) {
+            // The figures include entries that are still moving here.
+            let cursor = RedriveCursor::new(queue.tail());
+            (queue.figures().state.ready, Some(cursor))
+        } else {
+            (queue.ready(), None)
+        };
         let task = RedriveTask {
             id: 0,
             to: start.to,
@@ -29,7 +43,9 @@ impl Machine<dyn Tables> {
             ended_at: None,
             state: RedriveState::Running,
         };
-        Outcome::RedriveTask(self.redrives.touch(id).begin(task).clone())
+        let redrives = self.redrives.touch(id);
+        redrives.cursor = cursor;
+        Outcome::RedriveTask(redrives.begin(task).clone())
     }
 
     /// Cancels a redrive.
@@ -48,11 +64,17 @@ impl Machine<dyn Tables> {
         Outcome::RedriveTask(task.clone())
     }
 
+    /// The queue whose redrive goes on first, and when. That of a frozen queue goes on elsewhere.
+    pub(crate) fn first_redrive(&self) -> Option<(Timestamp, QueueId)> {
+        let due = self.redrives.due();
+        due.filter(|(_, id)| self.moves.frozen(*id).is_none()).min()
+    }
+
     /// Lets the redrives that are due go on, within a budget of messages.
     pub(crate) fn step_redrives(&mut self, budget: usize) -> Result<usize, Fault> {
         let mut work = 0;
         while work < budget
-            && let Some((due, id)) = self.redrives.first_due()
+            && let Some((due, id)) = self.first_redrive()
             && due <= self.state.at
         {
             work += self.step_redrive(id, budget - work)?;
@@ -61,7 +83,51 @@ impl Machine<dyn Tables> {
         Ok(work)
     }
 
+    /// Takes one step of a task, and returns how many entries it examined, at least 1.
     fn step_redrive(&mut self, id: QueueId, budget: usize) -> Result<usize, Fault> {
+        let redrives = self.redrives.get(id).expect("it is due");
+        if redrives.cursor.is_none() && !self.format.has(Feature::RedriveCursor) {
+            return self.step_from_front(id, budget);
+        }
+        let task = redrives.running().expect("it is due").clone();
+        let queue = self.queues.get(id).expect("its redrives go with a queue");
+        let (at, cursor) = (self.state.at, redrives.cursor.clone());
+        let mut cursor = cursor.unwrap_or_else(|| RedriveCursor::new(queue.tail()));
+        if queue.missing() > 0 {
+            self.redrives.touch(id).moved(at, 0, None, ARRIVAL_PAUSE_MS);
+            return Ok(1);
+        }
+        let left = task.total - task.moved;
+        let most = pace(task.per_second)
+            .0
+            .min(u32::try_from(left).unwrap_or(u32::MAX));
+        let step = self.step_of(id, task.to.map(|(queue, _)| queue), most);
+        // If the target is gone, the first ready entry ends the task.
+        let done = self.redrive_from(&step, &mut cursor, budget as u64)?;
+        let rate = task.per_second.map(|rate| u64::from(rate.max(1)));
+        let mut pause_ms = rate.map_or(0, |rate| (done.moved * 1_000).div_ceil(rate));
+        let end = if done.moved == left {
+            Some(RedriveState::Done)
+        } else if !cursor.is_at_end() {
+            None
+        } else if let Some(from) = cursor.retry_from.take() {
+            cursor.next = from;
+            let (shortest, longest) = RETRY_PAUSE_MS;
+            pause_ms = pause_ms.max((cursor.until - from).clamp(shortest, longest));
+            None
+        } else if cursor.has_leftovers {
+            Some(RedriveState::Failed)
+        } else {
+            Some(RedriveState::Done)
+        };
+        let redrives = self.redrives.touch(id);
+        redrives.cursor = end.is_none().then_some(cursor);
+        redrives.moved(at, done.moved, end, pause_ms);
+        Ok(usize::try_from(done.examined).unwrap_or(budget).max(1))
+    }
+
+    /// The step of format 1, which takes a short step for the end.
+    fn step_from_front(&mut self, id: QueueId, budget: usize) -> Result<usize, Fault> {
         let running = self.redrives.get(id).and_then(|it| it.running());
         let task = running.expect("what is due is running");
         let (most, pause_ms) = pace(task.per_second);

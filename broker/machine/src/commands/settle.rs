@@ -1,7 +1,7 @@
 //! Leases begin, end or go on: the commands for the entries of one queue.
 
 use millrace_model::command::{Purge, Receive, Rewind, Settle};
-use millrace_model::{Fault, Outcome, Tables};
+use millrace_model::{Fault, Outcome, Refusal, Tables};
 
 use crate::machine::Machine;
 
@@ -18,12 +18,12 @@ impl Machine<dyn Tables> {
             return Ok(super::close::refuse_closed(receive.queue));
         }
         let at = self.state.at;
-        let leases = queue.receive(&mut self.tables, at, receive, after)?;
+        let (leases, mut dead) = queue.receive(&mut self.tables, at, receive, after)?;
         // A lease of zero length ends at once.
         let over = leases.iter().filter(|lease| lease.visible_at <= at);
         let over = over.map(|lease| lease.receipt.sequence);
-        let dead = queue.end_at_once(&mut self.tables, at, over)?;
-        self.queues.bury(&mut self.tables, at, dead)?;
+        dead.extend(queue.end_at_once(&mut self.tables, at, over)?);
+        self.bury(dead)?;
         Ok(Outcome::Received(leases))
     }
 
@@ -32,9 +32,16 @@ impl Machine<dyn Tables> {
         let Some(queue) = self.queues.touch(settle.queue) else {
             return Ok(self.refuse_queue(settle.queue));
         };
-        let at = self.state.at;
-        let (settled, dead) = queue.settle(&mut self.tables, at, settle)?;
-        self.queues.bury(&mut self.tables, at, dead)?;
+        let result = queue.settle(&mut self.tables, self.state.at, settle)?;
+        let mut settled = result.settled;
+        self.bury(result.dead)?;
+        for (ordinal, receipt) in result.gone {
+            if let Err(refusal) = self.ack_dead_letter(&receipt)? {
+                settled.done -= 1;
+                settled.failed.push((ordinal, refusal));
+            }
+        }
+        settled.failed.sort_by_key(|(ordinal, _)| *ordinal);
         Ok(Outcome::Settled(settled))
     }
 
@@ -43,6 +50,9 @@ impl Machine<dyn Tables> {
         let Some(queue) = self.queues.touch(rewind.queue) else {
             return Ok(self.refuse_queue(rewind.queue));
         };
+        if queue.awaits_acked() {
+            return Ok(Outcome::Refused(Refusal::QueueMoving(rewind.queue.into())));
+        }
         let rewound = queue.rewind(&mut self.tables, self.state.at, rewind)?;
         Ok(Outcome::Rewound(rewound))
     }

@@ -1,6 +1,6 @@
 //! A queue that moves here is taken over, each part of it once.
 
-use millrace_model::command::{Kept, Leaving, Moved, Part, TakeOver};
+use millrace_model::command::{Kept, Leaving, Moved, MovedAcked, Part, TakeOver};
 use millrace_model::outcome::Taken;
 use millrace_model::{Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables};
 
@@ -8,6 +8,7 @@ use crate::keys;
 use crate::machine::Machine;
 use crate::moves::read_settings;
 use crate::queue::{Chunk, Queue, Rules};
+use crate::redrives::QueueRedrives;
 
 impl Machine<dyn Tables> {
     /// Takes over one part of a move. Skips what arrived before, and ignores a part that follows a
@@ -37,6 +38,12 @@ impl Machine<dyn Tables> {
                 until,
                 entries,
             } => vec![self.take_entries(revision, queue, (from, until, &entries), places)?],
+            Part::Acked {
+                queue,
+                from,
+                next,
+                entries,
+            } => vec![self.take_acked(revision, queue, (from, next, &entries), places)?],
             Part::Keys {
                 queue,
                 after,
@@ -58,7 +65,7 @@ impl Machine<dyn Tables> {
             let awaited = self.moves.awaited().get(&leaving.queue);
             awaited.is_some_and(|awaited| awaited.revision == revision)
         };
-        let due: Vec<_> = queues.iter().filter(is_due).copied().collect();
+        let due: Vec<_> = queues.iter().filter(is_due).collect();
         if !due.iter().all(|it| self.is_swept(it.queue)) {
             return Ok(vec![Taken::Waits; queues.len()]);
         }
@@ -67,8 +74,12 @@ impl Machine<dyn Tables> {
             let settings = read_settings(&self.tables, id)?;
             self.moves.arrive(&mut self.tables, id);
             self.moves.take(&mut self.tables, id);
-            let queue = Queue::begin(&leaving, Rules::new(&settings, self.format), revision);
+            let queue = Queue::begin(leaving, Rules::new(&settings, self.format), revision);
             self.queues.insert(id, queue);
+            let history = leaving.history.as_ref();
+            if let Some(redrives) = history.and_then(QueueRedrives::from_history) {
+                *self.redrives.touch(id) = redrives;
+            }
         }
         let taken = queues.iter().map(|it| self.taken(revision, it.queue));
         Ok(taken.collect())
@@ -100,10 +111,7 @@ impl Machine<dyn Tables> {
         (from, until, entries): (u64, u64, &[Moved]),
         places: &[PayloadRef],
     ) -> Result<Taken, Fault> {
-        if places.len() != entries.len() {
-            let reason = "it has not one payload for each entry";
-            return Err(Fault::new("take a queue over", reason));
-        }
+        check_payloads(entries.len(), places)?;
         if let Taken::Entries { .. } = self.taken(revision, id)
             && let Some(queue) = self.queues.touch(id)
         {
@@ -114,6 +122,22 @@ impl Machine<dyn Tables> {
                 places,
             };
             queue.take_over(&mut self.tables, self.state.at, &chunk)?;
+        }
+        Ok(self.taken(revision, id))
+    }
+
+    fn take_acked(
+        &mut self,
+        revision: Revision,
+        id: QueueId,
+        (from, next, entries): (u64, Option<u64>, &[MovedAcked]),
+        places: &[PayloadRef],
+    ) -> Result<Taken, Fault> {
+        check_payloads(entries.len(), places)?;
+        if self.taken(revision, id) == (Taken::Acked { next: from })
+            && let Some(queue) = self.queues.touch(id)
+        {
+            queue.take_over_acked(&mut self.tables, entries, places, next);
         }
         Ok(self.taken(revision, id))
     }
@@ -141,4 +165,12 @@ impl Machine<dyn Tables> {
         }
         Ok(self.taken(revision, id))
     }
+}
+
+fn check_payloads(entries: usize, places: &[PayloadRef]) -> Result<(), Fault> {
+    if places.len() == entries {
+        return Ok(());
+    }
+    let reason = "it has not one payload for each entry";
+    Err(Fault::new("take a queue over", reason))
 }

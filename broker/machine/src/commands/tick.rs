@@ -27,13 +27,22 @@ impl Machine<dyn Tables> {
             .deduplications
             .expire(&mut self.tables, &mut self.state, WINDOWS_SHARE)?;
         left -= self.topics.expire_due(&mut self.tables, at, TOPICS_SHARE)?;
-        left -= self.sweeps.run(&mut self.tables, &self.state_gaps, left)?;
+        left -= self.sweep(left)?;
         left -= self.step_redrives(left)?;
         left -= self.expire_queues(left)?;
         left -= self.topics.expire_due(&mut self.tables, at, left)?;
         Ok(Outcome::Ticked {
             work: (limit::TICK_WORK_MAX - left) as u64,
         })
+    }
+
+    fn sweep(&mut self, budget: usize) -> Result<usize, Fault> {
+        let (gaps, mut swept) = (&self.state_gaps, Vec::new());
+        let work = self
+            .sweeps
+            .run(&mut self.tables, gaps, budget, &mut swept)?;
+        self.note_purged(&swept)?;
+        Ok(work)
     }
 
     /// Queues whose work is due first come first.
@@ -44,9 +53,11 @@ impl Machine<dyn Tables> {
             && let Some((due, id)) = self.queues.first_due()
             && due <= at
         {
-            work += self
+            let (done, dead) = self
                 .queues
                 .expire(&mut self.tables, at, id, budget - work)?;
+            self.bury(dead)?;
+            work += done;
         }
         Ok(work)
     }
@@ -57,7 +68,7 @@ impl Machine<dyn Tables> {
         let sweep = (!self.sweeps.is_empty()).then_some(self.state.at);
         let queues = self.queues.first_due().map(|(due, _)| due);
         let topics = self.topics.first_due().map(|(due, _)| due);
-        let redrives = self.redrives.first_due().map(|(due, _)| due);
+        let redrives = self.first_redrive().map(|(due, _)| due);
         [sweep, queues, topics, redrives, self.deduplications.due()]
             .into_iter()
             .flatten()

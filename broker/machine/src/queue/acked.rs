@@ -1,6 +1,6 @@
 //! Acked entries that can come back: a queue with `rewind_seconds` keeps them for a while.
 
-use millrace_model::command::Rewind;
+use millrace_model::command::{MovedAcked, Part, Rewind};
 use millrace_model::outcome::Rewound;
 use millrace_model::totals::Entrance;
 use millrace_model::{Fault, Feature, Marks, PayloadRef, Tables, Timestamp, limit, row as form};
@@ -44,6 +44,16 @@ impl Queue {
         if self.rules.rewind_ms == 0 {
             return;
         }
+        let row = AckedEntry {
+            payload: entry.payload,
+            enqueued_at: entry.enqueued_at,
+            // If it comes back, it expires as a new entry would.
+            marks: entry.marks().without_expiry(),
+        };
+        self.insert_acked(tables, sequence, &row);
+    }
+
+    fn insert_acked(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &AckedEntry) {
         let acked = &mut self.row.acked;
         if acked.count == 0 {
             (acked.from, acked.oldest) = (sequence, entry.enqueued_at);
@@ -51,21 +61,78 @@ impl Queue {
         acked.count += 1;
         acked.from = acked.from.min(sequence);
         acked.oldest = acked.oldest.min(entry.enqueued_at);
-        let row = AckedEntry {
-            payload: entry.payload,
-            enqueued_at: entry.enqueued_at,
-            // If it comes back, it expires as a new entry would.
-            marks: entry.marks().without_expiry(),
-        };
         let key = keys::sequenced(keys::ACKED, self.id.0, sequence);
-        tables.insert(&key, form::encode(&row));
+        tables.insert(&key, form::encode(entry));
         tables.retain(entry.payload, 1);
     }
 
-    /// When the first acked entry is too old to come back, or earlier.
+    /// The sequence from which there are acked entries; `None` without any.
+    pub(crate) fn first_acked(&self) -> Option<u64> {
+        (self.row.acked.count > 0).then_some(self.row.acked.from)
+    }
+
+    /// Whether acked entries are still moving to this group.
+    pub(crate) fn awaits_acked(&self) -> bool {
+        self.coming().is_some_and(|it| it.acked_from.is_some())
+    }
+
+    /// The part of a move with the acked entries from `from` on, and the places of their events.
+    pub(crate) fn acked_part(
+        &self,
+        tables: &dyn Tables,
+        from: u64,
+    ) -> Result<(Part, Vec<PayloadRef>), Fault> {
+        let (mut entries, mut places, mut bytes, mut next) = (Vec::new(), Vec::new(), 0, None);
+        for (sequence, entry) in self.acked(tables, from, u64::MAX, limit::CARRY_ROWS_MAX + 1)? {
+            bytes += entry.payload.len as usize;
+            let is_full = entries.len() == limit::CARRY_ROWS_MAX || bytes > limit::CARRY_BYTES_MAX;
+            if is_full && !entries.is_empty() {
+                next = Some(sequence);
+                break;
+            }
+            places.push(entry.payload);
+            entries.push(MovedAcked {
+                sequence,
+                enqueued_at: entry.enqueued_at,
+                marks: entry.marks,
+            });
+        }
+        let part = Part::Acked {
+            queue: self.id,
+            from,
+            next,
+            entries,
+        };
+        Ok((part, places))
+    }
+
+    /// Stores acked entries that came with a move. More follow from `next` on.
+    pub(crate) fn take_over_acked(
+        &mut self,
+        tables: &mut dyn Tables,
+        entries: &[MovedAcked],
+        places: &[PayloadRef],
+        next: Option<u64>,
+    ) {
+        for (moved, payload) in entries.iter().zip(places) {
+            let entry = AckedEntry {
+                payload: *payload,
+                enqueued_at: moved.enqueued_at,
+                marks: moved.marks,
+            };
+            self.insert_acked(tables, moved.sequence, &entry);
+        }
+        if let Some(coming) = &mut self.coming {
+            coming.acked_from = next;
+        }
+    }
+
+    /// When the first acked entry is too old to come back, or earlier. While a move brings acked
+    /// entries, the first one is not known.
     pub(super) fn acked_until(&self) -> Option<Timestamp> {
         let acked = self.row.acked;
-        (acked.count > 0).then(|| acked.oldest.plus_ms(self.rules.rewind_ms))
+        (acked.count > 0 && !self.awaits_acked())
+            .then(|| acked.oldest.plus_ms(self.rules.rewind_ms))
     }
 
     /// Drops acked entries that are too old to come back, in their order.

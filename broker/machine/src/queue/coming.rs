@@ -34,6 +34,10 @@ pub(crate) struct Coming {
     pub(super) bytes: u64,
     /// The last key of the remembered requests that came.
     keys_after: Option<[u8; 16]>,
+    /// Acked entries from this sequence on are to come. Never set at format 1, and not written when
+    /// unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) acked_from: Option<u64>,
 }
 
 /// Entries that arrive in one command.
@@ -102,6 +106,7 @@ impl Queue {
             delayed: leaving.delayed,
             bytes: leaving.bytes,
             keys_after: None,
+            acked_from: leaving.history.as_ref().and_then(|it| it.acked_from),
         }));
         queue.skip_gap();
         queue
@@ -130,6 +135,7 @@ impl Queue {
             latest: self.row.latest,
             totals: self.row.totals,
             purged_to: self.row.purged_to,
+            history: None,
         }
     }
 
@@ -143,8 +149,11 @@ impl Queue {
             Some(coming) if coming.revision == revision && coming.next < coming.until => {
                 Taken::Entries { next: coming.next }
             }
-            Some(coming) if coming.revision == revision => Taken::Keys {
-                after: coming.keys_after,
+            Some(coming) if coming.revision == revision => match coming.acked_from {
+                Some(next) => Taken::Acked { next },
+                None => Taken::Keys {
+                    after: coming.keys_after,
+                },
             },
             _ => Taken::Done,
         }
@@ -343,6 +352,7 @@ impl Queue {
         let missing = self.missing();
         if let Some(coming) = &mut self.coming {
             coming.drop_rest();
+            coming.acked_from = None;
         }
         self.delayed_behind = 0;
         missing

@@ -97,6 +97,11 @@ impl Entry {
         self.expires_at.filter(|_| self.lease.is_none())
     }
 
+    /// Whether its expiry time has come.
+    pub(crate) fn has_expired(&self, at: Timestamp) -> bool {
+        self.expires_at.is_some_and(|expires_at| expires_at <= at)
+    }
+
     /// The size of the stored event, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         u64::from(self.payload.len)

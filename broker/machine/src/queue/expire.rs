@@ -274,6 +274,18 @@ impl Queue {
         (sequence, entry): (u64, &Entry),
         how: Exit,
     ) -> Result<(), Fault> {
+        self.detach(tables, (sequence, entry))?;
+        self.forget(tables, (sequence, entry), how);
+        self.read_expiring(tables)?;
+        self.read_late(tables)
+    }
+
+    /// Takes an entry off the list of its state. The caller must remove it or list it again.
+    pub(crate) fn detach(
+        &mut self,
+        tables: &mut dyn Tables,
+        (sequence, entry): (u64, &Entry),
+    ) -> Result<(), Fault> {
         let delayed = entry.due.filter(|_| self.delays.contains(sequence));
         if let Some(due) = delayed {
             self.end_delay(tables, sequence, due);
@@ -289,8 +301,6 @@ impl Queue {
                 self.window.remove(sequence);
             }
         }
-        self.forget(tables, (sequence, entry), how);
-        self.read_expiring(tables)?;
-        self.read_late(tables)
+        Ok(())
     }
 }

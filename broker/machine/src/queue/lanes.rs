@@ -346,12 +346,11 @@ impl Queue {
                 let entry = self.read(tables, sequence)?;
                 // The first entry may go in any case: its lane may have been opened at format 1.
                 let must_wait = is_exclusive && last.is_some() && entry.receive_count == 0;
-                if must_wait || !handful.fits(&entry) {
+                if must_wait || !self.can_take(handful, &entry) {
                     break;
                 }
                 tables.remove(&keys::waiting(self.id, lane, sequence));
-                let lease = self.lease(tables, handful.at, sequence, entry, term);
-                handful.leases.push(lease);
+                self.lease_or_expire(tables, handful, (sequence, entry), term);
                 last = Some(sequence);
             }
             let Some(last) = last else { break };
@@ -364,6 +363,24 @@ impl Queue {
             }
         }
         Ok(())
+    }
+
+    /// Whether an earlier entry of a FIFO lane is held, or is ready with a sequence from `from` on.
+    pub(super) fn has_predecessor(
+        &self,
+        tables: &dyn Tables,
+        (lane, sequence): (Lane, u64),
+        from: Option<u64>,
+    ) -> Result<bool, Fault> {
+        if self.lanes.first_held(lane) < sequence {
+            return Ok(true);
+        }
+        let Some(from) = from else { return Ok(false) };
+        // The row of the lane keeps the scan off the tombstones of entries that have left.
+        let open = self.opened(tables, lane)?;
+        let from = open.map_or(from, |open| from.max(open.from));
+        let first = self.waiting(tables, lane, from, 1)?.pop();
+        Ok(first.is_some_and(|first| first < sequence))
     }
 
     /// Takes out the first entry of the lane whose turn it is.

@@ -11,11 +11,13 @@ mod entry;
 mod expire;
 mod figures;
 mod lanes;
+mod lapsed;
 mod late;
 mod leases;
 mod overflow;
 mod peek;
 mod receive;
+mod redrive;
 mod row;
 mod rules;
 mod runs;
@@ -27,13 +29,14 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use millrace_model::totals::Exit;
-use millrace_model::{Fault, QueueId, Refusal, Tables, Timestamp, limit, row as form};
+use millrace_model::{Fault, Feature, QueueId, Refusal, Tables, Timestamp, limit, row as form};
 
 pub(crate) use acked::AckedEntry;
 pub(crate) use append::Arrival;
 pub(crate) use coming::{Chunk, Coming};
 pub(crate) use entry::Entry;
 pub(crate) use lanes::Open;
+pub(crate) use redrive::Availability;
 pub(crate) use rules::{Rules, Settings};
 pub(crate) use settle::Dead;
 
@@ -323,14 +326,18 @@ impl Queue {
     /// How many more entries may be leased. Leases that are still to come with a move count as
     /// well: nothing can end them before they are here.
     fn leases_left(&self) -> u64 {
-        limit::QUEUE_LEASED_MAX.saturating_sub(self.leased())
+        let held_max = match self.rules.format.has(Feature::RestingLimit) {
+            true => limit::QUEUE_HELD_MAX,
+            false => limit::QUEUE_LEASED_MAX,
+        };
+        let held = self.lanes.held() + self.coming().map_or(0, |coming| coming.leased);
+        let left = limit::QUEUE_LEASED_MAX.saturating_sub(self.leased());
+        left.min(held_max.saturating_sub(held))
     }
 
-    /// How many entries are leased, with those that rest in a FIFO queue and those that are still
-    /// to come.
+    /// How many entries are leased, with those that are still to come.
     fn leased(&self) -> u64 {
-        self.leases.len().max(self.lanes.held())
-            + self.coming.as_ref().map_or(0, |coming| coming.leased)
+        self.leases.len() + self.coming().map_or(0, |coming| coming.leased)
     }
 
     /// How many entries it may take in yet.
@@ -380,6 +387,11 @@ impl Queue {
     /// Drops everything at once.
     pub(crate) fn purge(&mut self) -> Purged {
         let (turns, acked) = (self.row.turns, self.row.acked);
+        // See `commands/purged_ids.rs`.
+        let is_exact = self.rules.format.has(Feature::ExactPurge) && self.coming.is_none();
+        if !is_exact {
+            self.row.purged_to = self.row.tail;
+        }
         let first = if acked.count > 0 {
             acked.from
         } else {
@@ -404,7 +416,6 @@ impl Queue {
                 open: 0,
             },
             acked: Acked::default(),
-            purged_to: self.row.tail,
             ..self.row
         };
         self.window = Window::new(self.row.tail);
@@ -418,7 +429,7 @@ impl Queue {
         purged
     }
 
-    /// Where the entries begin that no purge has dropped.
+    /// The deduplication ids of all entries before this one are forgotten.
     pub(crate) fn purged_to(&self) -> u64 {
         self.row.purged_to
     }

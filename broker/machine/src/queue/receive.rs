@@ -1,12 +1,14 @@
 //! A receive: ready entries are leased, those of the smallest sequence first.
 
 use millrace_model::command::Receive;
+use millrace_model::letter::Death;
 use millrace_model::outcome::Lease;
 use millrace_model::totals::Exit;
-use millrace_model::{Fault, Lane, PayloadRef, Receipt, Tables, Timestamp, limit};
+use millrace_model::{Fault, Feature, Lane, PayloadRef, Receipt, Tables, Timestamp, limit};
 
 use super::Queue;
 use super::entry::{Entry, Term};
+use super::settle::Dead;
 use super::window::WINDOW_SCAN;
 use crate::keys;
 use crate::scan::damaged;
@@ -19,17 +21,24 @@ pub(super) struct Handful {
     /// The sum of their sizes.
     bytes: u64,
     pub(super) leases: Vec<Lease>,
+    /// How many expired entries the receive has taken out of the queue.
+    expired: usize,
+    /// Those of them that become dead letters.
+    dead: Vec<Dead>,
 }
 
 impl Handful {
-    /// How many more leases the receive may take.
+    /// How many more leases the receive may take; none once it has dropped all that it may.
     pub(super) fn room(&self) -> usize {
+        if self.expired == limit::RECEIVE_EXPIRED_MAX {
+            return 0;
+        }
         usize::try_from(self.most).unwrap_or(usize::MAX) - self.leases.len()
     }
 
     /// Adds the size of an entry, and returns whether the answer stays within its limit of bytes.
     /// The first entry always fits.
-    pub(super) fn fits(&mut self, entry: &Entry) -> bool {
+    fn fits(&mut self, entry: &Entry) -> bool {
         self.bytes += entry.bytes();
         self.bytes <= limit::RECEIVE_BYTES_MAX || self.leases.is_empty()
     }
@@ -37,14 +46,15 @@ impl Handful {
 
 impl Queue {
     /// Leases ready entries: at most what was asked for, what one answer may hold, and what one
-    /// queue may have leased. With `after`, only entries behind that sequence.
+    /// queue may have leased. With `after`, only entries behind that sequence. Also returns the
+    /// expired entries that become dead letters.
     pub(crate) fn receive(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         receive: &Receive,
         after: Option<u64>,
-    ) -> Result<Vec<Lease>, Fault> {
+    ) -> Result<(Vec<Lease>, Vec<Dead>), Fault> {
         if self.rules.is_temporary {
             self.row.used_at = at;
         }
@@ -55,35 +65,73 @@ impl Queue {
             visible_at: at.plus_ms(visibility_ms),
         };
         if receive.is_again() && self.extend_leases_of(tables, receive.nonce, term.visible_at) {
-            return Ok(self.leases_of(at, receive.nonce));
+            return Ok((self.leases_of(at, receive.nonce), Vec::new()));
         }
         let mut handful = Handful {
             at,
             most: most.min(self.leases_left()),
             bytes: 0,
             leases: Vec::new(),
+            expired: 0,
+            dead: Vec::new(),
         };
         if self.rules.kind.has_lanes() {
             match after {
                 Some(after) => self.receive_lanes_after(tables, &mut handful, (term, after))?,
                 None => self.receive_lanes(tables, &mut handful, term)?,
             }
-            return Ok(handful.leases);
+            return Ok((handful.leases, handful.dead));
         }
         // Fresh entries are never skipped: they are taken in order.
         let from = after.map_or(0, |after| after.saturating_add(1).min(self.row.fresh));
         while handful.room() > 0
             && let Some((sequence, entry)) = self.next_ready(tables, from)?
-            && handful.fits(&entry)
+            && self.can_take(&mut handful, &entry)
         {
             self.take(sequence);
-            let lease = self.lease(tables, at, sequence, entry, term);
-            handful.leases.push(lease);
+            self.lease_or_expire(tables, &mut handful, (sequence, entry), term);
         }
-        Ok(handful.leases)
+        Ok((handful.leases, handful.dead))
     }
 
-    pub(super) fn lease(
+    /// Whether the time or the retention of an entry is over, although no tick has dropped it yet.
+    pub(super) fn is_overdue(&self, at: Timestamp, entry: &Entry) -> bool {
+        let retention = self.rules.retention_ms;
+        let is_too_old = retention.is_some_and(|ms| entry.enqueued_at.plus_ms(ms) <= at);
+        (is_too_old || entry.has_expired(at)) && self.rules.format.has(Feature::ExpiryOnReceive)
+    }
+
+    /// Whether a receive has the capacity for an entry. One that it drops takes no bytes.
+    pub(super) fn can_take(&self, handful: &mut Handful, entry: &Entry) -> bool {
+        handful.room() > 0 && (self.is_overdue(handful.at, entry) || handful.fits(entry))
+    }
+
+    /// Leases an entry that was taken out of the ready ones, or expires it as a tick would.
+    pub(super) fn lease_or_expire(
+        &mut self,
+        tables: &mut dyn Tables,
+        handful: &mut Handful,
+        (sequence, entry): (u64, Entry),
+        term: Term,
+    ) {
+        let at = handful.at;
+        if !self.is_overdue(at, &entry) {
+            let lease = self.lease(tables, at, sequence, entry, term);
+            return handful.leases.push(lease);
+        }
+        handful.expired += 1;
+        let rule = self.rules.dead_letter;
+        if entry.has_expired(at) && rule.is_some_and(|rule| rule.takes_expired) {
+            self.forget(tables, (sequence, &entry), Exit::DeadLettered);
+            let dead = self.dead(at, (sequence, &entry), (Death::Expired, None));
+            handful.dead.extend(dead);
+        } else {
+            self.forget(tables, (sequence, &entry), Exit::Expired);
+            tables.release(entry.payload, 1);
+        }
+    }
+
+    fn lease(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
@@ -95,16 +143,27 @@ impl Queue {
         self.row.totals.receive(is_first, entry.bytes());
         entry.receive_count = entry.receive_count.saturating_add(1);
         entry.first_received_at.get_or_insert(at);
+        let lease = self.told(sequence, &entry, term);
+        self.begin_lease(tables, sequence, entry, term);
+        lease
+    }
+
+    /// Lists an entry as leased. It must be neither ready nor delayed any more.
+    pub(super) fn begin_lease(
+        &mut self,
+        tables: &mut dyn Tables,
+        sequence: u64,
+        mut entry: Entry,
+        term: Term,
+    ) {
         entry.due = None;
         self.unlist_expiry(tables, sequence, &entry);
         entry.lease = Some(term);
         tables.put(&keys::entry(self.id, sequence), entry.encode());
-        let lease = self.told(sequence, &entry, term);
         if let Some(lane) = entry.lane {
             self.hold(tables, lane, sequence);
         }
         self.leases.insert(sequence, entry);
-        lease
     }
 
     /// A lease as its consumer is told of it.

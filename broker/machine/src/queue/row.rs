@@ -43,7 +43,7 @@ pub(crate) struct QueueRow {
     pub(crate) used_at: Timestamp,
     /// What has happened to the queue.
     pub(crate) totals: QueueTotals,
-    /// The last purge dropped all entries before this one.
+    /// The deduplication ids of all entries before this one are forgotten.
     pub(crate) purged_to: u64,
     /// Never set at format 1, and not written when unset.
     #[serde(skip_serializing_if = "Timers::is_unset")]

@@ -11,6 +11,7 @@ use millrace_model::{
 
 use super::Queue;
 use super::entry::Entry;
+use super::lapsed::Lapsed;
 use crate::keys;
 
 /// How long a transaction without a decision rests: nearly for ever.
@@ -27,18 +28,30 @@ pub(crate) struct Dead {
     pub(crate) payload: PayloadRef,
     /// The marks that the entry takes along: its lane, without its expiry time.
     pub(crate) marks: Marks,
+    /// The nonce of the lease whose end made it a dead letter, unless it was rejected.
+    pub(crate) nonce: Option<u64>,
+}
+
+/// The result of settling the leases of one command.
+#[derive(Debug, Default)]
+pub(crate) struct SettleResult {
+    pub(crate) settled: Settled,
+    /// Dead letters, to be moved.
+    pub(crate) dead: Vec<Dead>,
+    /// Late acks of entries that have left the queue, with their ordinals. They count as done.
+    pub(crate) gone: Vec<(u32, Receipt)>,
 }
 
 impl Queue {
-    /// Settles leases one after the other; one that fails does not stop the others. Gives the dead
-    /// letters, to be moved.
+    /// Settles leases one after the other; one that fails does not stop the others.
     pub(crate) fn settle(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         settle: &Settle,
-    ) -> Result<(Settled, Vec<Dead>), Fault> {
-        let (mut settled, mut dead) = (Settled::default(), Vec::new());
+    ) -> Result<SettleResult, Fault> {
+        let mut result = SettleResult::default();
+        let settled = &mut result.settled;
         let receives_max = self.rules.dead_letter.map(|rule| rule.receives_max);
         let mut acks = false;
         for (ordinal, &Settlement { receipt, verb }) in (0..).zip(&settle.items) {
@@ -47,15 +60,21 @@ impl Queue {
             acks |= verb == Verb::Ack;
             let mut held = self.holds(at, &item.receipt);
             if settle.is_late && held == Err(Refusal::ReceiptExpired) {
-                if self.ack_returned(tables, item)? {
-                    settled.done += 1;
-                    continue;
+                match self.settle_lapsed(tables, at, item)? {
+                    Lapsed::Refused => {}
+                    Lapsed::Leased => held = Ok(()),
+                    lapsed @ (Lapsed::Acked | Lapsed::Gone) => {
+                        let is_gone = lapsed == Lapsed::Gone;
+                        result.gone.extend(is_gone.then_some((ordinal, receipt)));
+                        settled.done += 1;
+                        continue;
+                    }
                 }
-                held = self.holds_late(item);
             }
             match held {
                 Ok(()) => {
-                    dead.extend(self.settle_one(tables, at, item, settle.reason.as_deref())?);
+                    let dead = self.settle_one(tables, at, item, settle.reason.as_deref())?;
+                    result.dead.extend(dead);
                     settled.done += 1;
                 }
                 Err(refusal) => settled.failed.push((ordinal, refusal)),
@@ -64,7 +83,7 @@ impl Queue {
         if acks && settled.done > 0 {
             self.row.totals.ack(settle.items.len() > 1);
         }
-        Ok((settled, dead))
+        Ok(result)
     }
 
     /// Settles a lease that holds; gives the entry if it is dead.
@@ -166,46 +185,6 @@ impl Queue {
         }
     }
 
-    /// Whether a late ack or extend counts although the receipt's lease has ended. It does if the
-    /// entry is leased now, except in a FIFO queue.
-    fn holds_late(&self, item: &Settlement) -> Result<(), Refusal> {
-        let entry = self.leases.get(item.receipt.sequence);
-        let is_older = entry.is_some_and(|it| it.receive_count >= item.receipt.receive_count);
-        let counts = matches!(item.verb, Verb::Ack | Verb::Extend { .. });
-        if counts && is_older && !self.rules.is_fifo() {
-            return Ok(());
-        }
-        Err(Refusal::ReceiptExpired)
-    }
-
-    /// Acks an entry whose lease has ended, and that is not leased now. An entry that is gone
-    /// counts as acked. Returns false if the item is no ack, the queue is FIFO, or the entry is in
-    /// another state.
-    fn ack_returned(&mut self, tables: &mut dyn Tables, item: &Settlement) -> Result<bool, Fault> {
-        let Receipt {
-            sequence,
-            receive_count,
-            ..
-        } = item.receipt;
-        let is_leased = self.leases.get(sequence).is_some();
-        if item.verb != Verb::Ack || is_leased || self.rules.is_fifo() {
-            return Ok(false);
-        }
-        if !(self.row.head..self.row.tail).contains(&sequence) {
-            return Ok(sequence < self.row.head);
-        }
-        let Some(value) = tables.get(&keys::entry(self.id, sequence))? else {
-            return Ok(true);
-        };
-        let entry = Entry::decode(&value)?;
-        if entry.receive_count < receive_count {
-            return Ok(false);
-        }
-        self.keep_acked(tables, sequence, &entry);
-        self.drop_entry(tables, (sequence, &entry), Exit::Acked)?;
-        Ok(true)
-    }
-
     /// Ends a lease without an ack. An entry that was received too often becomes a dead letter. An
     /// expired entry is dropped, or becomes a dead letter if the queue asks for that. Any other is
     /// ready again after `delay_ms`, or after the delay that the queue sets for this receive.
@@ -222,7 +201,7 @@ impl Queue {
         if rule.is_some_and(|rule| entry.receive_count >= rule.receives_max) {
             return self.die(tables, at, (sequence, &entry), (Death::Receives, None));
         }
-        if entry.expires_at.is_some_and(|expires_at| expires_at <= at) {
+        if entry.has_expired(at) {
             if rule.is_some_and(|rule| rule.takes_expired) {
                 return self.die(tables, at, (sequence, &entry), (Death::Expired, None));
             }
@@ -280,6 +259,7 @@ impl Queue {
         (death, reason): (Death, Option<String>),
     ) -> Option<Dead> {
         let to = self.rules.dead_letter?.queue;
+        let lease = entry.lease.filter(|_| death != Death::Rejected);
         let letter = Letter {
             queue: self.id,
             name: self.rules.name.to_string(),
@@ -295,6 +275,7 @@ impl Queue {
             letter: Box::new(letter),
             payload: entry.payload,
             marks: entry.marks().without_expiry(),
+            nonce: lease.map(|term| term.nonce),
         })
     }
 }

@@ -1,6 +1,8 @@
 //! Large numbers: backlogs past the window, bounded ticks, and the limits that only many entries
 //! reach.
 
+mod bounded_steps;
+
 use bytes::Bytes;
 use millrace_machine::Receivable;
 use millrace_model::command::{

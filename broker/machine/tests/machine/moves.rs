@@ -7,12 +7,13 @@ use bytes::Bytes;
 use millrace_machine::MemoryTables;
 use millrace_model::command::{
     Adopt, CatalogCommand, Change, Deduplication, EventOptions, Expect, Purge, Receive, Redrive,
-    Rewind, Send, Settle, Verb,
+    RedriveStep, Rewind, Send, Settle, Verb,
 };
 use millrace_model::query::{Peeked, States};
 use millrace_model::{
-    Answer, Command, DeduplicationKey, GroupId, KeyScope, Name, Outcome, PayloadRef, Proposal,
-    Query, QueueConfig, QueueId, QueueKind, Receipt, Refusal, Revision, Timestamp,
+    Answer, Command, DeduplicationKey, Feature, FormatVersion, GroupId, KeyScope, Name, Outcome,
+    PayloadRef, Proposal, Query, QueueConfig, QueueId, QueueKind, Receipt, Refusal, Revision,
+    Timestamp,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -21,9 +22,13 @@ use crate::move_groups::Groups;
 use crate::move_steps::{Do, GROUPS, QUEUES, command};
 use crate::naive::Naive;
 
+/// How long acked entries can come back.
+const REWIND_MS: u64 = 5_000;
+
 struct Run {
     all: Groups,
     naive: Naive,
+    format: FormatVersion,
     /// The group that served each queue last.
     homes: BTreeMap<QueueId, GroupId>,
     revision: u64,
@@ -46,16 +51,22 @@ fn place(text: &str) -> PayloadRef {
 }
 
 impl Run {
-    fn new() -> Self {
+    fn new(format: FormatVersion) -> Self {
         let mut run = Self {
             all: Groups::new(GROUPS),
             naive: Naive::default(),
+            format,
             homes: BTreeMap::new(),
             revision: 0,
             sent: 0,
             nonce: 0,
             receipts: vec![],
         };
+        if format > FormatVersion::MIN {
+            run.all
+                .change(CatalogCommand::StartAtVersion { to: format });
+            run.tell_model(Change::Format { version: format });
+        }
         for queue in 1..=QUEUES {
             run.configure(queue, None);
         }
@@ -98,10 +109,12 @@ impl Run {
     fn tick(&mut self) {
         self.all.tick();
         self.naive.run(self.all.at, &Command::Tick, &[]);
-        self.forget_acked();
+        if !self.format.has(Feature::CompleteMoves) {
+            self.forget_acked();
+        }
     }
 
-    /// A queue that begins in another group has left its acked entries behind.
+    /// At format 1, a queue that begins in another group has left its acked entries behind.
     fn forget_acked(&mut self) {
         for queue in (1..=QUEUES).map(QueueId) {
             let mut groups = self.all.groups.values();
@@ -119,7 +132,7 @@ impl Run {
         let config = QueueConfig {
             visibility_seconds: 5,
             retention_seconds: None,
-            rewind_seconds: 5,
+            rewind_seconds: REWIND_MS / 1_000,
             max_entries,
             // One queue is a FIFO queue, with all entries in one lane.
             kind: if queue == QUEUES {
@@ -136,22 +149,25 @@ impl Run {
             among: vec![],
             expect: Expect::Any,
         });
-        let after = Revision(self.revision);
-        self.revision += 1;
-        let change = Change::Queue {
+        self.tell_model(Change::Queue {
             id: QueueId(queue),
             name: name(queue),
             config,
             dead_letter: None,
-        };
+        });
+        // Others would have a limit that the model does not.
+        (1..=GROUPS).for_each(|group| self.all.adopt(group));
+    }
+
+    fn tell_model(&mut self, change: Change) {
+        let after = Revision(self.revision);
+        self.revision += 1;
         let adopt = Adopt {
             revision: Revision(self.revision),
             after,
             changes: vec![change],
         };
         self.naive.run(self.all.at, &Command::Adopt(adopt), &[]);
-        // Others would have a limit that the model does not.
-        (1..=GROUPS).for_each(|group| self.all.adopt(group));
     }
 
     fn begin(&mut self, queue: u32, to: u32) {
@@ -284,21 +300,35 @@ impl Run {
             revision: Revision(self.revision),
             max,
         };
-        let Some(outcome) = self.run(queue, Proposal::bare(Command::Redrive(redrive))) else {
-            return;
+        let has_cursor = self.format.has(Feature::RedriveCursor);
+        let command = |redrive: Redrive| match has_cursor {
+            true => Command::RedriveStep(RedriveStep {
+                redrive,
+                cursor: None,
+            }),
+            false => Command::Redrive(redrive),
         };
-        let Outcome::Redriven(moved) = outcome else {
-            panic!("{outcome:?}");
+        let count = |outcome| match outcome {
+            Outcome::Redriven(moved) => moved,
+            Outcome::RedriveProgress(progress) => progress.moved,
+            other => panic!("{other:?}"),
+        };
+        let Some(moved) = self.run(queue, Proposal::bare(command(redrive))).map(count) else {
+            return;
         };
         // As with a receive: of a queue that is not whole yet it may be fewer.
         if !self.is_whole(queue) {
             redrive.max = moved as u32;
         }
-        let expected = self.naive.run(self.all.at, &Command::Redrive(redrive), &[]);
-        assert_eq!(outcome, expected);
+        let expected = self.naive.run(self.all.at, &command(redrive), &[]);
+        assert_eq!(moved, count(expected));
     }
 
-    fn rewind(&mut self, queue: u32, ago: u64) {
+    fn rewind(&mut self, queue: u32, mut ago: u64) {
+        // Acked entries that are too old are not dropped while they move, and may stay longer.
+        if self.format.has(Feature::CompleteMoves) {
+            ago = ago.min(REWIND_MS - 1);
+        }
         let command = Command::Rewind(Rewind {
             queue: QueueId(queue),
             since: Timestamp(self.all.at.0 - ago),
@@ -371,7 +401,14 @@ impl Run {
             assert_eq!(placed.moving, None, "the move ends");
             let group = &self.all.groups[&placed.group];
             let counters = group.machine.query(&Query::Counters(placed.id)).unwrap();
-            assert_eq!(counters, Answer::Counters(self.naive.counters(placed.id)));
+            let mut expected = self.naive.counters(placed.id);
+            if let Answer::Counters(counters) = &counters
+                && self.format.has(Feature::CompleteMoves)
+            {
+                // The rewinds below compare those that are not too old.
+                expected.rewindable = counters.rewindable;
+            }
+            assert_eq!(counters, Answer::Counters(expected));
             let figures = group.machine.queue_figures(placed.id).unwrap();
             assert_eq!(figures.totals, self.naive.figures(placed.id).totals);
             let query = Query::Peek {
@@ -394,6 +431,7 @@ impl Run {
             let entries: Vec<_> = entries.into_iter().map(known).collect();
             assert_eq!(entries, self.naive.peek()[&placed.id]);
         }
+        (1..=QUEUES).for_each(|queue| self.rewind(queue, REWIND_MS));
         // What was swept is gone from the groups that were left.
         for group in self.all.groups.values() {
             let tables: &MemoryTables = group.machine.tables();
@@ -406,8 +444,11 @@ impl Run {
 
 proptest! {
     #[test]
-    fn a_queue_that_moves_is_the_same_queue(steps in vec(command(), 1..150)) {
-        let mut run = Run::new();
+    fn a_queue_that_moves_is_the_same_queue(
+        format in FormatVersion::MIN.0..=FormatVersion::MAX.0,
+        steps in vec(command(), 1..150),
+    ) {
+        let mut run = Run::new(FormatVersion(format));
         for step in steps {
             run.step(step);
             run.compare();

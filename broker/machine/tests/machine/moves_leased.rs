@@ -64,6 +64,7 @@ fn leaving() -> Leaving {
             ..QueueTotals::default()
         },
         purged_to: 1,
+        history: None,
     }
 }
 

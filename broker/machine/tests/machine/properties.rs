@@ -8,14 +8,14 @@ use bytes::Bytes;
 use millrace_machine::{Machine, MemoryTables, Receivable};
 use millrace_model::command::{
     Adopt, Carried, CarriedTo, Change, Conclude, Deliver, Delivered, Discard, Elsewhere, Publish,
-    Purge, Receive, ReceiveAfter, Redrive, RedriveParked, Rewind, Send, Settle, Settlement,
-    StartRedrive, StopRedrive, Verb,
+    Purge, Receive, ReceiveAfter, Redrive, RedriveParked, RedriveStep, Rewind, Send, Settle,
+    Settlement, StartRedrive, StopRedrive, Verb,
 };
 use millrace_model::query::{EventsWanted, States};
 use millrace_model::topic::Retention;
 use millrace_model::{
-    Answer, Batch, Command, FormatVersion, GroupId, Lane, Marks, Outcome, Proposal, Query, QueueId,
-    Receipt, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
+    Answer, Batch, Command, Feature, FormatVersion, GroupId, Lane, Marks, Outcome, Proposal, Query,
+    QueueId, Receipt, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -40,6 +40,7 @@ const FAR_LIST: (SubscriptionId, GroupId) = (SubscriptionId(1_000_003), GroupId(
 struct Run {
     group: Group,
     naive: Naive,
+    format: FormatVersion,
     at: Timestamp,
     revision: u64,
     nonce: u64,
@@ -56,6 +57,7 @@ impl Run {
         let mut run = Self {
             group: Group::new(GroupId::DATA),
             naive: Naive::default(),
+            format: version,
             at: Timestamp(1_000_000),
             revision: 0,
             nonce: 0,
@@ -277,7 +279,7 @@ impl Run {
                 subscription: self.subscriptions[&subscription],
                 sequence,
             }),
-            Do::Redrive(queue, to, max) => Command::Redrive(Redrive {
+            Do::Redrive(queue, to, max) => self.redrive(Redrive {
                 queue: self.queues[&queue],
                 to: to.map(|to| self.queue(to)),
                 group: to.and_then(|to| elsewhere().queue(self.queue(to))),
@@ -303,6 +305,15 @@ impl Run {
             Do::GiveWay(bytes) => Command::GiveWay { bytes },
             _ => Command::Tick,
         }
+    }
+
+    /// The command of format 1 may still be under way after an upgrade.
+    fn redrive(&self, redrive: Redrive) -> Command {
+        if !self.format.has(Feature::RedriveCursor) || self.nonce.is_multiple_of(5) {
+            return redrive.into();
+        }
+        let cursor = None;
+        RedriveStep { redrive, cursor }.into()
     }
 
     /// Some receives begin behind an entry that was received before.

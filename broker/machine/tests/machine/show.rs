@@ -130,6 +130,7 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
         Outcome::Closed(None) => "stays open".to_owned(),
         Outcome::Closed(Some(deadline)) => format!("closed: delete before {}", deadline.0),
         Outcome::Redriven(count) => format!("redriven {count}"),
+        Outcome::RedriveProgress(it) => format!("redriven {}", it.moved),
         Outcome::RedriveTask(task) => redrive(task),
         Outcome::ParkedRedriven(redriven) => {
             format!("redriven {}, parked {}", redriven.redriven, redriven.parked)
@@ -165,6 +166,7 @@ fn taken(taken: &Taken) -> String {
         Taken::Waits => "to wait".to_owned(),
         Taken::Begin => "the beginning".to_owned(),
         Taken::Entries { next } => format!("entries from {next}"),
+        Taken::Acked { next } => format!("acked entries from {next}"),
         Taken::Keys { after: None } => "keys".to_owned(),
         Taken::Keys { after: Some(key) } => format!("keys after {}", key[15]),
         Taken::Done => "nothing".to_owned(),

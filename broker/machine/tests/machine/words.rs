@@ -6,8 +6,8 @@ mod leases;
 use bytes::Bytes;
 use millrace_model::command::{
     CatalogCommand, Close, CloseIf, Conclude, Deduplication, Delivered, Discard, Elsewhere, Expect,
-    Publish, Purge, Redrive, RedriveParked, Rewind, Send, Settlement, StartRedrive, StopRedrive,
-    Verb,
+    Publish, Purge, Redrive, RedriveParked, RedriveStep, Rewind, Send, Settlement, StartRedrive,
+    StopRedrive, Verb,
 };
 use millrace_model::deployment::{Cause, OldState};
 use millrace_model::document::JsonDocument;
@@ -394,6 +394,18 @@ fn conclude(line: &Line<'_>, revision: Revision, payloads: &mut Vec<Bytes>) -> C
     }
 }
 
+fn redrive(line: &Line<'_>, revision: Revision) -> Redrive {
+    let to = line.option("to");
+    let far = to.filter(|to| to.contains('@')).map(at_group);
+    Redrive {
+        queue: QueueId(line.id(0)),
+        to: to.map(|to| QueueId(id(to.split('@').next().unwrap()))),
+        group: far.map(|(_, group)| group),
+        revision,
+        max: line.number("max").unwrap_or(1_000) as u32,
+    }
+}
+
 /// The command of a data group that a line is, if it is one. `revision` is what plans are made
 /// against.
 pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
@@ -444,17 +456,11 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
             queue: queue(),
             sequence: line.words.get(1).map(|word| word.parse().unwrap()),
         }),
-        "redrive" => {
-            let to = line.option("to");
-            let far = to.filter(|to| to.contains('@')).map(at_group);
-            Command::Redrive(Redrive {
-                queue: queue(),
-                to: to.map(|to| QueueId(id(to.split('@').next().unwrap()))),
-                group: far.map(|(_, group)| group),
-                revision,
-                max: line.number("max").unwrap_or(1_000) as u32,
-            })
-        }
+        "redrive" => Command::Redrive(redrive(line, revision)),
+        "redrive-step" => Command::RedriveStep(RedriveStep {
+            redrive: redrive(line, revision),
+            cursor: None,
+        }),
         "start-redrive" => Command::StartRedrive(StartRedrive {
             queue: queue(),
             to: line.option("to").map(|to| (QueueId(id(to)), line.name(1))),

@@ -76,6 +76,13 @@ impl Group {
             entries.truncate(most);
             places.truncate(most);
         }
+        if let Part::Acked { next, entries, .. } = &mut take_over.part
+            && entries.len() > most
+        {
+            *next = Some(entries[most].sequence);
+            entries.truncate(most);
+            places.truncate(most);
+        }
         if let Part::Keys { keys, is_last, .. } = &mut take_over.part
             && keys.len() > most
         {

@@ -10,6 +10,7 @@ use crate::id::{GroupId, QueueId, Revision};
 use crate::kind::Marks;
 use crate::letter::Letter;
 use crate::outcome::Accepted;
+use crate::redrive::{RedriveCursor, RedriveTask};
 use crate::refusal::Refusal;
 use crate::time::Timestamp;
 use crate::totals::QueueTotals;
@@ -57,10 +58,22 @@ pub enum Part {
     /// Takes over nothing: asks whether all these queues could begin here, before any of them
     /// leaves.
     Ask(Vec<QueueId>),
+    /// Acked entries of one queue that a rewind can bring back, in order.
+    Acked {
+        /// The queue.
+        queue: QueueId,
+        /// The sequence at which this part starts.
+        from: u64,
+        /// The sequence at which the next part starts; `None` in the last one.
+        next: Option<u64>,
+        /// The entries.
+        #[serde(with = "encoding::list")]
+        entries: Vec<MovedAcked>,
+    },
 }
 
 /// A queue as it stood when it began to leave.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leaving {
     /// The queue.
     pub queue: QueueId,
@@ -82,8 +95,35 @@ pub struct Leaving {
     pub latest: Timestamp,
     /// What has happened to the queue.
     pub totals: QueueTotals,
-    /// The last purge dropped all entries before this one.
+    /// Deduplication ids of the entries before this one are forgotten.
     pub purged_to: u64,
+    /// Set from [`Feature::CompleteMoves`](crate::Feature::CompleteMoves) on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<QueueHistory>,
+}
+
+/// The acked entries and the redrives of a queue that moves.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueHistory {
+    /// The sequence from which [`Part::Acked`] follows; `None` without acked entries.
+    pub acked_from: Option<u64>,
+    /// The last redrives, the oldest first.
+    pub redrives: Vec<RedriveTask>,
+    /// When the running redrive takes its next step.
+    pub redrive_at: Timestamp,
+    /// The position of the running redrive.
+    pub redrive_cursor: Option<RedriveCursor>,
+}
+
+/// One acked entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MovedAcked {
+    /// Its sequence.
+    pub sequence: u64,
+    /// When it came into the queue.
+    pub enqueued_at: Timestamp,
+    /// Its lane and stamp.
+    pub marks: Marks,
 }
 
 /// One entry, as it stood.

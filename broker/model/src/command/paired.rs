@@ -2,14 +2,14 @@
 
 use super::{
     Advance, Close, Command, Conclude, Deliver, Delivered, Discard, Import, Migrate, Publish,
-    Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, Replay, Rewind, Send, SetState,
-    Settle, StartRedo, StartRedrive, StopRedo, StopRedrive, TakeOver,
+    Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveStep, Replay, Rewind, Send,
+    SetState, Settle, StartRedo, StartRedrive, StopRedo, StopRedrive, TakeOver,
 };
 use crate::Timestamp;
 use crate::cursor::Cursor;
 use crate::outcome::{Accepted, Imported, Lease, Outcome, ParkedRedriven, Rewound, Settled, Taken};
 use crate::redo::RedoTask;
-use crate::redrive::RedriveTask;
+use crate::redrive::{RedriveProgress, RedriveTask};
 use crate::refusal::Refusal;
 
 /// A command that has outcomes of one type, unless it is refused.
@@ -52,6 +52,7 @@ paired! {
     Purge => Purged(u64),
     Close => Closed(Option<Timestamp>),
     Redrive => Redriven(u64),
+    RedriveStep => RedriveProgress(RedriveProgress),
     Rewind => Rewound(Rewound),
     StartRedrive => RedriveTask(RedriveTask),
     StopRedrive => RedriveTask(RedriveTask),

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{GroupId, QueueId, Revision};
 use crate::name::Name;
+use crate::redrive::RedriveCursor;
 
 /// Begins to move the dead letters back that are ready now, the oldest first. One redrive at a time
 /// runs in a queue.
@@ -29,7 +30,8 @@ pub struct StopRedrive {
 }
 
 /// Moves ready entries of a dead-letter queue back to the queues that they came from, oldest first.
-/// An entry whose source is gone stays.
+/// An entry whose source is gone stays. As a command of its own it always starts at the front, and
+/// is proposed at format 1 only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Redrive {
     /// The dead-letter queue.
@@ -43,4 +45,14 @@ pub struct Redrive {
     pub revision: Revision,
     /// Most entries.
     pub max: u32,
+}
+
+/// One bounded step of a redrive, in the order of sequences. Needs
+/// [`Feature::RedriveCursor`](crate::Feature::RedriveCursor).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RedriveStep {
+    /// The queue, the target, and how many entries may still move.
+    pub redrive: Redrive,
+    /// Where the previous step stopped; `None` for the first one.
+    pub cursor: Option<RedriveCursor>,
 }

@@ -28,12 +28,11 @@ impl Queue {
             && let Some((sequence, lane)) = heads.pop_first()
         {
             let entry = self.read(tables, sequence)?;
-            if !handful.fits(&entry) {
+            if !self.can_take(handful, &entry) {
                 break;
             }
             tables.remove(&keys::waiting(self.id, lane, sequence));
-            let lease = self.lease(tables, handful.at, sequence, entry, term);
-            handful.leases.push(lease);
+            self.lease_or_expire(tables, handful, (sequence, entry), term);
             if let Some(lock) = self.lanes.locks.get_mut(&lane) {
                 lock.waiting_from = sequence + 1;
             }

@@ -58,7 +58,7 @@ impl Naive {
         (here, parked)
     }
 
-    fn wait(&mut self, group: GroupId, payload: PayloadRef, to: CarriedTo) {
+    pub(super) fn wait(&mut self, group: GroupId, payload: PayloadRef, to: CarriedTo) {
         let accepted_at = self.at;
         let outbox = self.outboxes.entry(group).or_default();
         outbox.waiting.push(Waiting {

@@ -2,7 +2,7 @@
 
 use millrace_model::command::EventOptions;
 use millrace_model::outcome::Accepted;
-use millrace_model::{DeduplicationKey, KeyScope, QueueId, Refusal, Timestamp};
+use millrace_model::{DeduplicationKey, Feature, KeyScope, QueueId, Refusal, Timestamp};
 
 use super::Naive;
 
@@ -82,9 +82,15 @@ impl Naive {
         result
     }
 
-    /// A purge forgets what the events of a queue were known by. Requests stay known.
-    pub(super) fn forget_events(&mut self, queue: QueueId) {
+    /// A purge forgets the ids of the `purged` entries; at format 1, of all events of the queue.
+    /// Requests stay known.
+    pub(super) fn forget_events(&mut self, queue: QueueId, purged: &[u64]) {
         let own = (KeyScope::Queue(queue), ByWhat::Event);
-        self.remembered.retain(|seen| (seen.scope, seen.by) != own);
+        let is_exact = self.format.has(Feature::ExactPurge);
+        self.remembered.retain(|seen| {
+            let mut accepted = seen.outcome.iter().flatten();
+            let is_purged = !is_exact || accepted.all(|it| purged.contains(&it.sequence));
+            (seen.scope, seen.by) != own || !is_purged
+        });
     }
 }

@@ -72,6 +72,7 @@ impl Naive {
                 Some(group) => self.redrive_across(redrive, group),
                 None => self.redrive(redrive),
             },
+            Command::RedriveStep(step) => self.redrive_step(step),
             Command::RedriveParked(redrive) => self.redrive_parked(redrive, places),
             Command::Deliver(deliver) => self.deliver(deliver, places),
             Command::Delivered(delivered) => self.delivered(delivered),
@@ -306,10 +307,10 @@ impl Naive {
         let Some(sequence) = purge.sequence else {
             queue.turns.clear();
             queue.acked.clear();
-            let purged = std::mem::take(&mut queue.entries).len() as u64;
-            queue.totals.purged += purged;
-            self.forget_events(purge.queue);
-            return Outcome::Purged(purged);
+            let purged: Vec<_> = queue.entries.drain(..).map(|it| it.sequence).collect();
+            queue.totals.purged += purged.len() as u64;
+            self.forget_events(purge.queue, &purged);
+            return Outcome::Purged(purged.len() as u64);
         };
         let mut entries = queue.entries.iter();
         match entries.find(|entry| entry.sequence == sequence) {

@@ -35,6 +35,8 @@ pub(super) struct Entry {
     pub(super) lane: Option<Lane>,
     pub(super) expires_at: Option<Timestamp>,
     pub(super) stamp: Stamp,
+    /// Of a dead letter: the nonce with which a late ack in its source deletes it.
+    pub(super) last_nonce: Option<u64>,
 }
 
 /// What was under way for less is not late.
@@ -70,12 +72,34 @@ impl Queue {
         delay_ms: Option<u64>,
         (marks, how): (Marks, Entrance),
     ) -> Result<u64, Refusal> {
-        let is_full = self.entries.len() as u64 >= self.config.max_entries.unwrap_or(u64::MAX);
-        if is_full && self.config.overflow == Overflow::Refuse {
+        if self.has_all_entries() {
             return Err(Refusal::QueueFull(self.name.clone()));
         }
         let delay_ms = delay_ms.unwrap_or(self.config.delay_seconds * 1_000);
         Ok(self.append_anyway(at, payload, delay_ms, (marks, None, how)))
+    }
+
+    pub(super) fn has_all_entries(&self) -> bool {
+        let is_full = self.entries.len() as u64 >= self.config.max_entries.unwrap_or(u64::MAX);
+        is_full && self.config.overflow == Overflow::Refuse
+    }
+
+    /// Whether an entry is treated as expired although no tick has dropped it.
+    pub(super) fn is_overdue(&self, at: Timestamp, entry: &Entry) -> bool {
+        let retention = self.config.retention_seconds;
+        let retention_end = retention.map(|it| entry.enqueued_at.plus_ms(it * 1_000));
+        let mut ends = entry.expires_at.into_iter().chain(retention_end);
+        ends.any(|end| end <= at) && self.format.has(Feature::ExpiryOnReceive)
+    }
+
+    /// Whether an entry holds back later ones with its key.
+    pub(super) fn is_held(&self, entry: &Entry) -> bool {
+        match entry.state {
+            _ if self.config.kind != QueueKind::Fifo => false,
+            State::Ready | State::Taken => false,
+            State::Delayed(_) => entry.receive_count > 0,
+            State::Leased { .. } => true,
+        }
     }
 
     /// Whether it has as many bytes as it may. Until then it takes an event, however large, and
@@ -183,6 +207,7 @@ impl Queue {
             lane,
             expires_at: marks.expires_at.or(ttl_ends),
             stamp,
+            last_nonce: None,
         });
         self.review(lane);
         self.next - 1
@@ -192,12 +217,7 @@ impl Queue {
     /// entry that is leased, or rests; while there is one, also at the first that is new.
     fn open(&self, lane: Lane) -> Vec<u64> {
         let own = self.entries.iter().filter(|entry| entry.lane == Some(lane));
-        let is_held = |entry: &Entry| match entry.state {
-            _ if self.config.kind != QueueKind::Fifo => false,
-            State::Ready | State::Taken => false,
-            State::Delayed(_) => entry.receive_count > 0,
-            State::Leased { .. } => true,
-        };
+        let is_held = |entry: &Entry| self.is_held(entry);
         let is_exclusive = self.format.has(Feature::ExclusiveKeys) && own.clone().any(is_held);
         let open = own.take_while(|entry| !is_held(entry));
         let ready = open.filter(|entry| matches!(entry.state, State::Ready));
@@ -270,6 +290,14 @@ impl Queue {
             next.extend(ready.map(|entry| entry.sequence));
         }
         next.truncate(most);
+        next
+    }
+
+    /// As [`Queue::next`], but from the first lane alone, and without changing the turns.
+    pub(super) fn next_of_one_lane(&mut self, most: usize, nonce: u64) -> Vec<u64> {
+        let mut next = self.clone().next(most, nonce);
+        let lane = next.first().map(|it| self.entry(*it).lane);
+        next.retain(|it| Some(self.entry(*it).lane) == lane);
         next
     }
 

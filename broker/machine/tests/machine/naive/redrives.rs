@@ -1,16 +1,19 @@
-//! Redrives that go on by themselves.
+//! Redrives with a cursor, and those that go on by themselves.
 
 use millrace_machine::{Machine, MemoryTables};
-use millrace_model::command::{Redrive, StartRedrive, StopRedrive};
-use millrace_model::redrive::{RedriveState, RedriveTask};
-use millrace_model::{Answer, Outcome, Query, QueueId, Refusal, Revision, Timestamp, limit};
+use millrace_model::command::{CarriedTo, Redrive, RedriveStep, StartRedrive, StopRedrive};
+use millrace_model::redrive::{RedriveCursor, RedriveProgress, RedriveState, RedriveTask};
+use millrace_model::totals::{Entrance, Exit};
+use millrace_model::{
+    Answer, Feature, Outcome, Query, QueueId, QueueKind, Refusal, Revision, Timestamp, limit,
+};
 
-use super::queue::State;
+use super::queue::{Entry, State};
 use super::{Naive, missing};
 
-/// All redrives of a queue, and when the last one goes on.
+/// All redrives of a queue, and when and where the last one goes on.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Tasks(Vec<RedriveTask>, Timestamp);
+pub(super) struct Tasks(Vec<RedriveTask>, Timestamp, RedriveCursor);
 
 impl Tasks {
     /// Those that are remembered.
@@ -20,6 +23,122 @@ impl Tasks {
 }
 
 impl Naive {
+    pub(super) fn redrive_step(&mut self, step: &RedriveStep) -> Outcome {
+        let nothing = Redrive {
+            max: 0,
+            ..step.redrive
+        };
+        let refused = match nothing.group {
+            Some(group) => self.redrive_across(&nothing, group),
+            None => self.redrive(&nothing),
+        };
+        if matches!(refused, Outcome::Refused(_)) {
+            return refused;
+        }
+        let start = RedriveCursor::new(self.queues[&nothing.queue].next);
+        let mut cursor = step.cursor.clone().unwrap_or(start);
+        let moved = self.redrive_from(&step.redrive, &mut cursor);
+        let next = (!cursor.is_at_end()).then_some(cursor);
+        Outcome::RedriveProgress(RedriveProgress { moved, next })
+    }
+
+    /// Goes through the entries by sequence, and returns how many moved.
+    fn redrive_from(&mut self, redrive: &Redrive, cursor: &mut RedriveCursor) -> u64 {
+        let mut moved = 0;
+        while moved < u64::from(redrive.max) && !cursor.is_at_end() {
+            let mut entries = self.queues[&redrive.queue].entries.iter();
+            let next = entries.find(|it| (cursor.next..cursor.until).contains(&it.sequence));
+            let Some(entry) = next.cloned() else {
+                cursor.next = cursor.until;
+                break;
+            };
+            cursor.next = entry.sequence + 1;
+            moved += u64::from(self.redrive_one(redrive, cursor, &entry));
+        }
+        moved
+    }
+
+    fn redrive_one(
+        &mut self,
+        redrive: &Redrive,
+        cursor: &mut RedriveCursor,
+        entry: &Entry,
+    ) -> bool {
+        let (at, queue) = (self.at, &self.queues[&redrive.queue]);
+        if queue.is_held(entry) {
+            cursor.retry_from.get_or_insert(entry.sequence);
+        }
+        if !matches!(entry.state, State::Ready) || queue.is_overdue(at, entry) {
+            return false;
+        }
+        let to = redrive.to.or(entry.letter.as_ref().map(|it| it.queue));
+        let target = to.and_then(|to| Some((to, self.queues.get(&to)?)));
+        let has_room = target.is_some_and(|(to, it)| {
+            !(it.has_all_entries() || it.has_all_bytes() || cursor.full.contains(&to))
+        });
+        if !has_room && redrive.group.is_none() {
+            cursor.has_leftovers = true;
+            match target {
+                _ if redrive.to.is_some() => {
+                    (cursor.next, cursor.retry_from) = (cursor.until, None)
+                }
+                Some((to, _)) if !cursor.full.contains(&to) => cursor.full.push(to),
+                _ => {}
+            }
+            return false;
+        }
+        let is_postponed = |it: &Entry| {
+            matches!(it.state, State::Ready)
+                && cursor.retry_from.is_some_and(|at| it.sequence >= at)
+        };
+        let earlier = queue
+            .entries
+            .iter()
+            .filter(|it| it.sequence < entry.sequence);
+        let mut earlier = earlier.filter(|it| it.lane == entry.lane);
+        if queue.config.kind == QueueKind::Fifo
+            && earlier.any(|it| queue.is_held(it) || is_postponed(it))
+        {
+            cursor.retry_from.get_or_insert(entry.sequence);
+            return false;
+        }
+        let (to, marks) = (to.unwrap(), entry.marks());
+        let queue = self.queues.get_mut(&redrive.queue).unwrap();
+        queue.remove(entry.sequence, Exit::Redriven);
+        if let Some(group) = redrive.group {
+            let (queue, delay_ms) = (to, Some(0));
+            let to = CarriedTo::Queue {
+                queue,
+                delay_ms,
+                marks,
+            };
+            self.wait(group, entry.payload, to);
+        } else {
+            let target = self.queues.get_mut(&to).unwrap();
+            target.append_anyway(at, entry.payload, 0, (marks, None, Entrance::Redriven));
+        }
+        true
+    }
+
+    /// One step of a task with a cursor. It takes another pass for entries that had to wait.
+    fn step_task(&mut self, id: QueueId, step: &Redrive) {
+        let mut cursor = self.redrives[&id].2.clone();
+        let moved = self.redrive_from(step, &mut cursor);
+        let Tasks(tasks, next_at, kept) = self.redrives.get_mut(&id).unwrap();
+        let task = tasks.last_mut().unwrap();
+        task.moved += moved;
+        let rate = task.per_second.map(u64::from);
+        let mut pause_ms = rate.map_or(0, |rate| (moved * 1_000).div_ceil(rate));
+        match cursor.retry_from {
+            _ if task.moved == task.total => task.end(self.at, RedriveState::Done),
+            _ if !cursor.is_at_end() => {}
+            Some(from) => (cursor.next, cursor.retry_from, pause_ms) = (from, None, 1_000),
+            None if cursor.has_leftovers => task.end(self.at, RedriveState::Failed),
+            None => task.end(self.at, RedriveState::Done),
+        }
+        (*next_at, *kept) = (self.at.plus_ms(pause_ms), cursor);
+    }
+
     pub(super) fn start_redrive(&mut self, start: &StartRedrive) -> Outcome {
         let to = start.to.as_ref().map(|(queue, _)| *queue);
         let refused = self.redrive(&of(start.queue, to, 0));
@@ -27,11 +146,11 @@ impl Naive {
             return refused;
         }
         let (ready, at) = (self.ready(start.queue), self.at);
-        let Tasks(tasks, next_at) = self.redrives.entry(start.queue).or_default();
+        let Tasks(tasks, next_at, cursor) = self.redrives.entry(start.queue).or_default();
         if let Some(running) = tasks.iter().find(|task| task.is_running()) {
             return Outcome::Refused(Refusal::RedriveRunning(running.id));
         }
-        *next_at = at;
+        (*next_at, *cursor) = (at, RedriveCursor::new(self.queues[&start.queue].next));
         tasks.push(RedriveTask {
             id: tasks.len() as u64 + 1,
             to: start.to.clone(),
@@ -70,6 +189,10 @@ impl Naive {
             let (left, rate) = (task.total - task.moved, task.per_second.map(u64::from));
             let share = rate.map_or(u64::MAX, |rate| (rate / 10).max(1));
             let most = share.min(left);
+            if self.format.has(Feature::RedriveCursor) {
+                self.step_task(id, &of(id, to, most as u32));
+                continue;
+            }
             let moved = match self.redrive(&of(id, to, most as u32)) {
                 Outcome::Redriven(moved) => moved,
                 _ => 0,
@@ -80,7 +203,7 @@ impl Naive {
                 _ if self.ready(id) > 0 => Some(RedriveState::Failed),
                 _ => Some(RedriveState::Done),
             };
-            let Tasks(tasks, next_at) = self.redrives.get_mut(&id).unwrap();
+            let Tasks(tasks, next_at, _) = self.redrives.get_mut(&id).unwrap();
             let task = tasks.last_mut().unwrap();
             task.moved += moved;
             end.into_iter().for_each(|state| task.end(self.at, state));
@@ -91,10 +214,13 @@ impl Naive {
 
     /// When a redrive goes on first, and that of which queue.
     fn next_redrive(&self) -> Option<(Timestamp, QueueId)> {
-        let running = self.redrives.iter().filter_map(|(id, Tasks(tasks, at))| {
-            let last = tasks.last()?;
-            last.is_running().then_some((*at, *id))
-        });
+        let running = self
+            .redrives
+            .iter()
+            .filter_map(|(id, Tasks(tasks, at, _))| {
+                let last = tasks.last()?;
+                last.is_running().then_some((*at, *id))
+            });
         running.min()
     }
 

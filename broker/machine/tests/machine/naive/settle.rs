@@ -54,29 +54,53 @@ impl Naive {
             return Outcome::Received(leases.filter(|lease| at < lease.visible_at).collect());
         }
         let most = receive.max.min(limit::RECEIVE_MESSAGES_MAX) as usize;
-        let next = match after {
-            Some(after) => queue.next_after(most, after),
-            None => queue.next(most, receive.nonce),
-        };
-        let leases = next.iter().map(|&sequence| {
-            let entry = queue.entry(sequence);
-            let (is_first, bytes) = (entry.receive_count == 0, entry.payload.len.into());
-            queue.totals.receive(is_first, bytes);
-            let entry = queue.entry(sequence);
-            entry.receive_count += 1;
-            entry.first_received_at.get_or_insert(at);
-            entry.lease(receive, until)
-        });
-        let received = Outcome::Received(leases.collect());
-        for &sequence in &next {
-            let lane = queue.entry(sequence).lane;
+        let mut leases = vec![];
+        while leases.len() < most {
+            let queue = self.queues.get_mut(&receive.queue).unwrap();
+            let next = match after {
+                Some(after) => queue.next_after(1, after),
+                None => queue.next_of_one_lane(most - leases.len(), receive.nonce),
+            };
+            let Some(lane) = next.first().map(|it| queue.entry(*it).lane) else {
+                break;
+            };
+            for sequence in next {
+                leases.extend(self.lease_or_expire(receive, sequence, until));
+            }
+            let queue = self.queues.get_mut(&receive.queue).unwrap();
+            if after.is_none() {
+                queue.turns.retain(|other| Some(*other) != lane);
+            }
             queue.review(lane);
         }
-        for sequence in next.into_iter().filter(|_| until <= at) {
-            self.end_lease(receive.queue, sequence, Some(0));
+        for lease in leases.iter().filter(|_| until <= at) {
+            self.end_lease(receive.queue, lease.receipt.sequence, Some(0));
         }
         self.bury();
-        received
+        Outcome::Received(leases)
+    }
+
+    fn lease_or_expire(
+        &mut self,
+        receive: &Receive,
+        sequence: u64,
+        until: Timestamp,
+    ) -> Option<Lease> {
+        let (at, queue) = (self.at, self.queues.get_mut(&receive.queue).unwrap());
+        let entry = queue.entry(sequence).clone();
+        if queue.is_overdue(at, &entry) {
+            match entry.expires_at {
+                Some(expires_at) if expires_at <= at => self.end_life(receive.queue, sequence),
+                _ => queue.remove(sequence, Exit::Expired),
+            }
+            return None;
+        }
+        let (is_first, bytes) = (entry.receive_count == 0, entry.payload.len.into());
+        queue.totals.receive(is_first, bytes);
+        let entry = queue.entry(sequence);
+        entry.receive_count += 1;
+        entry.first_received_at.get_or_insert(at);
+        Some(entry.lease(receive, until))
     }
 
     pub(super) fn settle(&mut self, settle: &Settle) -> Outcome {
@@ -84,7 +108,7 @@ impl Naive {
         if !self.queues.contains_key(&id) {
             return missing(id);
         }
-        let mut settled = Settled::default();
+        let (mut settled, mut late_acks) = (Settled::default(), vec![]);
         let items: Vec<_> = settle
             .items
             .iter()
@@ -100,6 +124,7 @@ impl Naive {
             let is_valid = receipt.queue == id && receipt.receive_count > 0;
             let may_be_late = settle.is_late && !holds && is_valid;
             if may_be_late && self.settles_late(id, receipt, *verb) {
+                late_acks.extend((*verb == Verb::Ack).then_some(receipt));
                 settled.done += 1;
             } else if !is_valid {
                 let refusal = Refusal::ReceiptInvalid;
@@ -118,7 +143,28 @@ impl Naive {
             queue.totals.ack(settle.items.len() > 1);
         }
         self.bury();
+        for receipt in late_acks {
+            self.ack_dead_letter(receipt);
+        }
         Outcome::Settled(settled)
+    }
+
+    /// A late ack deletes the dead letter that its lease ended in, unless that was received.
+    fn ack_dead_letter(&mut self, receipt: &Receipt) {
+        let origin = (receipt.queue, receipt.sequence);
+        let to = self.queues[&receipt.queue].dead_letter;
+        let Some(queue) = to.and_then(|to| self.queues.get_mut(&to)) else {
+            return;
+        };
+        let found = queue.entries.iter().find(|entry| {
+            let letter = entry.letter.as_ref();
+            letter.is_some_and(|it| (it.queue, it.sequence) == origin)
+                && entry.last_nonce == Some(receipt.nonce)
+                && entry.receive_count == 0
+        });
+        if let Some(sequence) = found.map(|entry| entry.sequence) {
+            queue.remove(sequence, Exit::Deleted);
+        }
     }
 
     /// What the queue's configuration makes of the result of a push.
@@ -143,14 +189,17 @@ impl Naive {
         Settlement { receipt, verb }
     }
 
-    /// By a receipt of an earlier lease: an ack, or the extension of a newer lease.
+    /// By a receipt of an earlier lease: an ack, or an extension.
     fn settles_late(&mut self, id: QueueId, receipt: &Receipt, verb: Verb) -> bool {
         let (queue, sequence) = (self.queues.get_mut(&id).unwrap(), receipt.sequence);
         let mut entries = queue.entries.iter();
         let entry = entries.find(|entry| entry.sequence == sequence);
         let is_early = entry.is_some_and(|entry| entry.receive_count < receipt.receive_count);
         let state = entry.map(|entry| entry.state.clone());
+        let is_revised = queue.format.has(Feature::LateSettlement);
+        let is_overdue = entry.is_some_and(|entry| queue.is_overdue(self.at, entry));
         match (verb, state) {
+            (Verb::Ack, None) if is_revised => sequence < queue.next,
             _ if is_early || queue.config.kind == QueueKind::Fifo => false,
             (Verb::Ack, None) => sequence < queue.next,
             (Verb::Ack, Some(_)) => {
@@ -158,6 +207,12 @@ impl Naive {
                 true
             }
             (Verb::Extend { .. }, Some(State::Leased { .. })) => {
+                self.settle_one(id, sequence, verb, None);
+                true
+            }
+            (Verb::Extend { .. }, Some(_)) if is_revised && !is_overdue => {
+                let (nonce, until) = (receipt.nonce, self.at);
+                queue.set(sequence, State::Leased { nonce, until });
                 self.settle_one(id, sequence, verb, None);
                 true
             }
@@ -303,8 +358,17 @@ impl Naive {
                 false => (id, None),
             };
             let target = self.queues.get_mut(&to).unwrap();
+            let is_rejected = letter
+                .as_ref()
+                .is_some_and(|it| it.death == Death::Rejected);
             let how = (entry.marks(), letter, Entrance::DeadLetter);
-            target.append_anyway(self.at, entry.payload, 0, how);
+            let sequence = target.append_anyway(self.at, entry.payload, 0, how);
+            if let State::Leased { nonce, .. } = entry.state
+                && !is_rejected
+                && self.format.has(Feature::LateSettlement)
+            {
+                target.entry(sequence).last_nonce = Some(nonce);
+            }
         }
     }
 }
