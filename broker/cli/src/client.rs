@@ -1,6 +1,7 @@
 //! The HTTP client of the command line: one keep-alive connection to one broker.
 
 mod answer;
+mod connection;
 mod download;
 mod endpoint;
 mod hints;
@@ -12,15 +13,13 @@ pub(crate) mod scripted;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use http_body_util::BodyExt;
-use hyper::client::conn::http1::{self, SendRequest};
+use hyper::client::conn::http1::SendRequest;
 use hyper::header::{AUTHORIZATION, HOST};
 use hyper::{Method, Request, Uri};
-use hyper_util::rt::TokioIo;
-use millrace_trust::ClientTls;
+use millrace_trust::{ClientTls, Proxy};
 use serde_json::Value;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 pub use answer::Answer;
@@ -33,9 +32,6 @@ pub use payload::Payload;
 use crate::failure::{Problem, Usage};
 use crate::output::Verbatim;
 
-/// The timeout for opening a connection.
-const CONNECT_MAX: Duration = Duration::from_secs(5);
-
 /// How long an answer may take: the longest long poll is 30 seconds, a large component compiles for
 /// 10 or more.
 const ANSWER_MAX: Duration = Duration::from_secs(120);
@@ -47,6 +43,7 @@ pub struct Client {
     authority: String,
     /// For `https`.
     tls: Option<ClientTls>,
+    proxy: Proxy,
     /// The token, as the `Authorization` header has it.
     authorization: Option<String>,
     /// The account to work in, if that is not the client's own.
@@ -143,6 +140,7 @@ impl Client {
         Ok(Self {
             authority: format!("{host}:{}", uri.port_u16().unwrap_or(port)),
             tls,
+            proxy: Proxy::default(),
             authorization: None,
             account: None,
             connection: None,
@@ -324,10 +322,18 @@ impl Client {
         headers: &[(&str, &str)],
         body: Payload,
     ) -> Result<Request<Payload>> {
+        let broker: Uri = self.url().parse()?;
+        let mut target = endpoint.as_str().to_owned();
+        if self.proxy.forwards(&broker) {
+            target.insert_str(0, &self.url());
+        }
         let mut builder = Request::builder()
             .method(method)
-            .uri(endpoint.as_str())
+            .uri(target)
             .header(HOST, &self.authority);
+        if let Some(headers) = builder.headers_mut() {
+            self.proxy.authorize(&broker, headers);
+        }
         if let Some(authorization) = &self.authorization {
             builder = builder.header(AUTHORIZATION, authorization);
         }
@@ -340,61 +346,6 @@ impl Client {
         builder
             .body(body)
             .map_err(|error| Usage::new(format!("a header cannot be sent: {error}")).into())
-    }
-
-    /// The open connection, or a new one: the broker may have closed an idle one.
-    async fn connected(&mut self) -> Result<SendRequest<Payload>> {
-        if let Some(mut connection) = self.connection.take()
-            && connection.ready().await.is_ok()
-        {
-            return Ok(connection);
-        }
-        let stream = timeout(CONNECT_MAX, TcpStream::connect(&self.authority)).await;
-        let stream = match stream {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(self.unreachable(&error)),
-            Err(elapsed) => return Err(self.unreachable(&elapsed)),
-        };
-        stream.set_nodelay(true)?;
-        let Some(tls) = &self.tls else {
-            let (connection, driver) = http1::handshake(TokioIo::new(stream)).await?;
-            tokio::spawn(driver);
-            return Ok(connection);
-        };
-        let (host, _) = self.authority.rsplit_once(':').unwrap_or_default();
-        let stream = tls.connect(host.trim_matches(['[', ']']), stream);
-        let stream = timeout(CONNECT_MAX, stream).await?;
-        let stream = stream.map_err(|error| self.untrusted(&error))?;
-        let (connection, driver) = http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(driver);
-        Ok(connection)
-    }
-
-    /// Says why there is no encrypted connection, and what may help.
-    fn untrusted(&self, cause: &dyn std::fmt::Display) -> anyhow::Error {
-        let (url, cause) = (self.url(), cause.to_string());
-        if cause.contains("certificate expired") {
-            return anyhow!(
-                "no encrypted connection to {url}: its certificate has expired
-  Give the broker a new one, in the same files: it needs no restart"
-            );
-        }
-        anyhow!(
-            "no encrypted connection to {url}: {cause}
-  If the broker made its certificate itself: --ca DATA/tls/certificate.pem, or MILLRACE_CA
-  If it speaks plain http: --server http://{}",
-            self.authority
-        )
-    }
-
-    /// Says that no broker was found, and how to get to one.
-    fn unreachable(&self, cause: &dyn std::fmt::Display) -> anyhow::Error {
-        let url = self.url();
-        anyhow!(
-            "no broker answers at {url}: {cause}
-  Start one in another terminal: millrace serve
-  If it runs elsewhere: --server http://HOST:PORT, or MILLRACE_SERVER in the environment"
-        )
     }
 }
 

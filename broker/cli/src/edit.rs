@@ -81,12 +81,32 @@ pub(crate) async fn create(
     let fields = wanted.as_object().into_iter().flatten();
     let different = fields.filter(|(field, value)| !has_field(&present, field, value));
     let different: Vec<_> = different
-        .map(|(field, value)| format!("{field} is {}, not {value}", present[field]))
+        .map(|(field, value)| {
+            let value = without_secrets(field, value);
+            format!("{field} is {}, not {value}", present[field])
+        })
         .collect();
     bail!(
         "{name} exists with another configuration: {}. `update` changes it.",
         different.join("; ")
     )
+}
+
+/// The value of a field as a message may quote it.
+fn without_secrets(field: &str, value: &Value) -> Value {
+    let mut value = value.clone();
+    for pointer in [
+        "/push/secrets",
+        "/push/headers",
+        "/webhook/secrets",
+        "/slack/url",
+    ] {
+        let inner = pointer[1..].strip_prefix(field);
+        if let Some(secret) = inner.and_then(|inner| value.pointer_mut(inner)) {
+            *secret = json!("(hidden)");
+        }
+    }
+    value
 }
 
 /// The fields that hold a document of the user. The broker adds nothing to such a document, so an

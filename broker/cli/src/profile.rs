@@ -1,7 +1,7 @@
 //! Profiles: the address of a broker with the credentials for it, as `millrace login` saves them.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder};
+use std::fs::DirBuilder;
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
@@ -34,7 +34,8 @@ pub(crate) struct Profile {
 impl Profile {
     /// A client of the broker; nothing is connected yet.
     pub(crate) fn client(&self) -> Result<Client, Usage> {
-        let mut client = Client::trusting(&self.server, self.ca.as_deref())?;
+        let client = Client::trusting(&self.server, self.ca.as_deref())?;
+        let mut client = client.with_configured_proxy()?;
         if let Some(file) = &self.cert {
             client = client.with_certificate(file)?;
         }
@@ -53,9 +54,9 @@ impl Profiles {
         let Some(file) = file().filter(|file| file.exists()) else {
             return Ok(Self(BTreeMap::new()));
         };
-        let text = fs::read(&file).with_context(|| file.display().to_string())?;
+        let text = millrace_trust::text::read(&file)?;
         // The error of the parser may quote a token.
-        let profiles = serde_json::from_slice(&text).map_err(|error| {
+        let profiles = serde_json::from_str(&text).map_err(|error| {
             let (file, line) = (file.display(), error.line());
             anyhow!("{file}, line {line}: this is no profile; mend the file, or delete it")
         })?;

@@ -17,6 +17,7 @@ use futures::future::{join_all, pending, select};
 use millrace_model::access::policies_of;
 use millrace_model::{Timestamp, digest};
 use millrace_service::{Identity, Login, LoginId, Service, Subject};
+use millrace_trust::Proxy;
 use millrace_trust::jwt::{BadToken, Claims, alleged_issuer};
 use tokio::sync::Notify;
 
@@ -31,6 +32,7 @@ const BEGIN: &[u8] = b"eyJ";
 /// The identity providers of a node.
 pub struct Providers {
     file: PathBuf,
+    proxy: Proxy,
     used: RwLock<Arc<Used>>,
 }
 
@@ -46,14 +48,15 @@ struct Provider {
 }
 
 impl Providers {
-    /// Reads the providers of a file.
+    /// Reads the providers of a file. Their keys are fetched through `proxy`.
     ///
     /// # Errors
     /// What is wrong with the file, in words.
-    pub fn load(file: &Path) -> Result<Self, String> {
+    pub fn load(file: &Path, proxy: Proxy) -> Result<Self, String> {
         Ok(Self {
-            used: RwLock::new(Arc::new(read(file)?)),
+            used: RwLock::new(Arc::new(read(file, &proxy)?)),
             file: file.to_owned(),
+            proxy,
         })
     }
 
@@ -90,7 +93,7 @@ impl Providers {
     }
 
     fn read_again(&self) -> Result<(), String> {
-        let used = Arc::new(read(&self.file)?);
+        let used = Arc::new(read(&self.file, &self.proxy)?);
         *self.used.write().unwrap_or_else(PoisonError::into_inner) = used;
         Ok(())
     }
@@ -193,9 +196,9 @@ impl Provider {
     }
 }
 
-fn read(file: &Path) -> Result<Used, String> {
+fn read(file: &Path, proxy: &Proxy) -> Result<Used, String> {
     let providers = config::read(file)?.into_iter().map(|config| Provider {
-        keys: Keys::new(&config),
+        keys: Keys::new(&config, proxy),
         config,
     });
     Ok(Used {

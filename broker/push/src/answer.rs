@@ -38,8 +38,9 @@ pub(crate) enum Verdict {
     Gone,
 }
 
-/// Reads an answer.
-pub(crate) async fn read(answer: http::Response<Incoming>) -> Verdict {
+/// Reads an answer. With `has_credentials` its body is not quoted in the reason: an endpoint may
+/// repeat the headers that it refuses.
+pub(crate) async fn read(answer: http::Response<Incoming>, has_credentials: bool) -> Verdict {
     let (head, body) = answer.into_parts();
     let body = Limited::new(body, BODY_BYTES_MAX).collect();
     let body = tokio::time::timeout(BODY_MAX, body).await;
@@ -47,7 +48,7 @@ pub(crate) async fn read(answer: http::Response<Incoming>) -> Verdict {
         status if status.is_success() => Verdict::Taken,
         StatusCode::GONE => Verdict::Gone,
         status => {
-            let body = body.ok().and_then(Result::ok);
+            let body = body.ok().and_then(Result::ok).filter(|_| !has_credentials);
             let body = body.map_or_else(Default::default, Collected::to_bytes);
             Verdict::Refused {
                 blame: blame(status),

@@ -5,36 +5,70 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{HeaderMap, HeaderValue};
-use http::{Method, Uri};
+use http::{Method, Response, Uri};
 
 use crate::post::Poster;
 
-/// The origin that the broker names in the handshake.
-const ORIGIN: &str = "millrace";
+/// The header in which the broker names itself, in the handshake and in each delivery.
+pub(crate) const REQUEST_ORIGIN: &str = "webhook-request-origin";
 
-/// Sends the handshake. Returns how many messages a second the endpoint allows, if it names a rate.
+/// The origin of a broker without a public URL.
+const DEFAULT_ORIGIN: &str = "millrace";
+
+/// What an endpoint has agreed to.
+pub(crate) struct Agreement {
+    /// The origin that deliveries must name.
+    pub(crate) origin: HeaderValue,
+    /// Messages a second, if the endpoint names a rate.
+    pub(crate) rate: Option<f64>,
+}
+
+/// The origin of a broker: the host of its public URL, if it has one.
+pub(crate) fn origin(public_url: Option<&str>) -> HeaderValue {
+    let url = public_url.and_then(|url| url.parse::<Uri>().ok());
+    let host = url.and_then(|url| HeaderValue::from_str(url.host()?).ok());
+    host.unwrap_or(HeaderValue::from_static(DEFAULT_ORIGIN))
+}
+
+/// Sends the handshake, with the custom headers of the push. An endpoint that refuses `origin` is
+/// asked about the default one, the only one that release 0.1.0 named.
 ///
 /// # Errors
 /// The reason, in words, if the endpoint does not answer or does not agree.
 pub(crate) async fn ask(
     poster: &Poster,
     url: &Uri,
+    origin: &HeaderValue,
+    custom: &HeaderMap,
     timeout: Duration,
-) -> Result<Option<f64>, String> {
-    let mut headers = HeaderMap::new();
-    headers.insert("webhook-request-origin", HeaderValue::from_static(ORIGIN));
-    let answer = poster.send(Method::OPTIONS, url, headers, Bytes::new(), timeout);
-    let answer = answer.await?;
-    let said = |name| answer.headers().get(name).and_then(|it| it.to_str().ok());
-    match said("webhook-allowed-origin") {
-        Some(origin) if answer.status().is_success() && [ORIGIN, "*"].contains(&origin) => {
-            Ok(said("webhook-allowed-rate").and_then(rate))
+) -> Result<Agreement, String> {
+    let send = |origin: &HeaderValue| {
+        let mut headers = custom.clone();
+        headers.insert(REQUEST_ORIGIN, origin.clone());
+        poster.send(Method::OPTIONS, url, headers, Bytes::new(), timeout)
+    };
+    let default = HeaderValue::from_static(DEFAULT_ORIGIN);
+    let agreed = agreement(&send(origin).await?, origin);
+    if agreed.is_ok() || *origin == default {
+        return agreed;
+    }
+    agreement(&send(&default).await?, &default).or(agreed)
+}
+
+fn agreement<B>(response: &Response<B>, origin: &HeaderValue) -> Result<Agreement, String> {
+    let header = |name: &str| response.headers().get(name)?.to_str().ok();
+    let (own, status) = (origin.to_str().unwrap_or_default(), response.status());
+    match header("webhook-allowed-origin") {
+        Some(it) if status.is_success() && (it == "*" || it.eq_ignore_ascii_case(own)) => {
+            Ok(Agreement {
+                origin: origin.clone(),
+                rate: header("webhook-allowed-rate").and_then(rate),
+            })
         }
-        origin => Err(format!(
-            "the endpoint did not agree to be pushed to: it answered {} with \
+        allowed => Err(format!(
+            "the endpoint did not agree to be pushed to by {own}: it answered {status} with \
              WebHook-Allowed-Origin: {}",
-            answer.status(),
-            origin.unwrap_or("(none)")
+            allowed.unwrap_or("(none)")
         )),
     }
 }

@@ -15,6 +15,7 @@ mod health;
 mod id;
 mod mailer;
 mod metrics;
+mod outgoing;
 mod post;
 mod pusher;
 mod queue;
@@ -23,5 +24,6 @@ mod settler;
 mod teller;
 
 pub use mailer::Mailer;
+pub use outgoing::Outgoing;
 pub use pusher::Pusher;
 pub use teller::Teller;

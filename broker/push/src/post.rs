@@ -11,7 +11,7 @@ use http::header::{HeaderMap, HeaderValue, USER_AGENT};
 use http::{Method, Request, Response, Uri};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use millrace_trust::Guard;
+use millrace_trust::{ClientTls, Route, cause};
 
 use crate::answer::shortened;
 use client::Client;
@@ -23,13 +23,23 @@ const AGENT: &str = concat!("millrace/", env!("CARGO_PKG_VERSION"));
 #[derive(Clone, Debug)]
 pub(crate) struct Poster {
     client: Client,
-    guard: Guard,
+    route: Route,
 }
 
 impl Poster {
-    pub(crate) fn new(guard: Guard) -> Self {
-        let client = client::open(guard.clone());
-        Self { client, guard }
+    /// Trusts the authorities of the system.
+    pub(crate) fn new(route: Route) -> Self {
+        let client = client::open(&route, None);
+        Self { client, route }
+    }
+
+    /// A poster that trusts only the certificates of a PEM text. It has connections of its own, so
+    /// no other queue uses one that it would not have trusted.
+    pub(crate) fn trusting(&self, pem: &str) -> Result<Self, String> {
+        Ok(Self {
+            client: client::open(&self.route, Some(&ClientTls::from_pem(pem)?)),
+            route: self.route.clone(),
+        })
     }
 
     /// Sends a request, and gives the head of the answer.
@@ -44,7 +54,8 @@ impl Poster {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Response<Incoming>, String> {
-        self.guard.check(url).map_err(|closed| closed.to_string())?;
+        let allowed = self.route.guard.check(url);
+        allowed.map_err(|closed| closed.to_string())?;
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = method;
         *request.uri_mut() = url.clone();
@@ -60,7 +71,10 @@ impl Poster {
         };
         match tokio::time::timeout(timeout, answer).await {
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) => Err(cause(&error)),
+            Ok(Err(error)) => Err(shortened(format!(
+                "the endpoint cannot be reached: {}",
+                cause(&error)
+            ))),
             Err(_) => Err(format!("no answer within {} s", timeout.as_secs())),
         }
     }
@@ -71,13 +85,4 @@ fn was_cut(error: &(dyn Error + 'static)) -> bool {
     let causes = std::iter::successors(Some(error), |cause| (*cause).source());
     let mut causes = causes.filter_map(|cause| cause.downcast_ref::<hyper::Error>());
     causes.any(|cause| cause.is_incomplete_message() || cause.is_canceled())
-}
-
-/// The message for a failed request, with the innermost cause of the error.
-fn cause(error: &dyn Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
-    let cause = causes
-        .last()
-        .map_or_else(|| error.to_string(), ToString::to_string);
-    shortened(format!("the endpoint cannot be reached: {cause}"))
 }

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ipnet::IpNet;
 use millrace_model::catalog::Queue;
 use millrace_model::report::FailingPushes;
 use millrace_model::{GroupId, QueueId, Revision, limit};
 use millrace_service::{PushScope, Service};
-use millrace_trust::Guard;
 use prometheus_client::registry::Registry;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+use crate::handshake;
 use crate::metrics::Metrics;
+use crate::outgoing::Outgoing;
 use crate::post::Poster;
 use crate::queue::{Pushed, Shared};
 
@@ -31,7 +31,7 @@ const RESERVED_BYTES: usize = 256 * 1024 * 1024;
 /// Pushes the messages of the queues whose group this node leads.
 pub struct Pusher {
     service: Service,
-    guard: Guard,
+    outgoing: Outgoing,
     metrics: Arc<Metrics>,
     /// Made when there is a queue to push: the certificates of the system take a moment to read.
     shared: Option<Arc<Shared>>,
@@ -47,19 +47,18 @@ struct Running {
 }
 
 impl Pusher {
-    /// A pusher that is not running yet. Endpoints in the networks `allowed` may be pushed to
-    /// although they are not public. Queues whose endpoints keep failing are noted in `failing`.
-    /// The metrics are added to `registry`.
+    /// A pusher that is not running yet. Queues whose endpoints keep failing are noted in
+    /// `failing`. The metrics are added to `registry`.
     #[must_use]
     pub fn new(
         service: &Service,
-        allowed: Vec<IpNet>,
+        outgoing: Outgoing,
         failing: Arc<FailingPushes>,
         registry: &mut Registry,
     ) -> Self {
         Self {
             service: service.apart(limit::PUSH_BYTES_IN_FLIGHT_MAX + RESERVED_BYTES),
-            guard: Guard::new(allowed, "`serve --push-allow`"),
+            outgoing,
             metrics: Arc::new(Metrics::new(failing, registry)),
             shared: None,
             running: BTreeMap::new(),
@@ -115,14 +114,15 @@ impl Pusher {
         let shared = self.shared.get_or_insert_with(|| {
             Arc::new(Shared {
                 service: self.service.clone(),
-                poster: Poster::new(self.guard.clone()),
+                poster: Poster::new(self.outgoing.route()),
+                origin: handshake::origin(self.outgoing.public_url.as_deref()),
                 metrics: Arc::clone(&self.metrics),
             })
         });
         let (id, version, group) = (queue.id, queue.settings.version, queue.group);
         let (stop, stopped) = oneshot::channel();
         let Some(pushed) = Pushed::new(shared, queue) else {
-            return tracing::error!(queue = %id, "the URL of an endpoint cannot be read");
+            return tracing::error!(queue = %id, "the URL or the `ca` of a push cannot be read");
         };
         self.tasks.spawn(pushed.run(stopped));
         let running = Running {

@@ -1,16 +1,16 @@
 //! Pushes the messages of one queue: leases them, posts them, settles them.
 
+mod credentials;
 mod delivery;
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use http::Uri;
+use http::{HeaderMap, HeaderValue, Uri};
 use millrace_model::catalog::Queue;
 use millrace_model::ledger::Message;
-use millrace_model::push::{Push, PushFormat, Secret};
+use millrace_model::push::{Push, PushFormat};
 use millrace_service::{Denied, Pace, ReceiveRequest, Received, Service};
-use millrace_trust::{Notary, open};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::form::{BATCH_MAX, parcels};
@@ -20,6 +20,7 @@ use crate::metrics::Metrics;
 use crate::post::Poster;
 use crate::rotation::{Pick, Rotation};
 use crate::settler::{self, Done, SETTLE_MAX};
+use credentials::Credentials;
 
 /// How long a receive waits for a message.
 const WAIT_SECONDS: u32 = 30;
@@ -45,13 +46,9 @@ const LOOK_AHEAD: u32 = 100;
 pub(crate) struct Shared {
     pub(crate) service: Service,
     pub(crate) poster: Poster,
+    /// The name by which the broker introduces itself to endpoints.
+    pub(crate) origin: HeaderValue,
     pub(crate) metrics: Arc<Metrics>,
-}
-
-/// The keys that sign the requests of a queue.
-struct Keys {
-    webhook: Vec<Vec<u8>>,
-    notary: Option<Arc<Notary>>,
 }
 
 /// A queue that is pushed.
@@ -60,8 +57,11 @@ pub(crate) struct Pushed {
     queue: Arc<Queue>,
     push: Push,
     url: Uri,
-    /// The signing keys, set before the first push.
-    keys: OnceLock<Keys>,
+    poster: Poster,
+    /// The signing keys and custom headers, set before the first push.
+    keys: OnceLock<Credentials>,
+    /// The origin that the endpoint has agreed to in the handshake.
+    agreed_origin: OnceLock<HeaderValue>,
     health: Health,
     rotation: Mutex<Rotation>,
     /// Shared by new messages and the single requests that follow a refused batch.
@@ -75,7 +75,12 @@ impl Pushed {
         Some(Self {
             shared: Arc::clone(shared),
             url: push.url.parse().ok()?,
+            poster: match &push.ca {
+                Some(ca) => shared.poster.trusting(ca).ok()?,
+                None => shared.poster.clone(),
+            },
             keys: OnceLock::new(),
+            agreed_origin: OnceLock::new(),
             rotation: Mutex::new(Rotation::new(queue.settings.config.kind)),
             pace: tokio::sync::Mutex::new(Pace::new(None)),
             push,
@@ -128,14 +133,14 @@ impl Pushed {
     async fn find_keys(&self) {
         let mut is_told = false;
         loop {
-            if let Some(keys) = keys(&self.push, &self.shared.service.sealing_keys()) {
+            if let Some(keys) = Credentials::open(&self.push, &self.shared.service.sealing_keys()) {
                 self.keys.get_or_init(|| keys);
                 return;
             }
             if !std::mem::replace(&mut is_told, true) {
                 let queue = &self.queue.name;
                 tracing::warn!(%queue, "not pushed: the node lacks the shared secret that encrypted \
-                    the keys of the queue; add it to --shared-secrets, or set the keys again");
+                    the keys or headers of the queue; add it to --shared-secrets, or set them again");
             }
             tokio::time::sleep(KEYS_AGAIN_AFTER).await;
         }
@@ -147,9 +152,11 @@ impl Pushed {
         let own = self.push.max_per_second.map(f64::from);
         while self.push.handshake.is_some() {
             self.health.rested(true).await;
-            match handshake::ask(&self.shared.poster, &self.url, self.timeout()).await {
-                Ok(allowed) => {
-                    let least = own.into_iter().chain(allowed).reduce(f64::min);
+            let (origin, custom) = (&self.shared.origin, self.custom_headers());
+            match handshake::ask(&self.poster, &self.url, origin, &custom, self.timeout()).await {
+                Ok(agreed) => {
+                    self.agreed_origin.get_or_init(|| agreed.origin);
+                    let least = own.into_iter().chain(agreed.rate).reduce(f64::min);
                     return Pace::new(least);
                 }
                 Err(reason) => self.failed(
@@ -160,6 +167,21 @@ impl Pushed {
             }
         }
         Pace::new(own)
+    }
+
+    fn custom_headers(&self) -> HeaderMap {
+        let keys = self.keys.get();
+        keys.map(|keys| keys.headers.clone()).unwrap_or_default()
+    }
+
+    /// The origin that deliveries name: all but those that imitate SNS or CMQ.
+    fn origin(&self) -> Option<&HeaderValue> {
+        let is_cloud_event = matches!(
+            self.push.format,
+            PushFormat::Binary | PushFormat::Structured | PushFormat::Batch
+        );
+        let own = is_cloud_event.then_some(&self.shared.origin);
+        self.agreed_origin.get().or(own)
     }
 
     /// Whether the queue still has this `push`. The task is stopped only some time after a change.
@@ -338,24 +360,4 @@ impl Pushed {
             tracing::warn!(%queue, reason, "pushes fail again and again: one is tried now and then");
         }
     }
-}
-
-/// The decrypted keys of a queue; `None` if the node lacks the secret that encrypted them.
-fn keys(push: &Push, sealing: &[[u8; 32]]) -> Option<Keys> {
-    let opened = |sealed: &[u8]| sealing.iter().find_map(|key| open(key, sealed));
-    let secret = |secret: &Secret| {
-        secret
-            .key()
-            .or_else(|sealed| opened(&sealed).ok_or(()))
-            .ok()
-    };
-    let secrets = push.secrets.iter().flatten();
-    let notary = match &push.signing_key {
-        Some(key) => Notary::new(&opened(&key.bytes())?).map(Arc::new),
-        None => None,
-    };
-    Some(Keys {
-        webhook: secrets.map(secret).collect::<Option<_>>()?,
-        notary,
-    })
 }

@@ -16,13 +16,12 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, Uri};
-use ipnet::IpNet;
 use millrace_model::alarm::{NewsKind, Record, Slack, Target, Webhook};
 use millrace_model::push::Secret;
 use millrace_model::subscription::Destination;
 use millrace_model::{Event, Name, limit};
 use millrace_service::{Denied, Service};
-use millrace_trust::{Guard, open, webhook};
+use millrace_trust::{Route, open, webhook};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
@@ -32,6 +31,7 @@ use tokio::time::Instant;
 use crate::answer::{self, Verdict};
 use crate::health::Blame;
 use crate::mailer::Mailer;
+use crate::outgoing::Outgoing;
 use crate::post::Poster;
 use crate::teller::alone::{Alert, Alone};
 use crate::teller::progress::Progress;
@@ -52,7 +52,7 @@ const ALERT_MS_MAX: u64 = 3_600_000;
 /// Tells the notifiers of this broker.
 pub struct Teller {
     service: Service,
-    guard: Guard,
+    route: Route,
     mailer: Option<Mailer>,
     told: Counts,
     /// Made when there is somebody to tell: the certificates of the system take a moment to read.
@@ -100,13 +100,12 @@ impl Failure {
 }
 
 impl Teller {
-    /// A teller that is not running yet. Endpoints in the networks `allowed` may be notified
-    /// although they are not public. E-mails go through `mailer`. The metrics are added to
+    /// A teller that is not running yet. E-mails go through `mailer`. The metrics are added to
     /// `registry`.
     #[must_use]
     pub fn new(
         service: &Service,
-        allowed: Vec<IpNet>,
+        outgoing: &Outgoing,
         mailer: Option<Mailer>,
         registry: &mut Registry,
     ) -> Self {
@@ -118,7 +117,7 @@ impl Teller {
         registry.register("millrace_alarm_notifications", about, told.clone());
         Self {
             service: service.clone(),
-            guard: Guard::new(allowed, "`serve --push-allow`"),
+            route: outgoing.route(),
             mailer,
             told,
             shared: None,
@@ -180,7 +179,7 @@ impl Teller {
         let shared = self.shared.get_or_insert_with(|| {
             Arc::new(Shared {
                 service: self.service.clone(),
-                poster: Poster::new(self.guard.clone()),
+                poster: Poster::new(self.route.clone()),
                 mailer: self.mailer.clone(),
                 told: self.told.clone(),
             })
@@ -372,7 +371,7 @@ impl Shared {
             .send(Method::POST, &url, headers, Bytes::from(body), TIMEOUT);
         let (reason, blame, is_final) = match answer.await {
             Err(reason) => (reason, Blame::Endpoint, false),
-            Ok(answer) => match answer::read(answer).await {
+            Ok(answer) => match answer::read(answer, false).await {
                 Verdict::Taken => return Ok(()),
                 Verdict::Refused {
                     blame,

@@ -7,6 +7,8 @@ mod home;
 mod mail;
 mod members;
 mod peer_files;
+mod proxy;
+mod secret_url;
 mod show;
 #[cfg(test)]
 mod tests;
@@ -27,8 +29,8 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use address::ListenAddress;
 pub(crate) use args::ServeArgs;
-pub(crate) use mail::SmtpUrl;
 pub(crate) use members::Members;
+pub(crate) use secret_url::SecretUrl;
 pub(crate) use show::{ShowArgs, show};
 
 /// Most threads that serve requests: more than any machine has cores that this would fill.
@@ -95,8 +97,12 @@ pub(crate) struct Config {
     pub(crate) no_docs: bool,
     /// Networks that queues may push to although they are not public.
     pub(crate) push_allow: Vec<IpNet>,
+    /// HTTP proxy for the broker's own requests, or `env` for that of the environment.
+    pub(crate) outgoing_proxy: Option<SecretUrl>,
+    /// Domains, addresses and networks that are reached without the proxy.
+    pub(crate) no_proxy: Vec<String>,
     /// Mail server by which notifiers write to people, with the password of the broker.
-    pub(crate) smtp_url: Option<SmtpUrl>,
+    pub(crate) smtp_url: Option<SecretUrl>,
     /// The sender of e-mails: an address, or a name with an address in angle brackets.
     pub(crate) smtp_from: Option<String>,
     /// Whether the APIs of other services are served, too, for their SDKs.
@@ -200,6 +206,8 @@ impl Default for Config {
             no_console: false,
             no_docs: false,
             push_allow: Vec::new(),
+            outgoing_proxy: None,
+            no_proxy: Vec::new(),
             smtp_url: None,
             smtp_from: None,
             other_apis: true,
@@ -288,6 +296,7 @@ impl Config {
         }
         self.validate_other_apis()?;
         self.validate_mail()?;
+        self.validate_proxy()?;
         self.validate_tls()?;
         self.peer_files()?;
         let (oldest, newest) = (FormatVersion::MIN, FormatVersion::MAX);

@@ -48,7 +48,12 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
     permissions::restrict_new_files();
     let runtime = crate::runtime::start(config.threads)?;
     let spans = Arc::new(SpanCounts::default());
-    let traces = Traces::from_environment(config.node, runtime.handle().clone(), &spans);
+    let traces = Traces::from_environment(
+        config.node,
+        runtime.handle().clone(),
+        config.proxy()?,
+        &spans,
+    );
     logging::start(
         config.log_format,
         traces.as_ref().ok().and_then(Option::as_ref),

@@ -5,7 +5,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject as _;
@@ -19,24 +18,7 @@ use tokio_rustls::TlsConnector;
 use crate::certificate;
 use crate::named::Named;
 
-/// A connector that adds TLS to the connections of `C` where a URL says `https`.
-pub type Https<C> = HttpsConnector<C>;
-
-/// Adds TLS 1.2 and 1.3 to a connector; HTTP/2 where the server has it. Servers are trusted as the
-/// system says; `SSL_CERT_FILE` and `SSL_CERT_DIR` name other authorities.
-///
-/// # Panics
-/// Never: the cryptography has the suites of both versions.
-pub fn https<C>(plain: C) -> Https<C> {
-    let config = config(system_roots());
-    HttpsConnectorBuilder::new()
-        .with_tls_config(config)
-        .https_or_http()
-        .enable_all_versions()
-        .wrap_connector(plain)
-}
-
-/// Adds TLS to single connections.
+/// The servers that a client trusts, and the certificate that it shows.
 pub struct ClientTls(Arc<ClientConfig>);
 
 impl ClientTls {
@@ -46,6 +28,17 @@ impl ClientTls {
     /// What is wrong with the file, in words.
     pub fn new(authority: Option<&Path>) -> Result<Self, String> {
         Ok(Self(Arc::new(config_of(authority)?)))
+    }
+
+    /// Trusts servers as the system says; `SSL_CERT_FILE` and `SSL_CERT_DIR` name other
+    /// authorities.
+    #[must_use]
+    pub fn system() -> Self {
+        Self(Arc::new(config(system_roots())))
+    }
+
+    pub(crate) fn config(&self) -> ClientConfig {
+        ClientConfig::clone(&self.0)
     }
 
     /// Trusts only the certificates in a PEM text.
@@ -108,7 +101,7 @@ impl fmt::Debug for ClientTls {
 
 /// A configuration that trusts the certificates of a PEM file; without one, those that the system
 /// trusts.
-pub(crate) fn config_of(authority: Option<&Path>) -> Result<ClientConfig, String> {
+fn config_of(authority: Option<&Path>) -> Result<ClientConfig, String> {
     match authority {
         Some(file) => trusting(certificate::chain(file)?, certificate::roots(file)?)
             .map_err(|error| format!("{}: {error}", file.display())),

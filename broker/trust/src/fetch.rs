@@ -4,46 +4,46 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::ACCEPT;
+use http::header::{ACCEPT, AUTHORIZATION, HeaderValue};
 use http::{Request, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper_rustls::HttpsConnectorBuilder;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use http_body_util::{BodyExt as _, Full, Limited};
 
-use crate::Guard;
-use crate::client::config_of;
+use crate::cause::cause;
+use crate::client::ClientTls;
+use crate::outgoing::{HttpClient, Route};
+
+/// The API server of Kubernetes has its keys only under the first media type.
+const MEDIA_TYPES: &str = "application/jwk-set+json, application/json";
 
 /// How long a document may take to arrive.
 const FETCH_MAX: Duration = Duration::from_secs(10);
 
 /// Fetches the JSON document of at most `most` bytes at an https URL. Redirects are not followed.
 /// The server is trusted by the authorities of a PEM file, or else by those of the system.
+/// It gets `token` as a bearer token.
 ///
 /// # Errors
 /// Why there is no document, in words.
 pub async fn fetch(
     url: &Uri,
-    guard: &Guard,
+    route: &Route,
     authority: Option<&Path>,
+    token: Option<&str>,
     most: usize,
 ) -> Result<Bytes, String> {
     if url.scheme_str() != Some("https") {
         return Err("only https:// is fetched from".to_owned());
     }
-    guard.check(url).map_err(|closed| closed.to_string())?;
-    let mut plain = HttpConnector::new_with_resolver(guard.clone());
-    plain.enforce_http(false);
-    let secured = HttpsConnectorBuilder::new()
-        .with_tls_config(config_of(authority)?)
-        .https_only()
-        .enable_http1()
-        .wrap_connector(plain);
-    let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(secured);
-    let request = Request::get(url).header(ACCEPT, "application/json");
+    let client = HttpClient::https_only(route, &ClientTls::new(authority)?);
+    let mut request = Request::get(url).header(ACCEPT, MEDIA_TYPES);
+    if let Some(token) = token {
+        let value = HeaderValue::try_from(format!("Bearer {token}"));
+        let mut value = value.map_err(|_| "the token must be one line of text")?;
+        value.set_sensitive(true);
+        request = request.header(AUTHORIZATION, value);
+    }
     let request = request
-        .body(Empty::new())
+        .body(Full::default())
         .map_err(|error| error.to_string())?;
     let answer = async {
         let answer = client
@@ -62,12 +62,6 @@ pub async fn fetch(
         .map_err(late)?
 }
 
-/// The innermost cause, which says what went wrong.
-fn cause(error: &(dyn std::error::Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |cause| (*cause).source());
-    causes.last().map_or_else(String::new, ToString::to_string)
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -77,7 +71,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::{ServerFiles, ServerTls, self_signed};
+    use crate::{Guard, Proxy, ServerFiles, ServerTls, self_signed};
 
     /// Fetches up to 1,000 bytes from a server that answers so.
     async fn answered(answer: &str, networks: &[&str]) -> Result<Bytes, String> {
@@ -105,12 +99,17 @@ mod tests {
         };
         let url = format!("https://localhost:{port}/keys").parse().unwrap();
         let networks = networks.iter().map(|network| network.parse().unwrap());
-        let guard = Guard::new(networks.collect(), "`allow_private`");
-        let fetched = fetch(&url, &guard, Some(&ca), 1_000);
+        let route = direct(Guard::new(networks.collect(), "`allow_private`"));
+        let fetched = fetch(&url, &route, Some(&ca), None, 1_000);
         tokio::select! {
             fetched = fetched => fetched,
             () = async { serve.await; std::future::pending().await } => unreachable!(),
         }
+    }
+
+    fn direct(guard: Guard) -> Route {
+        let proxy = Proxy::default();
+        Route { guard, proxy }
     }
 
     const LOCAL: &[&str] = &["127.0.0.0/8", "::1/128"];
@@ -137,7 +136,7 @@ mod tests {
             assert!(refused.contains(why), "{why}: {refused}");
         }
         let plain = "http://localhost/".parse().unwrap();
-        let refused = fetch(&plain, &Guard::new(Vec::new(), "x"), None, 1).await;
+        let refused = fetch(&plain, &direct(Guard::new(Vec::new(), "x")), None, None, 1).await;
         assert!(refused.expect_err("not encrypted").contains("https"));
     }
 }

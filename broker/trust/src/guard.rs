@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use http::Uri;
@@ -41,6 +42,15 @@ const CLOSED_6: [Ipv6Net; 4] = [
     net6([0x2002, 0], 16),
     net6([0x3fff, 0], 20),
 ];
+
+/// Every address.
+const ALL: [IpNet; 2] = [IpNet::V4(net4([0; 4], 0)), IpNet::V6(net6([0; 2], 0))];
+
+/// Domains that never have a public address.
+const PRIVATE_DOMAINS: [&str; 5] = [".localhost", ".localdomain", ".local", ".internal", ".arpa"];
+
+/// How long a name is looked up before a proxy gets it. Behind a proxy, DNS often does not respond.
+const LOOKUP_MAX: Duration = Duration::from_secs(2);
 
 const fn net4(octets: [u8; 4], length: u8) -> Ipv4Net {
     let [a, b, c, d] = octets;
@@ -87,6 +97,12 @@ impl Guard {
         Self { allowed, setting }
     }
 
+    /// Lets requests go anywhere: for URLs that the operator gives.
+    #[must_use]
+    pub fn allowing_all() -> Self {
+        Self::new(ALL.to_vec(), "")
+    }
+
     /// Refuses a URL whose host is an IP address that requests may not go to. Such a host never
     /// reaches the resolver, so it needs this check. A host name passes here, and is checked when
     /// it is resolved.
@@ -101,6 +117,30 @@ impl Guard {
         }
     }
 
+    /// Checks the host name of a URL that a proxy will resolve, as far as this machine can tell.
+    /// The proxy may find other addresses, and decides about names that only it can resolve.
+    pub(crate) async fn check_for_proxy(&self, url: &Uri) -> Result<(), String> {
+        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+        if ALL.iter().all(|it| self.allowed.contains(it)) {
+            return Ok(());
+        }
+        let found = tokio::time::timeout(LOOKUP_MAX, tokio::net::lookup_host((host, 0))).await;
+        let found = found.ok().and_then(Result::ok).into_iter().flatten();
+        let addresses: Vec<IpAddr> = found.map(|address| address.ip()).collect();
+        self.check_name(host, &addresses)
+    }
+
+    /// All addresses must be allowed, since the proxy chooses among them.
+    fn check_name(&self, host: &str, addresses: &[IpAddr]) -> Result<(), String> {
+        if addresses.is_empty() && !may_be_public(host) {
+            return Err(format!(
+                "{host} is not a public name, and the broker cannot resolve it to check its address"
+            ));
+        }
+        let checked = addresses.iter().try_for_each(|it| self.check_address(*it));
+        checked.map_err(|closed| closed.to_string())
+    }
+
     fn check_address(&self, address: IpAddr) -> Result<(), Closed> {
         let address = address.to_canonical();
         let is_allowed = self.allowed.iter().any(|it| it.contains(&address));
@@ -111,6 +151,17 @@ impl Guard {
             Err(Closed { address, setting })
         }
     }
+}
+
+/// Whether a name can be in the public DNS. A proxy would complete a single label with its own
+/// domain, and read one that ends in a number as an address.
+fn may_be_public(host: &str) -> bool {
+    let host = host.trim_end_matches('.').to_ascii_lowercase();
+    let Some((_, top_level)) = host.rsplit_once('.') else {
+        return false;
+    };
+    top_level.starts_with(|it: char| it.is_ascii_alphabetic())
+        && !PRIVATE_DOMAINS.iter().any(|it| host.ends_with(it))
 }
 
 fn is_public(address: IpAddr) -> bool {
@@ -192,6 +243,25 @@ mod tests {
             is_open(&guard, "http://127.0.0.1") && is_open(&guard, "http://[::ffff:127.0.0.1]")
         );
         assert!(!is_open(&guard, "http://10.0.0.1"));
+    }
+
+    #[test]
+    fn a_proxy_gets_no_name_that_is_known_to_be_private() {
+        let guard = Guard::new(Vec::new(), "x");
+        let (public, private) = ([93, 184, 215, 14].into(), [10, 0, 0, 1].into());
+        assert!(guard.check_name("example.com", &[public]).is_ok());
+        assert!(guard.check_name("example.com", &[public, private]).is_err());
+        assert!(guard.check_name("example.com", &[]).is_ok());
+        for name in [
+            "wiki",
+            "wiki.",
+            "a.LOCALHOST.",
+            "db.internal",
+            "10.1.",
+            "0xa.0x1",
+        ] {
+            assert!(guard.check_name(name, &[]).is_err(), "{name}");
+        }
     }
 
     #[tokio::test]

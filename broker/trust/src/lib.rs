@@ -4,6 +4,7 @@
 //! users or the configuration of the broker.
 
 mod authority;
+mod cause;
 mod certificate;
 mod client;
 mod fetch;
@@ -12,9 +13,11 @@ mod guard;
 pub mod jwt;
 mod named;
 mod notary;
+mod outgoing;
 mod peers;
 pub mod pem;
 mod plugin_keys;
+mod proxy;
 pub mod qcloud;
 mod revocations;
 mod seal;
@@ -27,14 +30,17 @@ mod tokens;
 pub mod webhook;
 
 pub use authority::{Authority, new_key};
+pub use cause::cause;
 pub use certificate::{Certificate, certificates};
-pub use client::{ClientTls, Https, https};
+pub use client::ClientTls;
 pub use fetch::fetch;
 pub use files::follow;
 pub use guard::{Closed, Guard};
 pub use notary::{Notary, SignatureVersion};
+pub use outgoing::{HttpClient, Route};
 pub use peers::{PeerFiles, PeerTls};
 pub use plugin_keys::{PluginKeys, sign_plugin};
+pub use proxy::Proxy;
 pub use seal::{open, seal};
 pub use secured::Secured;
 pub use server::{ServerFiles, ServerTls, self_signed};

@@ -12,6 +12,7 @@ mod layer;
 use std::env;
 use std::sync::Arc;
 
+use millrace_trust::Proxy;
 use opentelemetry::KeyValue;
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_otlp::{SpanExporter, WithHttpConfig as _};
@@ -56,6 +57,7 @@ impl Traces {
     pub fn from_environment(
         node: u64,
         runtime: Handle,
+        proxy: Proxy,
         counts: &Arc<SpanCounts>,
     ) -> Result<Option<Self>, String> {
         if variable(&ENDPOINTS).is_none() || !is_enabled()? {
@@ -69,7 +71,7 @@ impl Traces {
         }
         let exporter = SpanExporter::builder()
             .with_http()
-            .with_http_client(Collector::new(runtime))
+            .with_http_client(Collector::new(runtime, proxy))
             .build();
         let exporter = exporter.map_err(|error| format!("OTEL_EXPORTER_OTLP_…: {error}"))?;
         let mut provider = SdkTracerProvider::builder()

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use millrace_cluster::{Cluster, ClusterOptions};
 use millrace_model::limit;
-use millrace_push::Pusher;
+use millrace_push::{Outgoing, Pusher};
 use millrace_store::simulation;
 use prometheus_client::registry::Registry;
 
@@ -116,7 +116,12 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         tokio::task::spawn_local(service.clone().follow_events()),
         tokio::task::spawn_local(service.clone().follow_redos()),
     ];
-    let pusher = Pusher::new(&service, vec![], Arc::default(), &mut Registry::default());
+    let pusher = Pusher::new(
+        &service,
+        Outgoing::default(),
+        Arc::default(),
+        &mut Registry::default(),
+    );
     let pushing = tokio::spawn(pusher.run());
     tokio::select! {
         biased;

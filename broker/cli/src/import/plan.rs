@@ -114,8 +114,8 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
             config["push"]["paused"] = json!(true);
             gap(
                 "queues",
-                "its push is paused in the target and has no secrets: stop the push in the source, \
-                 set the secrets, then resume it with `millrace queue update`",
+                "its push is paused in the target and has no secrets or headers: stop the push in \
+                 the source, set them, then resume it with `millrace queue update`",
             );
         }
         "schedules" if config["enabled"] == true => {

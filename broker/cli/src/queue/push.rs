@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use millrace_trust::ClientTls;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::edit::Fields;
 use crate::failure::Usage;
@@ -21,6 +22,12 @@ pub(super) struct PushConfig {
     /// File with the secret that signs the requests, as `whsec_…`; two lines while you change it
     #[arg(long, value_name = "FILE")]
     push_secret_file: Option<PathBuf>,
+    /// File with headers for each request, one `Name: value` a line; an empty file removes them
+    #[arg(long, value_name = "FILE")]
+    push_header_file: Option<PathBuf>,
+    /// Certificates that the endpoint is trusted by (PEM); an empty file means those of the system
+    #[arg(long, value_name = "FILE")]
+    push_ca: Option<PathBuf>,
     /// Maximum number of requests at one time [default: 10]
     #[arg(long, value_name = "N")]
     push_max_in_flight: Option<u32>,
@@ -52,12 +59,14 @@ impl PushConfig {
     /// The `push` setting: the given options on top of `present`, which is `null` without push.
     ///
     /// # Errors
-    /// [`Usage`] without an endpoint, or when the file of the secret cannot be read.
+    /// [`Usage`] without an endpoint, or when a file cannot be used.
     pub(super) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
         let Fields(given) = Fields::default()
             .with("url", self.push_url.as_ref())
             .with("format", self.push_format)
             .with("secrets", self.secrets()?)
+            .with("headers", self.headers()?)
+            .with("ca", self.ca()?)
             .with("max_in_flight", self.push_max_in_flight)
             .with("max_per_second", self.push_max_per_second)
             .with("timeout_seconds", self.push_timeout_seconds)
@@ -67,6 +76,9 @@ impl PushConfig {
         }
         let mut setting = present.as_object().cloned().unwrap_or_default();
         setting.extend(given);
+        if setting.get("ca").is_some_and(|ca| ca == "") {
+            setting.remove("ca");
+        }
         if !setting.contains_key("url") {
             return Err(Usage::new(
                 "the queue has no endpoint yet: give one, as in --push-url https://example.com/hook",
@@ -82,6 +94,48 @@ impl PushConfig {
         let text = millrace_trust::text::read(file);
         let text = text.map_err(|error| Usage::new(format!("--push-secret-file: {error}")))?;
         Ok(Some(text.split_whitespace().map(str::to_owned).collect()))
+    }
+
+    fn headers(&self) -> Result<Option<Map<String, Value>>, Usage> {
+        let Some(file) = &self.push_header_file else {
+            return Ok(None);
+        };
+        let text = millrace_trust::text::read(file);
+        let text = text.map_err(|error| Usage::new(format!("--push-header-file: {error}")))?;
+        let mut headers = Map::new();
+        for (at, line) in text.lines().map(str::trim).enumerate() {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            // The line is not quoted: it has a secret.
+            let wrong = |why: &str| {
+                let (file, number) = (file.display(), at + 1);
+                Usage::new(format!("--push-header-file: {file}, line {number}: {why}"))
+            };
+            let header = line.split_once(':');
+            let (name, value) = header.ok_or_else(|| wrong("write a header as `Name: value`"))?;
+            let earlier = headers.insert(name.trim().to_owned(), value.trim().into());
+            if earlier.is_some() {
+                return Err(wrong("this header is given twice"));
+            }
+        }
+        Ok(Some(headers))
+    }
+
+    /// The text of the file, checked here so that no private key in it is sent.
+    fn ca(&self) -> Result<Option<String>, Usage> {
+        let Some(file) = &self.push_ca else {
+            return Ok(None);
+        };
+        let text = millrace_trust::text::read(file);
+        let text = text.map_err(|error| Usage::new(format!("--push-ca: {error}")))?;
+        if text.trim().is_empty() {
+            return Ok(Some(String::new()));
+        }
+        match ClientTls::from_pem(&text) {
+            Ok(_) => Ok(Some(text)),
+            Err(why) => Err(Usage::new(format!("--push-ca: {}: {why}", file.display()))),
+        }
     }
 }
 

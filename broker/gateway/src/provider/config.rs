@@ -29,6 +29,9 @@ pub(super) struct ProviderConfig {
     /// The file that has its keys, in place of the URL.
     #[serde(default)]
     pub(super) jwks_file: Option<PathBuf>,
+    /// The file with a bearer token for the server of the URL, read at each fetch.
+    #[serde(default)]
+    pub(super) jwks_token_file: Option<PathBuf>,
     /// The authority that the server of the URL is trusted by (PEM), in place of those of the
     /// system.
     #[serde(default)]
@@ -85,6 +88,9 @@ impl ProviderConfig {
                 if !url.is_some_and(is_safe) {
                     return Err("jwks_url must begin with https://".to_owned());
                 }
+            }
+            (None, Some(_)) if self.jwks_token_file.is_some() => {
+                return Err("jwks_token_file needs jwks_url".to_owned());
             }
             (None, Some(_)) => {}
             _ => return Err("give jwks_url or jwks_file".to_owned()),

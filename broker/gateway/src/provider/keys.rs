@@ -1,18 +1,22 @@
 //! [`Keys`]: the keys of an identity provider, fetched now and then.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use http::Uri;
 use millrace_trust::jwt::JwtKeys;
-use millrace_trust::{Guard, fetch};
+use millrace_trust::{Guard, Proxy, Route, fetch};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::config::ProviderConfig;
 
-/// At most one fetch in this time, whatever tokens say.
+/// The pause after a first failed fetch. It doubles with each further one, up to
+/// `FETCH_EVERY_MIN`.
+const RETRY_MIN: Duration = Duration::from_secs(1);
+
+/// At most one fetch in this time after a good one, whatever tokens say.
 const FETCH_EVERY_MIN: Duration = Duration::from_secs(60);
 
 /// The keys are fetched again after this time, since a provider may have withdrawn one.
@@ -39,8 +43,9 @@ pub(super) struct Keys {
 enum Source {
     Url {
         url: Uri,
-        guard: Guard,
+        route: Route,
         authority: Option<PathBuf>,
+        token_file: Option<PathBuf>,
     },
     File(PathBuf),
 }
@@ -58,19 +63,24 @@ struct State {
 
 impl Keys {
     /// The keys of this configuration. None is fetched yet.
-    pub(super) fn new(config: &ProviderConfig) -> Self {
+    pub(super) fn new(config: &ProviderConfig, proxy: &Proxy) -> Self {
         let source = match (&config.jwks_url, &config.jwks_file) {
             (None, Some(file)) => Source::File(file.clone()),
             (url, _) => {
-                let networks = ["0.0.0.0/0", "::/0"]
-                    .iter()
-                    .filter(|_| config.allow_private);
-                let networks = networks.filter_map(|network| network.parse().ok());
+                let guard = if config.allow_private {
+                    Guard::allowing_all()
+                } else {
+                    Guard::new(Vec::new(), "`allow_private`")
+                };
                 let url = url.as_deref().unwrap_or_default();
                 Source::Url {
                     url: url.parse().unwrap_or_default(),
-                    guard: Guard::new(networks.collect(), "`allow_private`"),
+                    route: Route {
+                        guard,
+                        proxy: proxy.clone(),
+                    },
                     authority: config.ca.clone(),
+                    token_file: config.jwks_token_file.clone(),
                 }
             }
         };
@@ -111,18 +121,24 @@ impl Keys {
 
     /// Fetches the keys now and then. Never ends.
     pub(super) async fn follow(&self) {
+        let mut retry = RETRY_MIN;
         loop {
             let began = Instant::now();
             let fetched = self.fetch().await;
             let is_good = fetched.is_ok();
             self.keep(fetched);
+            if !is_good {
+                sleep(retry).await;
+                retry = (retry * 2).min(FETCH_EVERY_MIN);
+                self.state.send_modify(|state| state.may_fetch = true);
+                continue;
+            }
+            retry = RETRY_MIN;
             sleep_until(began + FETCH_EVERY_MIN).await;
             self.state.send_modify(|state| state.may_fetch = true);
-            if is_good {
-                tokio::select! {
-                    () = self.wanted.notified() => {}
-                    () = sleep(FETCH_EVERY - FETCH_EVERY_MIN) => {}
-                }
+            tokio::select! {
+                () = self.wanted.notified() => {}
+                () = sleep(FETCH_EVERY - FETCH_EVERY_MIN) => {}
             }
         }
     }
@@ -131,16 +147,24 @@ impl Keys {
         let document = match &self.source {
             Source::Url {
                 url,
-                guard,
+                route,
                 authority,
-            } => fetch(url, guard, authority.as_deref(), DOCUMENT_BYTES_MAX).await?,
-            Source::File(file) => {
-                let (name, read) = (file.display(), tokio::fs::read(file).await);
-                let bytes = read.map_err(|error| format!("{name}: {error}"))?;
-                millrace_trust::text::decode(&name, &bytes)?.into()
+                token_file,
+            } => {
+                // Kubernetes replaces the token in its file before it expires.
+                let token = match token_file {
+                    Some(file) => Some(read_text(file).await?),
+                    None => None,
+                };
+                let token = token.as_deref().map(str::trim);
+                let fetched = fetch(url, route, authority.as_deref(), token, DOCUMENT_BYTES_MAX);
+                let bytes = fetched.await?;
+                // A web server may serve a file as its editor saved it.
+                millrace_trust::text::decode(url, &bytes)?
             }
+            Source::File(file) => read_text(file).await?,
         };
-        JwtKeys::parse(&document)
+        JwtKeys::parse(document.as_bytes())
     }
 
     /// Keeps what was fetched, or the old keys for a while.
@@ -152,6 +176,13 @@ impl Keys {
                 why,
                 "the keys of an identity provider cannot be fetched"
             );
+        }
+        if let Ok(keys) = &fetched
+            && !keys.ignored().is_empty()
+            && self.get().is_none_or(|old| old.ignored() != keys.ignored())
+        {
+            let (provider, ignored) = (&self.name, keys.ignored());
+            tracing::warn!(provider, ?ignored, "unsupported keys are left out");
         }
         self.state.send_modify(|state| {
             state.fetches += 1;
@@ -168,6 +199,13 @@ impl Keys {
             }
         });
     }
+}
+
+async fn read_text(file: &Path) -> Result<String, String> {
+    let bytes = tokio::fs::read(file).await;
+    let bytes = bytes.map_err(|error| format!("{}: {error}", file.display()))?;
+    let text = millrace_trust::text::decode(&file.display(), &bytes);
+    text.map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -193,7 +231,8 @@ mod tests {
         let config = json!({
             "name": "x", "issuer": "x", "audience": "x", "jwks_file": file, "rules": [],
         });
-        let keys = Arc::new(Keys::new(&serde_json::from_value(config).expect("whole")));
+        let config = serde_json::from_value(config).expect("whole");
+        let keys = Arc::new(Keys::new(&config, &Proxy::default()));
         let following = tokio::spawn({
             let keys = Arc::clone(&keys);
             async move { keys.follow().await }
@@ -207,7 +246,7 @@ mod tests {
         let began = Instant::now();
         keys.renew().await;
         assert!(keys.get().is_none() && began.elapsed().is_zero());
-        sleep(FETCH_EVERY_MIN + Duration::from_secs(1)).await;
+        sleep(2 * RETRY_MIN).await;
         keys.renew().await;
         assert!(keys.get().is_some() && fetches() == 2);
         // Tokens that name unknown keys cause one fetch a minute.
@@ -221,6 +260,12 @@ mod tests {
         assert!(keys.get().is_some(), "the provider may come back");
         sleep(3 * FETCH_EVERY).await;
         assert!(keys.get().is_none());
+        let before = fetches();
+        sleep(10 * FETCH_EVERY_MIN).await;
+        assert!(
+            (9..=11).contains(&(fetches() - before)),
+            "retries slow down"
+        );
         following.abort();
     }
 }

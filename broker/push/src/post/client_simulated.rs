@@ -9,14 +9,14 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use millrace_trust::Guard;
+use millrace_trust::{ClientTls, Route};
 use turmoil::net::TcpStream;
 
 #[derive(Clone, Debug)]
 pub(super) struct Client;
 
 /// A client. The simulated network has no addresses to be guarded.
-pub(super) fn open(_: Guard) -> Client {
+pub(super) fn open(_: &Route, _: Option<&ClientTls>) -> Client {
     Client
 }
 

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::Pushed;
 use crate::answer::{self, Verdict};
 use crate::form::{self, Parcel, batch};
+use crate::handshake::REQUEST_ORIGIN;
 use crate::health::{Attempt, Blame};
 use crate::id;
 use crate::settler::Done;
@@ -139,13 +140,19 @@ impl Pushed {
             }
             None => parcel.body.clone(),
         };
-        let mut headers = parcel.headers.clone();
+        let mut headers = self.custom_headers();
+        let has_credentials = !headers.is_empty();
+        // The broker's own headers win.
+        headers.extend(parcel.headers.clone());
+        if let Some(origin) = self.origin() {
+            headers.insert(REQUEST_ORIGIN, origin.clone());
+        }
         self.sign(&mut headers, &parcel.messages, &body);
         let (timeout, began) = (self.timeout(), Instant::now());
-        let poster = &self.shared.poster;
+        let poster = &self.poster;
         let answer = poster.send(Method::POST, &self.url, headers, body, timeout);
         let verdict = match answer.await {
-            Ok(answer) => answer::read(answer).await,
+            Ok(answer) => answer::read(answer, has_credentials).await,
             Err(reason) => Verdict::Silent(reason),
         };
         let (attempt, took) = (self.attempt(&parcel.messages), began.elapsed());

@@ -6,7 +6,7 @@ use clap::Args;
 use ipnet::IpNet;
 use serde::Serialize;
 
-use super::{CeHeaders, ListenAddress, LogFormat, Members, SmtpUrl};
+use super::{CeHeaders, ListenAddress, LogFormat, Members, SecretUrl};
 
 /// The flags of `millrace serve`. Each has an environment variable and a key in the configuration
 /// file; a flag wins over the environment, which wins over the file, which wins over the default.
@@ -162,6 +162,36 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) push_allow: Option<Vec<IpNet>>,
 
+    /// HTTP proxy for outgoing requests, as http://HOST:PORT, or `env` [default: none]
+    ///
+    /// Pushes, webhook and Slack notifiers, key fetches from identity providers, and traces go
+    /// through it. `env` follows HTTP_PROXY, HTTPS_PROXY, ALL_PROXY and NO_PROXY, which are ignored
+    /// otherwise. Give a URL with a password in MILLRACE_OUTGOING_PROXY or in the configuration
+    /// file. The proxy resolves names itself, so it must refuse private addresses, too.
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "MILLRACE_OUTGOING_PROXY",
+        hide_env = true,
+        hide_env_values = true
+    )]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) outgoing_proxy: Option<SecretUrl>,
+
+    /// Hosts that are reached without the proxy, with commas [default: none]
+    ///
+    /// A domain covers its subdomains. An address or a network, as in 10.0.0.0/8, covers URLs that
+    /// have an address as their host.
+    #[arg(
+        long,
+        value_name = "HOSTS",
+        value_delimiter = ',',
+        env = "MILLRACE_NO_PROXY",
+        hide_env = true
+    )]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) no_proxy: Option<Vec<String>>,
+
     /// Mail server for notifiers, as smtps://HOST [default: none]
     ///
     /// Give a URL with a password, as in smtps://USER:PASSWORD@HOST, in MILLRACE_SMTP_URL or in the
@@ -176,7 +206,7 @@ pub(crate) struct ServeArgs {
         hide_env_values = true
     )]
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) smtp_url: Option<SmtpUrl>,
+    pub(crate) smtp_url: Option<SecretUrl>,
 
     /// Address in whose name notifiers write e-mails, as in millrace@example.org
     #[arg(

@@ -63,7 +63,7 @@ fn normalize(key: &str, value: &mut Value) -> Result<(), String> {
             let members = members.ok_or("each member is a string, as in \"1=HOST:PORT\"")?;
             members.join(",").into()
         }
-        ("cors_origins" | "push_allow", Value::String(_, list)) => {
+        ("cors_origins" | "push_allow" | "no_proxy", Value::String(_, list)) => {
             let items = list.split(',').map(str::trim).filter(|it| !it.is_empty());
             items.collect::<Vec<_>>().into()
         }

@@ -1,47 +1,10 @@
 //! The mail server that sends alarms.
 
-use std::convert::Infallible;
-use std::fmt;
-use std::str::FromStr;
-
 use millrace_cli::failure::Usage;
 use millrace_push::Mailer;
-use serde::{Deserialize, Serialize};
 
 use super::Config;
 use super::show::is_flag;
-
-/// The URL of a mail server, which may have a password in it. No log and no answer shows that.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct SmtpUrl(String);
-
-impl SmtpUrl {
-    /// The URL without user and password, for people.
-    pub(super) fn masked(&self) -> String {
-        match self.0.rsplit_once('@') {
-            Some((own, server)) => {
-                let scheme = own.split_once("://").map_or("", |(scheme, _)| scheme);
-                format!("{scheme}://***@{server}")
-            }
-            None => self.0.clone(),
-        }
-    }
-}
-
-impl FromStr for SmtpUrl {
-    type Err = Infallible;
-
-    fn from_str(text: &str) -> Result<Self, Infallible> {
-        Ok(Self(text.to_owned()))
-    }
-}
-
-impl fmt::Debug for SmtpUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.masked())
-    }
-}
 
 impl Config {
     /// What writes e-mails, if there is a mail server.

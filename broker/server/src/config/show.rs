@@ -37,6 +37,7 @@ pub(crate) fn show(args: &ShowArgs) -> Result<()> {
     let config = Config::load(&args.serve)?;
     let mut settings = json!(config);
     settings["smtp_url"] = json!(config.smtp_url.map(|url| url.masked()));
+    settings["outgoing_proxy"] = json!(config.outgoing_proxy.map(|url| url.masked()));
     let words: Vec<_> = std::env::args_os().collect();
     let file = args.serve.config.as_deref();
     let row = |(key, value): (&String, &Value)| {

@@ -13,7 +13,7 @@ use millrace_model::board::Board;
 use millrace_model::report::FailingPushes;
 use millrace_model::{FormatVersion, Ledger, Router, Watch};
 use millrace_plugin_host::{Compilation, Host, Limits, LogRing, ScoreBoard};
-use millrace_push::{Mailer, Pusher, Teller};
+use millrace_push::{Mailer, Outgoing, Pusher, Teller};
 use millrace_service::{Clock, Entropy, Service};
 use millrace_trust::{PluginKeys, Tokens};
 use millrace_watch::{SpanCounts, Watcher};
@@ -69,7 +69,7 @@ pub(super) async fn run(
     let watcher = history::open(&config, &cluster, &nodes);
     let (service, gateway, (pusher, teller)) = front(
         (&cluster, &host, &watcher),
-        (&config, config.mailer()?, failing),
+        (&config, config.mailer()?, config.outgoing()?, failing),
         (&certificates, tokens.clone(), providers.clone(), is_local),
         tokens::plugin_keys(&config)?,
         registry(spans, &config.data),
@@ -205,7 +205,7 @@ fn registry(spans: Arc<SpanCounts>, data: &Path) -> Registry {
 /// of them add their metrics to `registry`.
 fn front(
     (cluster, host, watcher): (&Arc<Cluster>, &Arc<Host>, &Arc<Watcher>),
-    (config, mailer, failing): (&Config, Option<Mailer>, Arc<FailingPushes>),
+    (config, mailer, outgoing, failing): (&Config, Option<Mailer>, Outgoing, Arc<FailingPushes>),
     (certificates, tokens, providers, is_local): Proofs<'_>,
     plugin_keys: Option<Arc<PluginKeys>>,
     mut registry: Registry,
@@ -223,9 +223,8 @@ fn front(
         millrace_service::Limits::default(),
         &mut registry,
     );
-    let allowed = config.push_allow.clone();
-    let pusher = Pusher::new(&service, allowed, failing, &mut registry);
-    let teller = Teller::new(&service, config.push_allow.clone(), mailer, &mut registry);
+    let teller = Teller::new(&service, &outgoing, mailer, &mut registry);
+    let pusher = Pusher::new(&service, outgoing, failing, &mut registry);
     let defaults = GatewayConfig::default();
     let ports = 1 + usize::from(config.other_apis_listen.is_some());
     let settings = GatewayConfig {

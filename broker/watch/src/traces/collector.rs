@@ -8,10 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
-use millrace_trust::{Https, https};
+use millrace_trust::{ClientTls, Guard, Proxy, Route};
 use opentelemetry_http::{HttpClient, HttpError};
 use tokio::runtime::Handle;
 
@@ -24,17 +21,16 @@ const ANSWER_BYTES_MAX: usize = 64 * 1024;
 /// Sends spans over HTTP. The operator names the address, so any may be asked.
 #[derive(Clone, Debug)]
 pub(super) struct Collector {
-    client: Client<Https<HttpConnector>, Full<Bytes>>,
+    client: millrace_trust::HttpClient,
     runtime: Handle,
     is_away: Arc<AtomicBool>,
 }
 
 impl Collector {
-    pub(super) fn new(runtime: Handle) -> Self {
-        let mut plain = HttpConnector::new();
-        plain.enforce_http(false);
+    pub(super) fn new(runtime: Handle, proxy: Proxy) -> Self {
+        let guard = Guard::allowing_all();
         Self {
-            client: Client::builder(TokioExecutor::new()).build(https(plain)),
+            client: millrace_trust::HttpClient::new(&Route { guard, proxy }, &ClientTls::system()),
             runtime,
             is_away: Arc::default(),
         }
@@ -61,7 +57,7 @@ impl Collector {
         let problem = match answer {
             Ok(response) if response.status().is_success() => None,
             Ok(response) => Some(format!("it answers {}", response.status())),
-            Err(error) => Some(error.to_string()),
+            Err(error) => Some(millrace_trust::cause(&**error)),
         };
         let was_away = self.is_away.swap(problem.is_some(), Ordering::Relaxed);
         match problem {

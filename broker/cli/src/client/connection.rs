@@ -1,0 +1,99 @@
+//! Opens the connection to a broker: directly or through a proxy, with or without TLS.
+
+use std::env;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use hyper::Uri;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+use millrace_trust::Proxy;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::{Client, Payload};
+use crate::failure::Usage;
+
+/// The timeout for opening a connection.
+const CONNECT_MAX: Duration = Duration::from_secs(5);
+
+impl Client {
+    /// Makes the client use the proxy of `MILLRACE_PROXY`, except for `MILLRACE_NO_PROXY`.
+    pub(crate) fn with_configured_proxy(mut self) -> Result<Self, Usage> {
+        let [proxy, except] =
+            ["MILLRACE_PROXY", "MILLRACE_NO_PROXY"].map(|name| env::var(name).unwrap_or_default());
+        let proxy = Proxy::new(&proxy, &except);
+        self.proxy = proxy.map_err(|why| Usage::new(format!("MILLRACE_PROXY: {why}")))?;
+        Ok(self)
+    }
+
+    async fn open(&self) -> Result<TcpStream> {
+        let url: Uri = self.url().parse()?;
+        if self.proxy.is_used_for(&url) {
+            let stream = timeout(CONNECT_MAX, self.proxy.connect(&url)).await;
+            let stream =
+                stream.map_err(|_| anyhow!("the proxy did not connect to {url} in time"))?;
+            return stream.map_err(|error| anyhow!("{}: {error}; see MILLRACE_PROXY", self.url()));
+        }
+        match timeout(CONNECT_MAX, TcpStream::connect(&self.authority)).await {
+            Ok(Ok(stream)) => Ok(stream),
+            Ok(Err(error)) => Err(self.unreachable(&error)),
+            Err(elapsed) => Err(self.unreachable(&elapsed)),
+        }
+    }
+
+    /// The open connection, or a new one: the broker may have closed an idle one.
+    pub(super) async fn connected(&mut self) -> Result<SendRequest<Payload>> {
+        if let Some(mut connection) = self.connection.take()
+            && connection.ready().await.is_ok()
+        {
+            return Ok(connection);
+        }
+        let stream = self.open().await?;
+        stream.set_nodelay(true)?;
+        let Some(tls) = &self.tls else {
+            let (connection, driver) = http1::handshake(TokioIo::new(stream)).await?;
+            tokio::spawn(driver);
+            return Ok(connection);
+        };
+        let (host, _) = self.authority.rsplit_once(':').unwrap_or_default();
+        let stream = tls.connect(host.trim_matches(['[', ']']), stream);
+        let stream = timeout(CONNECT_MAX, stream).await?;
+        let stream = stream.map_err(|error| self.untrusted(&error))?;
+        let (connection, driver) = http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(driver);
+        Ok(connection)
+    }
+
+    /// Says why there is no encrypted connection, and what may help.
+    fn untrusted(&self, cause: &dyn std::fmt::Display) -> anyhow::Error {
+        let (url, cause) = (self.url(), cause.to_string());
+        if cause.contains("certificate expired") {
+            return anyhow!(
+                "no encrypted connection to {url}: its certificate has expired
+  Give the broker a new one, in the same files: it needs no restart"
+            );
+        }
+        anyhow!(
+            "no encrypted connection to {url}: {cause}
+  If the broker made its certificate itself: --ca DATA/tls/certificate.pem, or MILLRACE_CA
+  If it speaks plain http: --server http://{}",
+            self.authority
+        )
+    }
+
+    /// Says that no broker was found, and how to get to one.
+    fn unreachable(&self, cause: &dyn std::fmt::Display) -> anyhow::Error {
+        let url = self.url();
+        let proxy = if Proxy::is_in_environment() {
+            "\n  To use the proxy of HTTPS_PROXY or HTTP_PROXY: set MILLRACE_PROXY=env"
+        } else {
+            ""
+        };
+        anyhow!(
+            "no broker answers at {url}: {cause}
+  Start one in another terminal: millrace serve
+  If it runs elsewhere: --server http://HOST:PORT, or MILLRACE_SERVER in the environment{proxy}"
+        )
+    }
+}

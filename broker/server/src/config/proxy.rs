@@ -1,0 +1,47 @@
+//! The proxy for the broker's own requests.
+
+use millrace_cli::failure::Usage;
+use millrace_push::Outgoing;
+use millrace_trust::Proxy;
+
+use super::Config;
+use super::show::is_flag;
+
+impl Config {
+    /// The proxy for pushes, notifiers, the keys of identity providers, and traces.
+    ///
+    /// # Errors
+    /// [`Usage`] when its URL is wrong.
+    pub(crate) fn proxy(&self) -> Result<Proxy, Usage> {
+        let url = self.outgoing_proxy.as_ref().map_or("", |url| &url.0);
+        let proxy = Proxy::new(url, &self.no_proxy.join(","));
+        proxy.map_err(|why| Usage::new(format!("outgoing_proxy: {why}")))
+    }
+
+    /// How pushes and notifications reach their endpoints.
+    ///
+    /// # Errors
+    /// As [`Config::proxy`].
+    pub(crate) fn outgoing(&self) -> Result<Outgoing, Usage> {
+        if self.outgoing_proxy.is_none() && Proxy::is_in_environment() {
+            tracing::info!("the proxy of the environment is not used: see --outgoing-proxy env");
+        }
+        Ok(Outgoing {
+            allowed: self.push_allow.clone(),
+            proxy: self.proxy()?,
+            public_url: self.public_url.clone(),
+        })
+    }
+
+    /// Refuses a wrong URL, and a password that others on this machine can read.
+    pub(super) fn validate_proxy(&self) -> Result<(), Usage> {
+        let url = self.outgoing_proxy.as_ref();
+        let has_password = url.is_some_and(|url| url.0.contains('@'));
+        if has_password && is_flag("outgoing_proxy", std::env::args_os()) {
+            let why = "outgoing_proxy: everybody on this machine sees the flags of a program: set \
+                       MILLRACE_OUTGOING_PROXY, or outgoing_proxy in the configuration file";
+            return Err(Usage::new(why));
+        }
+        self.proxy().map(drop)
+    }
+}
