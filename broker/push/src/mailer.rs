@@ -1,13 +1,16 @@
 //! Sends e-mails through the operator's mail server.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use lettre::address::Envelope;
 use lettre::message::Mailbox;
 use lettre::transport::smtp;
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
 use tokio::sync::Semaphore;
+use url::Url;
 
 use crate::answer::shortened;
 
@@ -62,24 +65,29 @@ impl Scope {
 impl Mailer {
     /// A mailer that sends as `from` (`millrace@example.org`, or with a name
     /// `Millrace <millrace@example.org>`) through the server at `url`:
-    /// `smtps://USER:PASSWORD@HOST`, or `smtp://USER:PASSWORD@HOST?tls=required` for STARTTLS. Does
-    /// not connect yet.
+    /// `smtps://USER:PASSWORD@HOST`, or `smtp://USER:PASSWORD@HOST?tls=required` for STARTTLS. It
+    /// greets the server with the path of the URL, or else with the sender's domain. Does not
+    /// connect yet.
     ///
     /// # Errors
     /// The setting that is wrong, and why: never with the password.
     pub fn new(url: &str, from: &str) -> Result<Self, String> {
-        let is_open = url.starts_with("smtp:") && !url.contains("tls=");
-        if is_open && url.contains('@') {
-            let why = "a password needs encryption: write smtps://, or add ?tls=required";
-            return Err(format!("smtp_url: {why}"));
-        }
-        let server = AsyncSmtpTransport::<Tokio1Executor>::from_url(url).map_err(|error| {
+        let wrong = |error: &dyn fmt::Display| {
             let right = "smtps://USER:PASSWORD@HOST, with % for each other mark";
             format!("smtp_url: {error}; it must be {right}")
-        })?;
+        };
+        let mut url = Url::parse(url).map_err(|error| wrong(&error))?;
+        protect_password(&mut url)?;
+        let server = AsyncSmtpTransport::<Tokio1Executor>::from_url(url.as_str());
+        let mut server = server.map_err(|error| wrong(&error))?;
         let from = from.parse::<Mailbox>().map_err(|_| {
             format!("smtp_from: {from:?} must be an address as in millrace@example.org")
         })?;
+        // Some relays hang up on lettre's default, `[127.0.0.1]`, and others on a bare host name.
+        let domain = from.email.domain();
+        if url.path().len() <= 1 && domain.contains('.') && domain.is_ascii() {
+            server = server.hello_name(ClientId::Domain(domain.to_owned()));
+        }
         let server = server.timeout(Some(TIMEOUT)).build();
         let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         Ok(Self {
@@ -115,6 +123,24 @@ impl Mailer {
     }
 }
 
+/// Makes sure that a password is sent only with TLS. `tls=opportunistic` becomes `tls=required`, so
+/// that a server with STARTTLS keeps working.
+fn protect_password(url: &mut Url) -> Result<(), String> {
+    if url.scheme() != "smtp" || (url.username().is_empty() && url.password().is_none()) {
+        return Ok(());
+    }
+    let tls = url.query_pairs().find(|(name, _)| name == "tls");
+    match tls.map(|(_, value)| value == "opportunistic") {
+        Some(true) if url.password().is_some() => url.set_query(Some("tls=required")),
+        Some(_) => {}
+        None => {
+            let why = "a password needs encryption: write smtps://, or add ?tls=required";
+            return Err(format!("smtp_url: {why}"));
+        }
+    }
+    Ok(())
+}
+
 /// An error with its causes, for people.
 fn told(error: &smtp::Error) -> String {
     let causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
@@ -148,6 +174,9 @@ mod tests {
         }
         for wrong in [
             "smtp://me:secret@mail.example.org",
+            "SMTP://me:secret@mail.example.org",
+            "smtp://me:secret@mail.example.org?starttls=required",
+            "smtp://me:secret@mail.example.org/tls=required",
             "http://me:secret@mail.example.org",
             "smtps://me:secret@",
             "me:secret@mail.example.org",

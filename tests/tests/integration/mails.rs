@@ -207,3 +207,35 @@ fn the_password_goes_to_a_server_that_is_trusted_and_is_shown_nowhere() {
     assert!(!flag.status.success());
     assert!(String::from_utf8_lossy(&flag.stderr).contains("MILLRACE_SMTP_URL"));
 }
+
+/// The commands that a server without STARTTLS gets for one notification, and the result.
+fn commands(url: impl Fn(&str) -> String) -> (Vec<String>, Value) {
+    let (sender, commands) = std::sync::mpsc::channel();
+    let server = MailServer::new(move |command| {
+        drop(sender.send(command.to_owned()));
+        None
+    });
+    let broker = broker(&url(&server.listen()), &[]);
+    let result = tried(&broker.client(), &["ann@example.org"]);
+    (commands.try_iter().collect(), result)
+}
+
+#[test]
+fn the_greeting_names_the_senders_domain_or_the_path_of_the_url() {
+    for (path, greeting) in [("", "EHLO example.org"), ("/a.example", "EHLO a.example")] {
+        let (commands, _) = commands(|server| format!("smtp://{server}{path}"));
+        assert_eq!(commands[1], greeting);
+    }
+}
+
+#[test]
+fn opportunistic_tls_sends_no_password_in_the_clear() {
+    let (sent, result) = commands(|server| format!("smtp://ann:pw@{server}?tls=opportunistic"));
+    assert!(!sent.iter().any(|it| it.starts_with("AUTH")), "{sent:?}");
+    assert!(
+        result["reason"].to_string().contains("STARTTLS"),
+        "{result}"
+    );
+    let (_, result) = commands(|server| format!("smtp://{server}?tls=opportunistic"));
+    assert_eq!(result["told"], true, "{result}");
+}
