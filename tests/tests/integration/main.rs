@@ -51,6 +51,7 @@ mod markdown;
 mod metrics;
 mod operations;
 mod ordering;
+mod outgoing;
 mod pages;
 mod parked;
 mod plugin_logs;

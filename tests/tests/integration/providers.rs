@@ -1,15 +1,21 @@
 //! Tokens that an identity provider has signed: here one of openssl.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::sync::Barrier;
 use std::time::{Duration, Instant, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Answer, Broker, Client, Endpoint, closed_address};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::outgoing::{address, make_certificates, tunnel};
+use crate::scene::eventually;
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
@@ -186,4 +192,116 @@ fn claims_of_a_token_say_what_its_owner_may_do() {
         std::thread::sleep(Duration::from_millis(500));
     }
     ask(&broker, &ann, "GET", "/v1/queues").expect(200);
+}
+
+/// Serves `keys.json` as the API server of Kubernetes does: only with the right token and media
+/// type. `openssl` does the TLS, at the socket `tls` of the folder.
+fn serve_keys(provider: &Provider<'_>) -> Child {
+    let mut server = Command::new("openssl")
+        .args("s_server -quiet -unix tls -cert server.pem -key server.key".split(' '))
+        .current_dir(provider.0)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("openssl can be run");
+    let mut responses = server.stdin.take().expect("piped");
+    let requests = BufReader::new(server.stdout.take().expect("piped"));
+    let keys = std::fs::read_to_string(provider.file("keys.json")).expect("published");
+    std::thread::spawn(move || {
+        let mut head = String::new();
+        for line in requests.lines().map_while(Result::ok) {
+            if !line.is_empty() {
+                head += &format!("{line}\n");
+                continue;
+            }
+            let is_allowed = head.contains("authorization: Bearer renewed\n")
+                && head.contains("accept: application/jwk-set+json");
+            let (status, body) = if is_allowed { (200, &*keys) } else { (401, "") };
+            let length = body.len();
+            let response = format!("HTTP/1.1 {status} x\r\ncontent-length: {length}\r\n\r\n{body}");
+            drop(responses.write_all(response.as_bytes()));
+            head.clear();
+        }
+    });
+    server
+}
+
+/// Ends a process with its test.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
+}
+
+#[test]
+fn keys_are_fetched_through_a_proxy_with_the_token_of_a_file() {
+    let folder = TempDir::new().expect("a temporary folder");
+    let provider = Provider(folder.path());
+    provider.publish("1");
+    make_certificates(folder.path());
+    let _server = Running(serve_keys(&provider));
+    let socket = folder.path().join("tls");
+    let proxy = Endpoint::writing(move |_, client| {
+        let server = UnixStream::connect(&socket)?;
+        tunnel(client, &server, || drop(server.shutdown(Shutdown::Both)))
+    });
+    let config = json!([{
+        "name": "cluster", "issuer": ISSUER, "audience": "millrace",
+        // Only the proxy knows the way.
+        "jwks_url": format!("https://{}/openid/v1/jwks", closed_address()),
+        "jwks_token_file": provider.file("account"),
+        "ca": provider.file("ca.pem"),
+        "allow_private": true,
+        "rules": [
+            {"claim": "is_admin", "values": ["*"], "policies": ["viewer"]},
+            {"claim": "tenant", "values": [42, "7"], "policies": ["viewer"]},
+            {"claim": "is_guest", "values": [false], "policies": ["viewer"]},
+        ],
+    }]);
+    let write =
+        |name: &str, text: &str| std::fs::write(provider.file(name), text).expect("written");
+    write("providers.json", &config.to_string());
+    write("tokens", TOKEN);
+    write("account", "expired\n");
+    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    broker.set("MILLRACE_OPERATOR_TOKENS", &provider.file("tokens"));
+    broker.set(
+        "MILLRACE_IDENTITY_PROVIDERS",
+        &provider.file("providers.json"),
+    );
+    broker.set("MILLRACE_OUTGOING_PROXY", address(&proxy));
+    broker.restart();
+    let status = |mut claims: Value| {
+        claims["sub"] = "ann".into();
+        ask(&broker, &provider.sign("1", claims), "GET", "/v1/queues").status
+    };
+    let hang = Duration::from_secs(120);
+    eventually("a fetch fails", hang, || {
+        broker.log().contains("status 401")
+    });
+    assert_eq!(status(json!({"is_admin": true})), 503);
+    write("account", "renewed\n");
+    eventually("the keys are fetched", hang, || {
+        ask(&broker, TOKEN, "GET", "/metrics")
+            .text()
+            .lines()
+            .any(|line| {
+                line.starts_with("millrace_identity_provider_keys_timestamp")
+                    && !line.ends_with(" 0")
+            })
+    });
+    for (claims, expected) in [
+        (json!({"is_admin": true}), 200),
+        (json!({"is_admin": false}), 403),
+        (json!({"is_guest": false}), 200),
+        (json!({"tenant": 42}), 200),
+        (json!({"tenant": [1, 7]}), 200),
+        (json!({"tenant": 421}), 403),
+    ] {
+        assert_eq!(status(claims.clone()), expected, "{claims}");
+    }
 }

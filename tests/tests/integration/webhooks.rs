@@ -2,9 +2,11 @@
 
 mod attempts;
 mod fairness;
+mod headers;
 mod ids;
 mod model;
 mod notifiers;
+mod origin;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
