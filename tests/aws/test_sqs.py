@@ -260,10 +260,10 @@ class Sqs(unittest.TestCase):
         self.sqs.add_permission(QueueUrl=url, Label="other", **share)
         self.assertEqual(len(json.loads(self.attributes(url)["Policy"])["Statement"]), 3)
         guest.send_message(**message)
-        statements[0]["Condition"] = {"Bool": {"aws:SecureTransport": "true"}}
+        statements[0]["Condition"] = {"DateLessThan": {"aws:CurrentTime": "2030-01-01T00:00:00Z"}}
         change["Attributes"]["Policy"] = json.dumps(policy)
         why = self.refused("InvalidAttributeValue", self.sqs.set_queue_attributes, **change)
-        self.assertIn("aws:SecureTransport", why)
+        self.assertIn("aws:CurrentTime", why)
         change["Attributes"]["Policy"] = ""
         self.sqs.set_queue_attributes(**change)
         self.assertNotIn("Policy", self.attributes(url))

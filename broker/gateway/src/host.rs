@@ -42,6 +42,20 @@ pub(crate) fn public(config: &GatewayConfig) -> Option<(&str, &str)> {
     Some((scheme, host.strip_suffix(default_port).unwrap_or(host)))
 }
 
+/// Whether the client used TLS: to the broker, or to the proxy at an `https` public URL. A proxy
+/// that also takes plain HTTP marks those requests; the header can never add encryption.
+pub(crate) fn is_tls(config: &GatewayConfig, headers: &HeaderMap) -> bool {
+    let is_plain = || {
+        let values = headers.get_all("x-forwarded-proto").iter();
+        let mut hops = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+        hops.any(|hop| hop.trim_ascii().eq_ignore_ascii_case(b"http"))
+    };
+    match public(config) {
+        None => config.tls.is_some(),
+        Some((scheme, _)) => (scheme == "https" || config.tls.is_some()) && !is_plain(),
+    }
+}
+
 /// The public host, if the request names another. A proxy may have replaced the `Host` header that
 /// the client signed.
 pub(crate) fn replaced<'a>(config: &'a GatewayConfig, head: &Parts) -> Option<&'a str> {

@@ -183,10 +183,11 @@ fn handle(
         Err(denied) => return Box::pin(ready(Err(denied.into()))),
     };
     let from = reply.exchange.client().address;
+    let is_tls = host::is_tls(gateway.config(), &head.headers);
     let mut call = Call {
         gateway: gateway.clone(),
         service: gateway.service().clone(),
-        principal: Principal::new(who, from),
+        principal: Principal::new(who, from).with_tls(is_tls),
         known: &route.query,
         head,
         params,

@@ -236,7 +236,8 @@ impl Visit {
     pub fn recognized(&mut self, who: Who) -> Result<Principal, Denied> {
         recognition::recognize(self.exchange.client(), who);
         self.who = Some(who);
-        let principal = Principal::new(who, self.from());
+        let is_tls = host::is_tls(self.gateway.config(), &self.head.headers);
+        let principal = Principal::new(who, self.from()).with_tls(is_tls);
         self.enter(principal, None)?;
         Ok(principal)
     }

@@ -273,6 +273,10 @@ pub struct Deed<'a> {
     pub reader: Account,
     /// The address that the request comes from, if it is known.
     pub from: Option<IpAddr>,
+    /// Whether the request came over TLS. Deliveries inside the broker count as encrypted.
+    pub is_tls: bool,
+    /// Account and name of a topic, if the request only makes that topic send to the resource.
+    pub for_topic: Option<(Account, &'a str)>,
 }
 
 impl<'a> Deed<'a> {
@@ -319,6 +323,8 @@ impl<'a> Deed<'a> {
             owner,
             reader,
             from: None,
+            is_tls: true,
+            for_topic: None,
         }
     }
 

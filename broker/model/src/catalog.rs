@@ -66,6 +66,27 @@ pub struct Topic {
     pub policy: Option<Arc<ResourcePolicy>>,
 }
 
+impl Topic {
+    /// Whether the topic takes what subscriptions of another topic bring, as [`Queue::takes_from`].
+    #[must_use]
+    pub fn takes_from(&self, topic: &Name) -> bool {
+        let deed = Deed::new(Action::Publish, Resource::Topic(self.name.as_str()));
+        admits(self.policy.as_deref(), topic, deed)
+    }
+}
+
+/// Whether a resource with this policy lets the subscriptions of `topic` do `deed`.
+fn admits(policy: Option<&ResourcePolicy>, topic: &Name, deed: Deed<'_>) -> bool {
+    let deed = deed.within(account::Account::DEFAULT);
+    let (account, topic) = account::Account::split(topic.as_str());
+    let asker = Asker::Topic(account.unwrap_or_default(), topic);
+    let policy = policy.map(|policy| &policy.settings.config);
+    if asker.account() == deed.owner {
+        return !policy.is_some_and(|policy| policy.stops_topic(asker, &deed));
+    }
+    decide(asker, [], policy, &deed)
+}
+
 /// A subscription of the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
@@ -138,17 +159,11 @@ impl Queue {
     }
 
     /// Whether the queue takes what subscriptions of a topic bring. Topics of another account need
-    /// its policy for that.
+    /// its policy for that; those of its own account must not be denied by name.
     #[must_use]
     pub fn takes_from(&self, topic: &Name) -> bool {
-        if topic.account() == self.name.account() {
-            return true;
-        }
         let deed = Deed::new(Action::Send, Resource::Queue(self.name.as_str()));
-        let (account, topic) = account::Account::split(topic.as_str());
-        let asker = Asker::Topic(account.unwrap_or_default(), topic);
-        let own = self.policy.as_ref().map(|policy| &policy.settings.config);
-        decide(asker, [], own, &deed.within(account::Account::DEFAULT))
+        admits(self.policy.as_deref(), topic, deed)
     }
 
     /// The group that it will be in when it moves no more.

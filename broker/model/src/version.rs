@@ -90,6 +90,8 @@ pub enum Feature {
     KeyedRequests,
     /// A step of a cron expression may start at a single number, as in `0/5`.
     CronSteps,
+    /// The policy of a queue or topic can depend on TLS, have exceptions, and deny topics.
+    PolicyConditions,
 }
 
 impl Feature {
@@ -118,6 +120,7 @@ impl Feature {
             | Self::EcmaPatterns
             | Self::KeyedRequests
             | Self::CronSteps
+            | Self::PolicyConditions
             | Self::BoundedRewind => FormatVersion(2),
         }
     }

@@ -33,6 +33,8 @@ pub struct Principal {
     pub who: Who,
     /// The address that the request came from.
     pub from: Option<IpAddr>,
+    /// Whether the request came over TLS.
+    pub is_tls: bool,
     /// The action of another protocol that the request asked for, as in `sqs:CreateQueue`.
     pub via: Option<&'static str>,
     /// See [`Principal::with_broker_rights`].
@@ -83,6 +85,7 @@ impl Principal {
         Self {
             who,
             from,
+            is_tls: false,
             via: None,
             has_broker_rights: false,
         }
@@ -95,6 +98,20 @@ impl Principal {
         Self {
             has_broker_rights: true,
             ..self
+        }
+    }
+
+    /// The same caller, whose request came over TLS or not.
+    #[must_use]
+    pub fn with_tls(self, is_tls: bool) -> Self {
+        Self { is_tls, ..self }
+    }
+
+    /// `deed` with what policies can ask about the caller's connection.
+    fn context(self, deed: Deed<'_>) -> Deed<'_> {
+        Deed {
+            is_tls: self.is_tls,
+            ..deed.from(self.from)
         }
     }
 
@@ -227,7 +244,7 @@ impl Service {
         if !who.is_user() {
             return None;
         }
-        let deed = Deed::new(action, resource).from(principal.from);
+        let deed = principal.context(Deed::new(action, resource));
         let deed = deed.within(self.account());
         if self.may(who, &deed) && self.authority().is_current() {
             return None;
@@ -255,7 +272,11 @@ impl Service {
         action: Action,
         resource: Resource<'_>,
     ) -> Result<(), Denied> {
-        let deed = Deed::new(action, resource).from(principal.from);
+        self.check_deed_not_denied(principal, Deed::new(action, resource))
+    }
+
+    fn check_deed_not_denied(&self, principal: Principal, deed: Deed<'_>) -> Result<(), Denied> {
+        let deed = principal.context(deed);
         let (who, deed) = (principal.acting(), deed.within(self.account()));
         if !who.is_user() || self.may_with(who, &deed, There::Invites) {
             return Ok(());
@@ -282,7 +303,7 @@ impl Service {
 
     /// The same for any action.
     pub(crate) fn may_do(&self, principal: Principal, deed: Deed<'_>) -> bool {
-        let deed = deed.from(principal.from).within(self.account());
+        let deed = principal.context(deed).within(self.account());
         self.may(principal.acting(), &deed)
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_model::access::{PolicyOwner, ResourcePolicyConfig};
 use millrace_model::catalog::ResourcePolicy;
 use millrace_model::command::CatalogCommand;
-use millrace_model::{Refusal, Topology};
+use millrace_model::{Feature, Refusal, Topology};
 
 use crate::access::Action;
 use crate::{Denied, Precondition, Principal, Put, Service, catalog};
@@ -40,12 +40,29 @@ impl Service {
             .await
     }
 
+    /// Refuses a policy that nodes of an older format could not read or enforce.
+    ///
+    /// # Errors
+    /// `upgrade_first`.
+    pub fn check_policy_format(&self, config: &ResourcePolicyConfig) -> Result<(), Denied> {
+        let format = self.format();
+        if format.has(Feature::PolicyConditions) || !config.has_conditions() {
+            return Ok(());
+        }
+        let detail = format!(
+            "a policy with a TLS condition, an exception or a denied topic needs format {}, and \
+             the cluster is at format {format}: finish its upgrade",
+            Feature::PolicyConditions.since()
+        );
+        Err(Denied::problem("", "upgrade_first", detail))
+    }
+
     /// Sets the policy of a queue or topic. No node honours the withdrawn rights once this returns,
     /// which takes a few seconds in a cluster.
     ///
     /// # Errors
     /// `forbidden`, `queue_not_found`, `topic_not_found`, what is wrong with the policy,
-    /// `precondition_failed`, or what keeps the catalog from being changed.
+    /// `upgrade_first`, `precondition_failed`, or what keeps the catalog from being changed.
     pub async fn put_resource_policy(
         &self,
         principal: Principal,
@@ -56,6 +73,7 @@ impl Service {
         self.may_put_policy(principal, &of).await?;
         Denied::check(config.problems(&of))?;
         let present = policy(&*self.fresh().await?, &of)?;
+        self.check_policy_format(&config)?;
         // A document of AWS may deny users whose names cannot exist here.
         let is_new = present
             .as_ref()

@@ -22,7 +22,7 @@ pub(crate) enum Target {
     },
     /// On to a topic.
     Topic(TopicId, Name),
-    /// A queue of another account, which does not take what the topic brings, or is not there.
+    /// A destination whose policy refuses the topic, or a missing queue of another account.
     Closed(Name),
     /// A queue that the subscription does not keep, and that is not there.
     Gone(Name),
@@ -40,9 +40,13 @@ impl Targets {
     pub(crate) fn new(config: &SubscriptionConfig, topic: &Name, topology: &Topology) -> Self {
         let instead = config.dead_letter();
         let instead = instead.and_then(|name| topology.queues.get(name));
+        let instead = instead.filter(|queue| queue.takes_from(topic));
         let resolve = |destination| match destination {
             DestinationRef::Topic(name) => match topology.topics.get(name) {
-                Some(route) => Target::Topic(route.topic.id, name.clone()),
+                Some(route) if route.topic.takes_from(topic) => {
+                    Target::Topic(route.topic.id, name.clone())
+                }
+                Some(_) => Target::Closed(name.clone()),
                 None => Target::Missing(name.clone()),
             },
             DestinationRef::Queue(name) => match topology.queues.get(name) {

@@ -88,10 +88,16 @@ impl Guarded<'_> {
             document::value(text.as_bytes()).map_err(|_| wrong("failed to parse JSON"))?;
         let account = &self.call.settings.account;
         let statements = clouds::resource_statements(&document, &self.owner, account);
-        Ok(ResourcePolicyConfig {
+        let config = ResourcePolicyConfig {
             statements: statements.map_err(|why| wrong(&why))?,
             document: Some(text),
-        })
+        };
+        // Checked here, so that a refused policy leaves no new queue or topic without it.
+        if let Some(problem) = config.problems(&self.owner).first() {
+            return Err(wrong(&problem.detail));
+        }
+        self.call.service().check_policy_format(&config)?;
+        Ok(config)
     }
 
     /// Stores a policy that `read` returned. An empty one deletes the present policy.

@@ -133,8 +133,8 @@ async fn a_policy_that_means_nothing_is_refused() {
             "out_of_range",
         ),
         (
-            json!({ "effect": "deny", "principals": ["topic/a"], "actions": ["*"] }),
-            "conflicting_settings",
+            json!({ "principals": ["*"], "except": ["queue/a"], "actions": ["*"] }),
+            "unsupported_value",
         ),
         (
             json!({ "principals": ["*"], "actions": ["queue:fly"] }),

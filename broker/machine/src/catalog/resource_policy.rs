@@ -62,7 +62,28 @@ impl Changing<'_> {
         }
     }
 
+    /// Invalidates the plans of the topics that lead to a resource and keep it. Only a policy that
+    /// denies topics affects them, and no policy of format 1 does.
+    fn invalidate_sources(&mut self, of: &PolicyOwner) {
+        let uses = &self.topology.uses;
+        let topics: Vec<_> = match of {
+            PolicyOwner::Queue(name) => uses.keepers_of(name).cloned().collect(),
+            PolicyOwner::Topic(name) => uses.leading_to(name).cloned().collect(),
+        };
+        for topic in topics {
+            self.change_route(&topic, |_| {});
+        }
+    }
+
     fn set_resource_policy(&mut self, of: &PolicyOwner, policy: Option<Arc<ResourcePolicy>>) {
+        let before = self.resource_policy(of).ok().flatten();
+        if before
+            .iter()
+            .chain(&policy)
+            .any(|it| it.settings.config.denies_topics())
+        {
+            self.invalidate_sources(of);
+        }
         match of {
             PolicyOwner::Queue(name) => {
                 let queue = Queue::clone(&self.topology.queues[name]);

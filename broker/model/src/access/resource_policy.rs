@@ -1,5 +1,7 @@
 //! Policies of queues and topics: who may do what with them.
 
+use std::slice;
+
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -10,6 +12,9 @@ use crate::account::Account;
 use crate::limit;
 use crate::name::Name;
 use crate::problem::Problem;
+
+/// In a deny and in `except`: the topics of all accounts.
+pub(super) const ALL_TOPICS: &str = "topic/*:*";
 
 /// The policy of a queue or topic (`docs/security.md`). Its statements count beside those of the
 /// policies that users have: one that denies wins over all that allow.
@@ -39,6 +44,11 @@ pub struct ResourceStatement {
     /// everybody there.
     #[schema(value_type = Vec<String>, min_items = 1, max_items = 64)]
     pub principals: Vec<ResourcePattern>,
+    /// Principals that the statement does not apply to, although `principals` covers them. Here
+    /// and in a deny, `topic/*:*` stands for the topics of all accounts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>, required = false, max_items = 64)]
+    pub except: Vec<ResourcePattern>,
     /// Actions, as in `queue:receive`; `queue:*` or `*` are all.
     #[schema(value_type = Vec<String>, min_items = 1, max_items = 64)]
     pub actions: Vec<ActionPattern>,
@@ -47,6 +57,14 @@ pub struct ResourceStatement {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>, required = false, max_items = 64)]
     pub from: Vec<IpNet>,
+    /// Networks whose requests the statement does not apply to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>, required = false, max_items = 64)]
+    pub not_from: Vec<IpNet>,
+    /// `true`: the statement applies only to requests over TLS. `false`: only to those without.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub tls: Option<bool>,
 }
 
 /// A thing that can have a policy.
@@ -136,6 +154,16 @@ impl Asker<'_> {
     }
 }
 
+/// Whether `asker` is a topic, and `principals` has [`ALL_TOPICS`].
+fn is_among_all_topics(asker: Asker<'_>, principals: &[ResourcePattern]) -> bool {
+    matches!(asker, Asker::Topic(..)) && principals.iter().any(is_all_topics)
+}
+
+pub(super) fn is_all_topics(principal: &ResourcePattern) -> bool {
+    principal.kind() == Some(Kind::Topic)
+        && ALL_TOPICS.strip_prefix("topic/") == Some(principal.name_text())
+}
+
 /// Whether `principal` names the asker's whole account. This counts only for other accounts: a
 /// grant to the own account would give its users rights that none of their policies has.
 fn is_account(principal: &ResourcePattern, account: Account, reader: Account) -> bool {
@@ -171,6 +199,33 @@ impl ResourcePolicyConfig {
         let mut statements = self.statements.iter();
         statements.any(|it| it.effect == Effect::Deny)
     }
+
+    /// Whether a statement denies something to a topic by naming it.
+    #[must_use]
+    pub fn denies_topics(&self) -> bool {
+        let mut statements = self.statements.iter();
+        statements.any(|it| it.denied_topics().next().is_some())
+    }
+
+    /// Whether a deny that names the topic `asker` applies to `deed`. Within an account, only such
+    /// a deny stops the deliveries of a subscription; one for `*` does not.
+    #[must_use]
+    pub fn stops_topic(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+        self.statements.iter().any(|statement| {
+            let mut topics = statement.denied_topics();
+            topics.any(|it| is_all_topics(it) || asker.is_one_of(slice::from_ref(it), deed.owner))
+                && statement.is_about(asker, deed)
+        })
+    }
+
+    /// Whether the policy uses anything that format 1 lacks.
+    #[must_use]
+    pub fn has_conditions(&self) -> bool {
+        let is_conditional = |it: &ResourceStatement| {
+            it.tls.is_some() || !it.except.is_empty() || !it.not_from.is_empty()
+        };
+        self.statements.iter().any(is_conditional) || self.denies_topics()
+    }
 }
 
 impl ResourceStatement {
@@ -179,21 +234,18 @@ impl ResourceStatement {
         let mut problems = check(of("principals"), self.principals.len());
         problems.extend(check(of("actions"), self.actions.len()));
         problems.extend(check(of("from"), self.from.len().max(1)));
-        for (at, principal) in self.principals.iter().enumerate() {
-            let (code, detail) = match (principal.kind(), self.effect) {
-                (Some(Kind::User | Kind::Team | Kind::Account) | None, _)
-                | (Some(Kind::Topic), Effect::Allow) => continue,
-                (Some(Kind::Topic), Effect::Deny) => (
-                    "conflicting_settings",
-                    "a topic cannot be denied: delete its subscription that leads here",
-                ),
-                _ => (
-                    "unsupported_value",
-                    "must be `user/NAME`, `team/NAME`, `topic/NAME`, `account/NUMBER` or `*`",
-                ),
-            };
-            let pointer = format!("{}/{at}", of("principals"));
-            problems.push(Problem::new(pointer, code, detail));
+        problems.extend(check(of("not_from"), self.not_from.len().max(1)));
+        problems.extend(check(of("except"), self.except.len().max(1)));
+        for (list, principals) in [("principals", &self.principals), ("except", &self.except)] {
+            for (at, principal) in principals.iter().enumerate() {
+                let kinds = [Kind::User, Kind::Team, Kind::Topic, Kind::Account];
+                if principal.kind().is_some_and(|kind| !kinds.contains(&kind)) {
+                    let detail =
+                        "must be `user/NAME`, `team/NAME`, `topic/NAME`, `account/NUMBER` or `*`";
+                    let pointer = format!("{}/{at}", of(list));
+                    problems.push(Problem::new(pointer, "unsupported_value", detail));
+                }
+            }
         }
         for (at, action) in self.actions.iter().enumerate() {
             if !action.is_of(owner.kinds()) {
@@ -209,8 +261,40 @@ impl ResourceStatement {
     fn is_about(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
         let mut actions = self.actions.iter();
         actions.any(|it| it.matches(deed))
-            && (asker.is_one_of(&self.principals, deed.owner) || self.bans_account(asker, deed))
+            && self.covers(asker, deed)
+            && !self.exempts(asker, deed)
             && is_near(&self.from, deed)
+            && self.is_outside_excluded_networks(deed)
+            && self.tls.is_none_or(|tls| tls == deed.is_tls)
+    }
+
+    fn covers(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+        asker.is_one_of(&self.principals, deed.owner)
+            || self.bans_account(asker, deed)
+            || (self.effect == Effect::Deny && is_among_all_topics(asker, &self.principals))
+    }
+
+    /// A deny that exempts a topic also exempts subscribing the resource to that topic.
+    fn exempts(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+        let topic = deed.for_topic.filter(|_| self.effect == Effect::Deny);
+        let topic = topic.map(|(account, name)| Asker::Topic(account, name));
+        let is_listed = |it: Asker<'_>| {
+            it.is_one_of(&self.except, deed.owner) || is_among_all_topics(it, &self.except)
+        };
+        is_listed(asker) || topic.is_some_and(is_listed)
+    }
+
+    /// An unknown address counts as outside for a deny, and as inside for an allow.
+    fn is_outside_excluded_networks(&self, deed: &Deed<'_>) -> bool {
+        match deed.from {
+            Some(from) => !self.not_from.iter().any(|it| it.contains(&from)),
+            None => self.not_from.is_empty() || self.effect == Effect::Deny,
+        }
+    }
+
+    fn denied_topics(&self) -> impl Iterator<Item = &ResourcePattern> {
+        let principals = self.principals.iter();
+        principals.filter(|it| self.effect == Effect::Deny && it.kind() == Some(Kind::Topic))
     }
 
     /// A deny for an account also covers its topics. An allow does not: a topic must be named.
@@ -280,9 +364,10 @@ mod tests {
         let principal = ["/statements/0/principals/0"];
         assert_eq!(wrong(&queue, &with("queue/a", "queue:send")), principal);
         let mut denial = with("topic/news", "queue:send");
-        assert!(wrong(&queue, &denial).is_empty());
         denial["effect"] = "deny".into();
-        assert_eq!(wrong(&queue, &denial), principal);
+        assert!(wrong(&queue, &denial).is_empty());
+        denial["except"] = json!(["queue/a"]);
+        assert_eq!(wrong(&queue, &denial), ["/statements/0/except/0"]);
         let nobody = json!({ "principals": [], "actions": ["*"] });
         assert_eq!(wrong(&queue, &nobody), ["/statements/0/principals"]);
     }

@@ -1,6 +1,7 @@
 //! Finds denies that no request can match. Their author would rely on a protection that does not
 //! exist. This is checked when a policy is set, not when a stored one is loaded.
 
+use super::resource_policy::is_all_topics;
 use super::{
     Action, Effect, Kind, PolicyConfig, PolicyOwner, ResourcePattern, ResourcePolicyConfig,
     ResourceStatement,
@@ -78,6 +79,7 @@ fn impossible_principal(principal: &ResourcePattern, own: Account) -> Option<&'s
         Kind::Team if Account::split(name).0.is_some_and(|it| it != own) => {
             Some("only teams of this account count")
         }
+        Kind::Topic if is_all_topics(principal) => None,
         _ => impossible_name(principal),
     }
 }

@@ -37,10 +37,14 @@ impl Service {
         if deed.owner == self.account() {
             self.authorize_at_home(principal, topic, to, deed).await?;
         } else {
-            let deed = deed.from(principal.from);
+            let deed = principal.context(deed);
             self.authorize_abroad(principal, topic, deed).await?;
         }
-        self.check_not_denied(principal, action, resource)
+        let deed = Deed {
+            for_topic: Some((self.account(), topic)),
+            ..Deed::new(action, resource)
+        };
+        self.check_deed_not_denied(principal, deed)
     }
 
     async fn authorize_at_home(

@@ -104,6 +104,32 @@ const PARTS: [&str; 7] = [
     "UntagResource",
 ];
 
+/// Actions that policies of AWS name, and that no request here needs. AWS authorizes a batch by the
+/// action for a single message.
+const INERT: [&str; 7] = [
+    "sns:getdataprotectionpolicy",
+    "sns:publishbatch",
+    "sns:putdataprotectionpolicy",
+    "sns:receive",
+    "sqs:changemessagevisibilitybatch",
+    "sqs:deletemessagebatch",
+    "sqs:sendmessagebatch",
+];
+
+/// Whether `text` names an action of `service` that has no effect here.
+pub(super) fn is_inert(text: &str, service: &str) -> bool {
+    let text = text.to_lowercase();
+    let mut own = INERT.iter().filter(|action| action.starts_with(service));
+    own.any(|action| is_like(&text, action))
+}
+
+/// The broker's actions that these actions of a cloud allow in full.
+pub(super) fn whole_actions(texts: &[String]) -> BTreeSet<String> {
+    let named = texts.iter().flat_map(|text| lookup(text).1);
+    let whole = named.filter(|(name, _)| !PARTS.contains(name));
+    whole.map(|(_, ours)| ours.to_owned()).collect()
+}
+
 /// Actions that no cloud can name, each after the action whose deny it would get around.
 const EQUIVALENTS: [(&str, &str); 3] = [
     ("queue:ack", "queue:reject"),
@@ -149,8 +175,7 @@ pub(super) fn actions(texts: &[String], effect: Effect) -> Result<BTreeSet<Strin
         return Ok(all);
     }
     let named: BTreeSet<_> = texts.iter().flat_map(|text| lookup(text).1).collect();
-    let whole = named.iter().filter(|(name, _)| !PARTS.contains(name));
-    let all: BTreeSet<_> = whole.map(|(_, ours)| (*ours).to_owned()).collect();
+    let all = whole_actions(texts);
     // A confirmation needs its token and no right, so nothing is lost without it.
     let mut needed = named.iter().filter(|it| it.0 != "ConfirmSubscription");
     match needed.find(|(_, ours)| !all.contains(*ours)) {

@@ -110,35 +110,160 @@ fn the_source_account_is_the_account_of_the_topic() {
     assert_eq!(let_in(OTHER, &[]), json!(["topic/111111111111:*"]));
 }
 
+fn denied(condition: &Value) -> Value {
+    let mut statements = with(&json!({ "Effect": "Deny", "Condition": condition })).unwrap();
+    let mut statement = statements[0].take();
+    if let Some(fields) = statement.as_object_mut() {
+        fields.retain(|name, _| name != "effect" && name != "actions");
+    }
+    statement
+}
+
+#[test]
+fn the_transport_condition_is_read_in_all_its_forms() {
+    for (operator, value) in [
+        ("Bool", json!("false")),
+        ("Bool", json!(false)),
+        ("Bool", json!(["False"])),
+        ("BoolIfExists", json!("false")),
+        ("StringEquals", json!("false")),
+        ("StringNotEquals", json!("true")),
+        ("ForAnyValue:Bool", json!("false")),
+    ] {
+        let condition = json!({ operator: { "aws:SecureTransport": value } });
+        let expected = json!({ "principals": ["*"], "tls": false });
+        assert_eq!(denied(&condition), expected, "{condition}");
+    }
+    let both = json!({ "Bool": { "aws:SecureTransport": ["true", "false"] } });
+    assert_eq!(denied(&both), json!({ "principals": ["*"] }));
+    let allowed = with(&json!({ "Condition": { "Bool": { "aws:SecureTransport": "true" } } }));
+    assert_eq!(allowed.unwrap()[0]["tls"], true);
+}
+
+#[test]
+fn negated_conditions_of_a_deny_become_exceptions() {
+    let everybody_but =
+        |except: &[&str]| json!({ "principals": ["*", "topic/*:*"], "except": except });
+    let topic = json!({ "aws:SourceArn": "arn:aws:sns:x:000000000000:news" });
+    let admins = json!({ "aws:PrincipalArn": [
+        "arn:aws:iam::000000000000:user/ops-*",
+        "arn:aws:iam::000000000000:user/admins/*",
+        "arn:aws:iam::000000000000:role/deploy",
+    ] });
+    let organization = json!({ "aws:PrincipalOrgID": "o-1" });
+    for (condition, expected) in [
+        (
+            json!({ "ArnNotLike": topic }),
+            everybody_but(&["topic/news"]),
+        ),
+        (
+            json!({ "StringNotLike": admins }),
+            everybody_but(&["user/ops-*"]),
+        ),
+        (
+            json!({ "ArnNotEquals": topic, "StringNotLike": admins }),
+            everybody_but(&["topic/news", "user/ops-*"]),
+        ),
+        (
+            json!({
+                "StringNotEqualsIfExists": organization,
+                "BoolIfExists": { "aws:PrincipalIsAWSService": "false" },
+            }),
+            json!({ "principals": ["*"], "except": ["topic/*:*", "user/*"] }),
+        ),
+        (
+            json!({ "ArnEquals": topic }),
+            json!({ "principals": ["topic/news"] }),
+        ),
+        (
+            json!({ "NotIpAddress": { "aws:SourceIp": "10.0.0.0/8" } }),
+            json!({ "principals": ["*", "topic/*:*"], "not_from": ["10.0.0.0/8"] }),
+        ),
+        (
+            json!({ "StringNotEquals": { "aws:SourceVpce": "vpce-1" } }),
+            json!({ "principals": ["*", "topic/*:*"] }),
+        ),
+    ] {
+        assert_eq!(denied(&condition), expected, "{condition}");
+    }
+}
+
+#[test]
+fn a_missing_key_never_satisfies_an_allow() {
+    let topic = json!({ "aws:SourceArn": "arn:aws:sns:x:000000000000:news" });
+    for operator in [
+        "ForAnyValue:ArnEquals",
+        "ForAllValues:ArnEquals",
+        "ArnLikeIfExists",
+    ] {
+        let fields = json!({ "Condition": { operator: topic } });
+        assert_eq!(principals(&fields), json!(["topic/news"]), "{operator}");
+    }
+}
+
+#[test]
+fn statements_that_apply_to_no_request_are_left_out() {
+    let other = "arn:aws:sqs:x:000000000000:other";
+    for fields in [
+        json!({ "Resource": other }),
+        json!({ "Resource": other, "Effect": "Deny" }),
+        json!({ "Resource": "arn:aws:s3:::pictures", "Action": "s3:GetObject" }),
+        json!({ "Action": "sqs:SendMessageBatch" }),
+        json!({ "Action": "sqs:TagQueue" }),
+        json!({ "Principal": null }),
+        json!({ "Principal": { "Federated": "x" } }),
+        json!({ "Principal": { "AWS": "arn:aws:iam::000000000000:role/x" } }),
+        json!({ "Condition": { "StringEquals": { "aws:PrincipalOrgID": "o-1" } } }),
+        json!({ "Condition": { "StringEquals": { "aws:SourceVpce": "vpce-1" } } }),
+        json!({ "Condition": { "StringLike": { "aws:PrincipalTag/team": "*" } } }),
+    ] {
+        assert_eq!(with(&fields), Ok(json!([])), "{fields}");
+    }
+    let short = json!({ "Resource": "arn:aws:sqs:*", "Effect": "Deny" });
+    assert_eq!(principals(&short), json!(["*"]));
+}
+
 #[test]
 fn what_has_no_equal_is_refused_by_its_name() {
+    let deny_if = |condition: Value| json!({ "Effect": "Deny", "Condition": condition });
+    let role = json!({ "AWS": "arn:aws:iam::000000000000:role/x" });
     for (fields, word) in [
         (json!({ "NotPrincipal": "*" }), "NotPrincipal"),
         (json!({ "Action": "sqs:Fly" }), "sqs:Fly"),
         (json!({ "Action": "sns:Publish" }), "sns:Publish"),
-        (
-            json!({ "Resource": "arn:aws:sqs:x:000000000000:other" }),
-            "other",
-        ),
-        (json!({ "Principal": { "Federated": "x" } }), "Federated"),
+        (json!({ "Effect": "Deny", "Resource": "work" }), "no ARN"),
+        (json!({ "Effect": "Deny", "Principal": role }), "role/x"),
         (
             json!({ "Principal": { "AWS": "arn:aws:iam::000000000000:user/*" } }),
             "user/*",
         ),
         (
-            json!({ "Principal": { "AWS": "arn:aws:iam::000000000000:role/x" } }),
-            "role/x",
+            json!({ "Condition": { "DateLessThan": { "aws:CurrentTime": "2030" } } }),
+            "CurrentTime",
         ),
         (
-            json!({ "Condition": { "Bool": { "aws:SecureTransport": "false" } } }),
-            "SecureTransport",
+            json!({ "Condition": { "ArnNotLike": { "aws:SourceArn": "arn:aws:sns:x:1:y" } } }),
+            "ArnNotLike",
         ),
         (
-            json!({
-                "Effect": "Deny",
-                "Condition": { "ArnEquals": { "aws:SourceArn": "arn:aws:sns:x:1:y" } }
-            }),
-            "SourceArn",
+            deny_if(json!({ "Bool": { "aws:SecureTransport": "no" } })),
+            "true or false",
+        ),
+        (
+            deny_if(json!({ "StringEquals": { "aws:PrincipalOrgID": "o-1" } })),
+            "OrgID",
+        ),
+        (
+            deny_if(json!({ "StringEquals": { "sns:Protocol": "http" } })),
+            "sns:Protocol",
+        ),
+        (
+            deny_if(json!({ "ArnLike": { "aws:SourceArn": "arn:aws:sns:*:*:y" } })),
+            "wildcard",
+        ),
+        (
+            deny_if(json!({ "ArnLike": { "aws:SourceArn": "arn:*" } })),
+            "arn:*",
         ),
     ] {
         let why = with(&fields).expect_err("no equal");
