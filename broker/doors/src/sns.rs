@@ -7,6 +7,7 @@
 mod arn;
 mod attributes;
 mod confirm;
+mod credentials;
 mod delivery;
 mod endpoint;
 mod fault;
@@ -18,6 +19,7 @@ mod phones;
 mod publish;
 mod redrive;
 mod settings;
+mod strict;
 mod subscribe;
 mod subscriptions;
 mod tags;

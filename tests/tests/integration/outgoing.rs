@@ -125,7 +125,10 @@ fn pushes_notifiers_and_traces_go_through_the_proxy() {
         });
     }
     let all = proxy.posted();
-    assert!(all.iter().all(|it| it.headers["proxy-authorization"] == BASIC));
+    assert!(
+        all.iter()
+            .all(|it| it.headers["proxy-authorization"] == BASIC)
+    );
 
     let excepted = direct.url().replace("127.0.0.1", "localhost");
     push_one(&client, "excepted", &excepted, &direct);
@@ -137,7 +140,10 @@ fn pushes_notifiers_and_traces_go_through_the_proxy() {
     let shown = String::from_utf8(shown).expect("text");
     assert!(shown.contains("http://***@"), "{shown}");
     assert!(!(shown + &broker.log()).contains("p%40ss"));
-    for wrong in [&*setting, &setting.replace(&format!("http://{LOGIN}@"), "socks5://")] {
+    for wrong in [
+        &*setting,
+        &setting.replace(&format!("http://{LOGIN}@"), "socks5://"),
+    ] {
         let refused = command(&["config", "show", "--outgoing-proxy", wrong], &[]);
         let said = String::from_utf8_lossy(&refused.stderr);
         assert!(said.contains("outgoing_proxy: "), "{said}");
@@ -149,9 +155,13 @@ fn the_proxy_of_the_environment_counts_only_on_request() {
     let proxy = Endpoint::writing(|_, mut stream| {
         stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 12\r\n\r\n{\"items\":[]}")
     });
-    let (endpoint, url) = (Endpoint::answering(200), format!("http://{}", address(&proxy)));
+    let (endpoint, url) = (
+        Endpoint::answering(200),
+        format!("http://{}", address(&proxy)),
+    );
     let environment = [("HTTP_PROXY", &*url), ("NO_PROXY", ""), ("no_proxy", "")];
-    let mut broker = started(&[&environment[..], &[("MILLRACE_PUSH_ALLOW", "127.0.0.0/8")]].concat());
+    let mut broker =
+        started(&[&environment[..], &[("MILLRACE_PUSH_ALLOW", "127.0.0.0/8")]].concat());
     push_one(&broker.client(), "direct", endpoint.url(), &endpoint);
     let list = ["queue", "list", "--server", broker.url()];
     assert!(command(&list, &environment).status.success());
@@ -207,7 +217,10 @@ fn a_push_reaches_a_server_of_a_private_authority_through_a_tunnel() {
         let server = TcpStream::connect(&upstream)?;
         tunnel(client, &server, || drop(server.shutdown(Shutdown::Both)))
     });
-    let (setting, ca) = (format!("http://{LOGIN}@{}", address(&proxy)), format!("{folder}/ca.pem"));
+    let (setting, ca) = (
+        format!("http://{LOGIN}@{}", address(&proxy)),
+        format!("{folder}/ca.pem"),
+    );
     let at_target = [
         ("MILLRACE_SERVER", target.url()),
         ("MILLRACE_TOKEN", TOKEN),
@@ -215,7 +228,9 @@ fn a_push_reaches_a_server_of_a_private_authority_through_a_tunnel() {
         ("MILLRACE_PROXY", &*setting),
     ];
     eventually("the target has a queue", TIMEOUT, || {
-        command(&["queue", "create", "in"], &at_target).status.success()
+        command(&["queue", "create", "in"], &at_target)
+            .status
+            .success()
     });
     let tunnels_of_commands = proxy.posted().len();
     assert!(tunnels_of_commands > 0);
@@ -224,10 +239,21 @@ fn a_push_reaches_a_server_of_a_private_authority_through_a_tunnel() {
         ("MILLRACE_OUTGOING_PROXY", &*setting),
         ("MILLRACE_PUSH_ALLOW", "127.0.0.0/8"),
     ]);
-    let (client, url) = (broker.client(), format!("{}/v1/queues/in/messages", target.url()));
+    let (client, url) = (
+        broker.client(),
+        format!("{}/v1/queues/in/messages", target.url()),
+    );
     let headers = format!("{folder}/headers");
     fs::write(&headers, format!("Authorization: Bearer {TOKEN}")).expect("written");
-    let create = ["queue", "create", "out", "--push-url", &url, "--push-ca", &ca];
+    let create = [
+        "queue",
+        "create",
+        "out",
+        "--push-url",
+        &url,
+        "--push-ca",
+        &ca,
+    ];
     let create = [&create[..], &["--push-header-file", &headers]].concat();
     let created = command(&create, &[("MILLRACE_SERVER", broker.url())]);
     assert!(created.status.success(), "{created:?}");

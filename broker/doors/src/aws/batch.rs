@@ -4,7 +4,7 @@
 pub(crate) const ENTRIES_MAX: usize = 10;
 
 /// Longest id of an entry, in bytes.
-const ID_BYTES_MAX: usize = 80;
+pub(crate) const ID_BYTES_MAX: usize = 80;
 
 /// Whether an entry may have this id.
 pub(crate) fn is_id(id: &str) -> bool {

@@ -6,7 +6,8 @@ use millrace_model::TopicConfig;
 use millrace_model::catalog::{Subscription, Topic};
 use std::sync::Arc;
 
-use super::{delivery, fault, permissions};
+use super::fault::By;
+use super::{delivery, fault, filter, permissions};
 use crate::aws::call::{Call, RETRIES};
 use crate::aws::fault::Fault;
 use crate::aws::flag;
@@ -85,15 +86,23 @@ pub(super) fn set(
     // Whether a topic keeps the order of messages is decided once.
     let others = attributes.iter().filter(|(name, _)| *name != "FifoTopic");
     for (name, value) in others {
-        set_one(config, name, value)?;
+        set_one(config, By::Create, name, value)?;
     }
     Ok(())
 }
 
 /// Sets one attribute; an empty value takes it away.
-pub(super) fn set_one(config: &mut TopicConfig, name: &str, value: &str) -> Result<(), Fault> {
+pub(super) fn set_one(
+    config: &mut TopicConfig,
+    by: By,
+    name: &str,
+    value: &str,
+) -> Result<(), Fault> {
     if name == "ContentBasedDeduplication" {
         let is_on = optional_flag(name, value)?;
+        if is_on && !config.key_required && by == By::Create {
+            return Err(by.unknown(name));
+        }
         if is_on && !config.key_required {
             let what = format!(
                 "{name} Reason: Content-based deduplication can only be set for FIFO topics"
@@ -109,14 +118,15 @@ pub(super) fn set_one(config: &mut TopicConfig, name: &str, value: &str) -> Resu
     }
     let is_feedback = FEEDBACK.iter().any(|end| name.ends_with(end));
     if !KEPT_NAMES.contains(&name) && !is_feedback {
-        return Err(fault::parameter("AttributeName"));
+        return Err(by.unknown(name));
     }
     if name == SCOPE {
         config.deduplication_by_key = value == "MessageGroup";
     }
-    let wrong = |why: &str| fault::parameter(format!("{name} Reason: {why}"));
+    let wrong = |why: &str| by.invalid(&format!("{name}: {why}"));
     let value = match name {
         _ if value.is_empty() => None,
+        "ArchivePolicy" if filter::is_empty(value) => None,
         RETRIES => Some(optional_flag(name, value)?.to_string()),
         "DeliveryPolicy" => Some(delivery::read_topic(value).map_err(|why| wrong(&why))?),
         SIZE => {
@@ -200,7 +210,8 @@ mod tests {
     #[test]
     fn what_the_broker_does_not_follow_is_kept() {
         let mut config = TopicConfig::default();
-        let mut set = |name, value| set_one(&mut config, name, value).map_err(|it| it.message);
+        let mut set =
+            |name, value| set_one(&mut config, By::Set, name, value).map_err(|it| it.message);
         assert_eq!(set("DisplayName", "Orders"), Ok(()));
         assert_eq!(set("HTTPSuccessFeedbackSampleRate", "100"), Ok(()));
         assert_eq!(set("MaximumMessageSize", "1024"), Ok(()));
@@ -213,7 +224,10 @@ mod tests {
         assert!(is_default(&config, "SignatureVersion", "1"));
         assert!(!is_default(&config, "MaximumMessageSize", "262144"));
         assert_eq!(config.labels.get("aws:sns:DisplayName"), None);
-        assert_eq!(set_one(&mut config, SCOPE, "MessageGroup").ok(), Some(()));
+        assert_eq!(
+            set_one(&mut config, By::Set, SCOPE, "MessageGroup").ok(),
+            Some(())
+        );
         assert!(config.deduplication_by_key);
     }
 }

@@ -26,7 +26,8 @@ pub(super) async fn confirm(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let topic = call.topic_of("TopicArn", request.topic_arn.as_deref());
     let topic = topic.map_err(|_| fault::parameter("Topic"))?;
-    let token = request.token.as_deref().unwrap_or("");
+    let token = request.token.as_deref();
+    let token = token.ok_or_else(|| fault::null("token"))?;
     let name = endpoint::confirmed(call, topic, token)?;
     let topic = Name::new(topic).map_err(|_| fault::parameter("Topic"))?;
     let is_signed = call.principal.who != Who::Nobody;

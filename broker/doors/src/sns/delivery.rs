@@ -1,7 +1,7 @@
 //! `DeliveryPolicy`: the retries and the rate limit of deliveries to an HTTP endpoint.
 
-use millrace_model::TopicConfig;
-use millrace_model::document;
+use millrace_model::document::{self, JsonDocument};
+use millrace_model::{TopicConfig, limit};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -26,9 +26,22 @@ const DELAYS_MAX: usize = 31;
 /// event then.
 const LATER_SECONDS: u64 = 512;
 
-/// How often to try again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+/// A retry policy as it was set. SNS shows what was left out as null.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RetryPolicy {
+    min_delay_target: Option<u32>,
+    max_delay_target: Option<u32>,
+    num_retries: Option<u32>,
+    num_max_delay_retries: Option<u32>,
+    num_no_delay_retries: Option<u32>,
+    num_min_delay_retries: Option<u32>,
+    backoff_function: Option<Backoff>,
+}
+
+/// A retry policy with its defaults.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Retries {
     min_delay_target: u32,
     max_delay_target: u32,
@@ -64,40 +77,40 @@ struct Request {
 }
 
 /// The policy of a subscription.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Policy {
-    healthy_retry_policy: Option<Retries>,
+    healthy_retry_policy: Option<RetryPolicy>,
+    /// Deprecated in SNS, like `guaranteed`: both are only shown again.
+    sickly_retry_policy: Option<JsonDocument>,
     throttle_policy: Option<Throttle>,
     request_policy: Option<Request>,
+    guaranteed: Option<JsonDocument>,
 }
 
 /// The policy of a topic, for all subscriptions without one of their own.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct OfTopic {
-    http: Defaults,
+    http: Option<Defaults>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Defaults {
-    default_healthy_retry_policy: Option<Retries>,
+    default_healthy_retry_policy: Option<RetryPolicy>,
     default_throttle_policy: Option<Throttle>,
     default_request_policy: Option<Request>,
-    disable_subscription_overrides: bool,
+    disable_subscription_overrides: Option<bool>,
 }
 
-impl Default for Retries {
-    fn default() -> Self {
-        Self {
-            min_delay_target: 20,
-            max_delay_target: 20,
-            num_retries: 3,
-            num_max_delay_retries: 0,
-            num_no_delay_retries: 0,
-            num_min_delay_retries: 0,
-            backoff_function: Backoff::Linear,
+impl Defaults {
+    fn policy(self) -> Policy {
+        Policy {
+            healthy_retry_policy: self.default_healthy_retry_policy,
+            throttle_policy: self.default_throttle_policy,
+            request_policy: self.default_request_policy,
+            ..Policy::default()
         }
     }
 }
@@ -149,30 +162,67 @@ impl Policy {
     /// # Errors
     /// What is wrong with it.
     pub(super) fn read(text: &str) -> Result<Self, String> {
-        let policy: Self = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        policy.healthy_retry_policy.map_or(Ok(()), Retries::check)?;
+        let wrong = |error: serde_json::Error| format!("failed to parse JSON. {error}");
+        document::check_values(text.as_bytes()).map_err(wrong)?;
+        let policy: Self = serde_json::from_str(text).map_err(wrong)?;
+        policy.retries().check()?;
         Ok(policy)
+    }
+
+    /// Checks what the queue of an endpoint would refuse. Not a part of `read`, which must accept
+    /// stored policies.
+    ///
+    /// # Errors
+    /// What is wrong with the rate or the media type.
+    pub(super) fn check_requests(&self) -> Result<(), String> {
+        let most = limit::EVENTS_PER_SECOND_MAX;
+        if self
+            .per_second()
+            .is_some_and(|rate| rate == 0 || rate > most)
+        {
+            return Err(format!("maxReceivesPerSecond must be 1 to {most}"));
+        }
+        let is_header = |text: &str| {
+            (1..=limit::PUSH_URL_BYTES_MAX).contains(&text.len())
+                && text.bytes().all(|it| it == b' ' || it.is_ascii_graphic())
+        };
+        if self.content_type().is_some_and(|text| !is_header(&text)) {
+            return Err("headerContentType must be a media type".to_owned());
+        }
+        Ok(())
+    }
+
+    fn retries(&self) -> Retries {
+        let own = self.healthy_retry_policy.unwrap_or_default();
+        Retries {
+            min_delay_target: own.min_delay_target.unwrap_or(20),
+            max_delay_target: own.max_delay_target.unwrap_or(20),
+            num_retries: own.num_retries.unwrap_or(3),
+            num_max_delay_retries: own.num_max_delay_retries.unwrap_or(0),
+            num_no_delay_retries: own.num_no_delay_retries.unwrap_or(0),
+            num_min_delay_retries: own.num_min_delay_retries.unwrap_or(0),
+            backoff_function: own.backoff_function.unwrap_or(Backoff::Linear),
+        }
     }
 
     /// The effective policy: this policy of a subscription, merged with the topic's defaults.
     pub(super) fn at(self, topic: &TopicConfig) -> Self {
         let defaults = defaults(topic);
-        let own = match defaults.disable_subscription_overrides {
-            true => Self::default(),
-            false => self,
-        };
-        let request = own.request_policy.or(defaults.default_request_policy);
-        let retries = own.healthy_retry_policy;
+        if defaults.disable_subscription_overrides == Some(true) {
+            return defaults.policy();
+        }
+        let defaults = defaults.policy();
         Self {
-            healthy_retry_policy: retries.or(defaults.default_healthy_retry_policy),
-            throttle_policy: own.throttle_policy.or(defaults.default_throttle_policy),
-            request_policy: request,
+            healthy_retry_policy: self.healthy_retry_policy.or(defaults.healthy_retry_policy),
+            throttle_policy: self.throttle_policy.or(defaults.throttle_policy),
+            request_policy: self.request_policy.or(defaults.request_policy),
+            ..self
         }
     }
 
     /// Seconds between the tries of an event, and how many tries the policy has.
     pub(super) fn tries(&self) -> (Vec<u64>, u32) {
-        let retries = self.healthy_retry_policy.unwrap_or_default();
+        let retries = self.retries();
         let mut delays = retries.delays();
         delays.push(LATER_SECONDS);
         (delays, retries.num_retries + 1)
@@ -188,35 +238,42 @@ impl Policy {
         self.request_policy.as_ref()?.header_content_type.clone()
     }
 
-    /// The policy with defaults for the parts that it leaves out.
-    pub(super) fn complete(self) -> Self {
-        let content_type = self.content_type().unwrap_or_else(|| TEXT.to_owned());
-        Self {
-            healthy_retry_policy: Some(self.healthy_retry_policy.unwrap_or_default()),
-            request_policy: Some(Request {
-                header_content_type: Some(content_type),
-            }),
-            ..self
+    /// The request policy with its default.
+    fn request(&self) -> Request {
+        Request {
+            header_content_type: self.content_type().or_else(|| Some(TEXT.to_owned())),
         }
     }
 
-    /// The policy as AWS shows it.
-    pub(super) fn shown(&self) -> String {
-        let shown = json!({
+    fn document(&self) -> Value {
+        let guaranteed = self.guaranteed.as_ref();
+        json!({
             "healthyRetryPolicy": self.healthy_retry_policy,
-            "sicklyRetryPolicy": null,
+            "sicklyRetryPolicy": self.sickly_retry_policy,
             "throttlePolicy": self.throttle_policy,
             "requestPolicy": self.request_policy,
-            "guaranteed": false,
-        });
-        shown.to_string()
+            "guaranteed": guaranteed.is_some_and(|it| it.0 == true),
+        })
+    }
+
+    /// `DeliveryPolicy` of a subscription.
+    pub(super) fn shown(&self) -> String {
+        self.document().to_string()
+    }
+
+    /// `EffectiveDeliveryPolicy` of a subscription: with defaults for what the policy leaves out.
+    pub(super) fn shown_complete(&self) -> String {
+        let mut document = self.document();
+        document["healthyRetryPolicy"] = json!(self.retries());
+        document["requestPolicy"] = json!(self.request());
+        document.to_string()
     }
 }
 
 fn defaults(topic: &TopicConfig) -> Defaults {
     let own = topic.labels.get(&label(NAME));
     let own = own.and_then(|text| serde_json::from_str::<OfTopic>(text).ok());
-    own.unwrap_or_default().http
+    own.and_then(|own| own.http).unwrap_or_default()
 }
 
 /// Checks the policy of a topic, and gives it as AWS shows it.
@@ -224,11 +281,12 @@ fn defaults(topic: &TopicConfig) -> Defaults {
 /// # Errors
 /// What is wrong with it.
 pub(super) fn read_topic(text: &str) -> Result<String, String> {
-    let wrong = |error: serde_json::Error| error.to_string();
-    let policy: OfTopic = serde_json::from_str(text).map_err(wrong)?;
-    let retries = policy.http.default_healthy_retry_policy;
-    retries.map_or(Ok(()), Retries::check)?;
+    let wrong = |error: serde_json::Error| format!("failed to parse JSON. {error}");
     let mut shown = document::parameter(text.as_bytes()).map_err(wrong)?;
+    let policy: OfTopic = serde_json::from_str(text).map_err(wrong)?;
+    let policy = policy.http.unwrap_or_default().policy();
+    policy.retries().check()?;
+    policy.check_requests()?;
     if let Some(http) = shown.get_mut("http").and_then(Value::as_object_mut) {
         http.retain(|_, value| !value.is_null());
         let overrides = http.entry("disableSubscriptionOverrides");
@@ -240,16 +298,14 @@ pub(super) fn read_topic(text: &str) -> Result<String, String> {
 /// `EffectiveDeliveryPolicy` of a topic.
 pub(super) fn of_topic(topic: &TopicConfig) -> String {
     let defaults = defaults(topic);
-    let request = defaults.default_request_policy;
-    let content_type = request.and_then(|request| request.header_content_type);
+    let is_binding = defaults.disable_subscription_overrides == Some(true);
+    let policy = defaults.policy();
     let mut http = json!({
-        "defaultHealthyRetryPolicy": defaults.default_healthy_retry_policy.unwrap_or_default(),
-        "disableSubscriptionOverrides": defaults.disable_subscription_overrides,
-        "defaultRequestPolicy": {
-            "headerContentType": content_type.as_deref().unwrap_or(TEXT),
-        },
+        "defaultHealthyRetryPolicy": policy.retries(),
+        "disableSubscriptionOverrides": is_binding,
+        "defaultRequestPolicy": policy.request(),
     });
-    if let Some(throttle) = defaults.default_throttle_policy {
+    if let Some(throttle) = policy.throttle_policy {
         http["defaultThrottlePolicy"] = json!(throttle);
     }
     json!({ "http": http }).to_string()

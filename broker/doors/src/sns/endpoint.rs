@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use millrace_gateway::rfc3339;
+use millrace_gateway::{rfc3339, seal_push_headers};
 use millrace_model::access::{Action, Resource};
 use millrace_model::catalog::{Queue, Subscription, Topic};
 use millrace_model::event::message::NOTIFICATION;
@@ -19,9 +19,10 @@ use millrace_trust::{Notary, open, seal};
 use serde_json::json;
 use uuid::Uuid;
 
+use super::credentials::EndpointUrl;
 use super::subscriptions::ATTEMPTS_MAX;
 use super::topics::{self, absent};
-use super::{fault, settings, subscriptions};
+use super::{delivery, fault, settings, subscriptions};
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 
@@ -90,16 +91,27 @@ async fn new_key(service: &Service) -> Option<SigningKey> {
     Some(SigningKey::sealed(&seal(&sealing, &key.ok()?.ok()?)))
 }
 
+/// Stores the `Authorization` header of an endpoint, encrypted. `None` leaves the headers alone.
+fn set_authorization(service: &Service, push: &mut Push, authorization: Option<&str>) {
+    if let Some(value) = authorization {
+        let headers = push.headers.get_or_insert_default();
+        headers.set("Authorization", value.to_owned());
+        seal_push_headers(service, push);
+    }
+}
+
 /// Creates the queue of an endpoint. An existing queue stays as it is.
 pub(super) async fn create(
     call: &Call,
     (topic, name): (&Topic, &Name),
     config: &SubscriptionConfig,
+    authorization: Option<&str>,
 ) -> Result<(), Fault> {
     let mut queue = QueueConfig::default();
     set(call, (topic, name), config, &mut queue);
     if let Some(push) = &mut queue.push {
         push.signing_key = new_key(call.service()).await;
+        set_authorization(call.service(), push, authorization);
     }
     let (own, absent) = (queue_name(name)?, absent());
     let put = call
@@ -122,14 +134,52 @@ pub(super) async fn change(
     (topic, name): (&Topic, &Name),
     config: &SubscriptionConfig,
 ) -> Result<(), Fault> {
-    edit(call, name, |queue| set(call, (topic, name), config, queue)).await
+    let apply = |queue: &mut QueueConfig| set(call, (topic, name), config, queue);
+    edit(call, call.principal, name, apply).await
 }
 
-/// Resumes the queue of an endpoint that answered 410 Gone, when it is subscribed again.
-pub(super) async fn resume(call: &Call, subscription: &Name) -> Result<(), Fault> {
-    let resumed = edit(call, subscription, |queue| {
+/// Applies the `DeliveryPolicy` of a topic to the queues of its endpoints. The right to change the
+/// topic covers that, except where changing a queue is explicitly denied.
+pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), Fault> {
+    let service = call.service();
+    let topic = service.topic(Principal::BROKER, topic).await?;
+    let all = topics::subscriptions(call, topic.name.as_str()).await?;
+    for subscription in all {
+        if !has_own_queue(call, &topic, &subscription) {
+            continue;
+        }
+        let own = queue_name(&subscription.name)?;
+        let resource = Resource::Queue(own.as_str());
+        if service
+            .check_not_denied(call.principal, Action::Put, resource)
+            .is_err()
+        {
+            continue;
+        }
+        let policy = settings::delivery_policy(&topic, &subscription.settings.config);
+        let apply = |queue: &mut QueueConfig| set_delivery(&policy, queue);
+        edit(
+            call,
+            call.principal.with_broker_rights(),
+            &subscription.name,
+            apply,
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+/// Resumes the queue of an endpoint that answered 410 Gone, when it is subscribed again. A new
+/// password replaces the stored one.
+pub(super) async fn resume(
+    call: &Call,
+    subscription: &Name,
+    authorization: Option<&str>,
+) -> Result<(), Fault> {
+    let resumed = edit(call, call.principal, subscription, |queue| {
         if let Some(push) = &mut queue.push {
             push.paused = false;
+            set_authorization(call.service(), push, authorization);
         }
     });
     resumed.await
@@ -139,6 +189,7 @@ pub(super) async fn resume(call: &Call, subscription: &Name) -> Result<(), Fault
 /// queue counts as one with the defaults.
 async fn edit(
     call: &Call,
+    principal: Principal,
     subscription: &Name,
     change: impl Fn(&mut QueueConfig),
 ) -> Result<(), Fault> {
@@ -155,7 +206,7 @@ async fn edit(
         if config == present {
             return Ok(());
         }
-        let put = service.put_queue(call.principal, own.clone(), config, &unchanged);
+        let put = service.put_queue(principal, own.clone(), config, &unchanged);
         match put.await {
             Ok(_) => return Ok(()),
             Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
@@ -179,21 +230,31 @@ fn set(
     queue: &mut QueueConfig,
 ) {
     let (_, url) = settings::consumer(call, config);
-    let policy = settings::delivery_policy(topic, config);
-    let (retry_seconds, tries) = policy.tries();
-    queue.retry_seconds = retry_seconds;
     queue.dead_letter = settings::dead_letters(call, config).map(|queue| DeadLetter {
         queue,
-        max_receives: tries,
+        max_receives: 1,
         expired: false,
     });
     let new = || Box::new(Push::new(String::new()));
     let push = queue.push.get_or_insert_with(new);
-    push.url = url;
+    push.url = EndpointUrl::new(&url).without_credentials();
     push.format = PushFormat::Sns;
-    push.max_per_second = policy.per_second();
     push.subscription_arn = Some(call.subscription_arn(topic.name.as_str(), name.as_str()));
+    set_delivery(&settings::delivery_policy(topic, config), queue);
+}
+
+/// Sets the settings of an endpoint's queue that a delivery policy decides.
+fn set_delivery(policy: &delivery::Policy, queue: &mut QueueConfig) {
+    let Some(push) = &mut queue.push else {
+        return;
+    };
+    push.max_per_second = policy.per_second();
     push.content_type = policy.content_type();
+    let (retry_seconds, tries) = policy.tries();
+    queue.retry_seconds = retry_seconds;
+    if let Some(dead_letter) = &mut queue.dead_letter {
+        dead_letter.max_receives = tries;
+    }
 }
 
 /// Deletes the queue of a deleted subscription, if it had one. An earlier, interrupted request may

@@ -1,5 +1,8 @@
 //! Errors as SNS tells them.
 
+use millrace_model::problem::excerpt;
+
+use crate::aws::batch::ID_BYTES_MAX;
 use crate::aws::fault::{Fault, Kind};
 
 const fn kind(code: &'static str, status: u16) -> Kind {
@@ -12,6 +15,7 @@ const fn kind(code: &'static str, status: u16) -> Kind {
 
 const PARAMETER: &Kind = &kind("InvalidParameter", 400);
 const ATTRIBUTE: &Kind = &kind("ParameterValueInvalid", 400);
+const VALIDATION: &Kind = &kind("ValidationError", 400);
 const MISSING: &Kind = &kind("NotFound", 404);
 const RESOURCE: &Kind = &kind("ResourceNotFound", 404);
 const DENIED: &Kind = &kind("AuthorizationError", 403);
@@ -32,6 +36,41 @@ pub(super) fn parameter(what: impl AsRef<str>) -> Fault {
 /// A parameter is wrong, and the message lacks the usual prefix `Invalid parameter:`.
 pub(super) fn plain(message: impl Into<String>) -> Fault {
     Fault::new(PARAMETER, message)
+}
+
+/// A member that the API model requires is missing. `path` names it as AWS does.
+pub(super) fn null(path: &str) -> Fault {
+    let message = format!(
+        "1 validation error detected: Value null at '{path}' failed to satisfy constraint: Member \
+         must not be null"
+    );
+    Fault::new(VALIDATION, message)
+}
+
+/// The action that sets an attribute. The error messages of the two kinds differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum By {
+    /// `CreateTopic` or `Subscribe`.
+    Create,
+    Set,
+}
+
+impl By {
+    /// The value of an attribute of a topic or subscription is wrong.
+    pub(super) fn invalid(self, why: &str) -> Fault {
+        match self {
+            Self::Create => parameter(format!("Attributes Reason: {why}")),
+            Self::Set => parameter(why),
+        }
+    }
+
+    /// A topic or subscription has no attribute of this name.
+    pub(super) fn unknown(self, name: &str) -> Fault {
+        match self {
+            Self::Create => self.invalid(&format!("Unknown attribute {}", excerpt(name))),
+            Self::Set => parameter("AttributeName"),
+        }
+    }
 }
 
 /// An attribute of a message is wrong.
@@ -95,8 +134,14 @@ pub(super) fn batch_repeats() -> Fault {
 }
 
 /// See [`batch_is_empty`].
-pub(super) fn batch_has_wrong_id() -> Fault {
-    let message = "The Id of a batch entry in a batch request doesn't abide by the specification.";
+pub(super) fn batch_has_wrong_id(id: &str) -> Fault {
+    let why = match id.len() {
+        0 => "is empty",
+        1..=ID_BYTES_MAX => "contains an impermissible character",
+        _ => "is too long",
+    };
+    let id = excerpt(id);
+    let message = format!("The Id of a batch entry in the batch request {why}: {id}");
     Fault::new(BATCH_ID, message)
 }
 

@@ -3,7 +3,10 @@
 //! The filters of the broker allow more than SNS does. So this module checks policies against the
 //! limits of SNS, and refuses them with the error messages of SNS.
 
+use std::net::IpAddr;
+
 use millrace_model::filter::{FilterConfig, Scope};
+use millrace_model::problem::excerpt;
 use millrace_model::{document, exact};
 use serde_json::{Map, Value, json};
 
@@ -36,6 +39,15 @@ const PLACES: usize = 5;
 
 /// The numbers with `PLACES` decimal places make this many steps from 0 to 1.
 const STEPS: f64 = 100_000.0;
+
+/// Whether a policy is `{}`, which removes the policy.
+pub(super) fn is_empty(text: &str) -> bool {
+    let inner = text
+        .trim()
+        .strip_prefix('{')
+        .and_then(|it| it.strip_suffix('}'));
+    inner.is_some_and(|inner| inner.trim().is_empty())
+}
 
 /// Translates a policy into a filter. `None` for the empty policy, which matches every message.
 ///
@@ -113,7 +125,7 @@ fn translate(members: Map<String, Value>, is_body: bool) -> Result<Map<String, V
                 let is_or = is_or(&name, &items);
                 let read = |item| match item {
                     Value::Object(inner) if is_or => translate(inner, is_body).map(Value::from),
-                    item => condition(item, is_body),
+                    item => condition(item),
                 };
                 items.into_iter().map(read).collect::<Result<_, _>>()?
             }
@@ -125,10 +137,8 @@ fn translate(members: Map<String, Value>, is_body: bool) -> Result<Map<String, V
 }
 
 /// Checks one condition of a policy, and translates it into the form of the broker.
-fn condition(item: Value, is_body: bool) -> Result<Value, String> {
+fn condition(item: Value) -> Result<Value, String> {
     match item {
-        // Among attributes, null means that the attribute is missing.
-        Value::Null if !is_body => Ok(json!({ "exists": false })),
         Value::Number(number) => {
             let range = number.as_f64().and_then(range_around);
             Ok(range.unwrap_or(Value::Number(number)))
@@ -170,11 +180,29 @@ fn check(operation: &Map<String, Value>) -> Result<(), String> {
         "prefix" | "suffix" | "equals-ignore-case" | "wildcard" if !operand.is_string() => {
             Err(format!("{operator} match pattern must be a string"))
         }
+        "cidr" => network(operand),
         "numeric" => numeric(operand.as_array().map_or(&[], Vec::as_slice)),
         "anything-but" => operand.as_object().map_or(Ok(()), negated),
-        "exists" | "prefix" | "suffix" | "equals-ignore-case" | "wildcard" | "cidr" => Ok(()),
+        "exists" | "prefix" | "suffix" | "equals-ignore-case" | "wildcard" => Ok(()),
         other => Err(format!("Unrecognized match type {other}")),
     }
+}
+
+/// Checks the operand of `cidr`. The broker's filter checks the length of the mask.
+fn network(operand: &Value) -> Result<(), String> {
+    // SNS names `prefix` here.
+    let text = operand
+        .as_str()
+        .ok_or("prefix match pattern must be a string")?;
+    let parts = text.split_once('/').filter(|(_, mask)| !mask.contains('/'));
+    let (address, mask) = parts.ok_or("Malformed CIDR, one '/' required")?;
+    if mask.parse::<i32>().is_err() {
+        return Err("Malformed CIDR, mask bits must be an integer".to_owned());
+    }
+    if address.parse::<IpAddr>().is_err() {
+        return Err(format!("Nonstandard IP address: {}", excerpt(address)));
+    }
+    Ok(())
 }
 
 /// Checks the operation that `anything-but` negates.
@@ -294,6 +322,18 @@ mod tests {
                 operation(json!({"anything-but": {"prefix": false}})),
                 "prefix match pattern must be a string",
             ),
+            (
+                operation(json!({"cidr": "10.0.0.0"})),
+                "Malformed CIDR, one '/' required",
+            ),
+            (
+                operation(json!({"cidr": "10.0.0.0/x"})),
+                "Malformed CIDR, mask bits must be an integer",
+            ),
+            (
+                operation(json!({"cidr": "10.0/8"})),
+                "Nonstandard IP address: 10.0",
+            ),
             (json!({"key": "x"}), "\"key\" must be an object or an array"),
             (json!({"key": []}), "Empty arrays are not allowed"),
         ] {
@@ -337,7 +377,7 @@ mod tests {
     fn a_price_matches_itself() {
         for cents in -20_000..20_000 {
             let price = json!(f64::from(cents) / 100.0);
-            assert_eq!(condition(price.clone(), true), Ok(price));
+            assert_eq!(condition(price.clone()), Ok(price));
         }
     }
 
@@ -348,7 +388,7 @@ mod tests {
         let filter = filter(policy, ATTRIBUTES).ok().flatten();
         let filter = filter.expect("a filter");
         assert_eq!(filter.scope, Some(Scope::Message));
-        let expected = json!([{"exists": false}, 1.5,
+        let expected = json!([null, 1.5,
             {"numeric": [">=", 100.12345, "<", 100.12346]},
             {"numeric": [">", -1.23457, "<=", -1.23456]}]);
         assert_eq!(filter.policy.expect("a policy")["a"], expected);

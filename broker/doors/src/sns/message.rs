@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use millrace_model::catalog::Topic;
 use millrace_model::event::Attribute as Extension;
 use millrace_model::event::message::{SEQUENCE, TEXTS};
+use millrace_model::problem::excerpt;
 use millrace_model::{Event, document, limit};
 use millrace_service::Who;
 use serde::Deserialize;
@@ -51,11 +52,19 @@ impl Message {
         self.message.len() + attributes.sum::<usize>()
     }
 
-    /// Checks the message for a topic.
+    /// Checks the content of the message. `path` is its place in the request, with a dot at the
+    /// end; empty outside a batch.
     ///
     /// # Errors
-    /// `InvalidParameter`, or `ParameterValueInvalid`.
-    pub(super) fn check(&self, topic: &Topic) -> Result<(), Fault> {
+    /// `ValidationError`, `InvalidParameter`, or `ParameterValueInvalid`.
+    pub(super) fn check(&self, call: &Call, topic: &Topic, path: &str) -> Result<(), Fault> {
+        let mut all = self.message_attributes.iter();
+        if let Some((name, _)) = all.find(|(_, it)| it.data_type.is_empty()) {
+            let name = excerpt(name.as_str());
+            return Err(fault::null(&format!(
+                "{path}messageAttributes.{name}.member.dataType"
+            )));
+        }
         if self.message.is_empty() {
             return Err(fault::parameter("Empty message"));
         }
@@ -77,8 +86,12 @@ impl Message {
         }
         for (name, attribute) in &self.message_attributes {
             check_attribute(name, attribute)?;
+            let has_empty_label = attribute.data_type.strip_suffix('.') == Some(attribute.kind());
+            if has_empty_label && call.settings.is_strict {
+                return Err(fault::attribute(invalid_type(name)));
+            }
         }
-        self.check_order(topic)
+        Ok(())
     }
 
     fn check_order(&self, topic: &Topic) -> Result<(), Fault> {
@@ -92,7 +105,7 @@ impl Message {
             };
             if id.as_ref().is_some_and(|id| !is_id(id)) {
                 return Err(fault::parameter(format!(
-                    "{name} Reason: {name} can only include alphanumeric and punctuation \
+                    "The {name} parameter can only include alphanumeric and punctuation \
                      characters. 1 to 128 in length"
                 )));
             }
@@ -118,16 +131,17 @@ impl Message {
     /// The message as an event.
     ///
     /// # Errors
-    /// `InvalidParameter` when it should have texts for several protocols, and has none.
+    /// `InvalidParameter` when it should have texts for several protocols, and has none, or
+    /// when its group or deduplication id does not suit the topic.
     pub(super) fn event(self, call: &Call, topic: &Topic) -> Result<Event, Fault> {
         let service = call.service();
         let now = service.clock().now();
         let id = service.entropy().uuid(now).to_string();
         let config = &topic.settings.config;
-        let (text, texts) = match self.message_structure.as_deref() {
-            Some(structure) => texts(&self.message, structure)?,
-            None => (self.message, None),
-        };
+        let structure = self.message_structure.as_deref();
+        let structured = structure.map(|it| texts(&self.message, it)).transpose()?;
+        self.check_order(topic)?;
+        let (text, texts) = structured.unwrap_or((self.message, None));
         let content = || message::hex(&Sha256::digest(text.as_bytes()));
         let is_fifo = config.key_required;
         let known = self.message_deduplication_id;
@@ -189,6 +203,13 @@ fn texts(message: &str, structure: &str) -> Result<(String, Option<String>), Fau
     Ok((default.to_owned(), own))
 }
 
+fn invalid_type(name: &str) -> String {
+    format!(
+        "The message attribute '{name}' has an invalid message attribute type, the set of \
+         supported type prefixes is Binary, Number, and String."
+    )
+}
+
 /// Checks an attribute, in the words of SNS.
 fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), Fault> {
     let wrong = name
@@ -214,10 +235,7 @@ fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), Fault> {
     } else if name.contains("..") {
         "Message attribute name can not have successive '.' character.".to_owned()
     } else if !["Binary", "Number", "String"].contains(&kind) {
-        format!(
-            "The message attribute '{name}' has an invalid message attribute type, the set of \
-             supported type prefixes is Binary, Number, and String."
-        )
+        invalid_type(name)
     } else if other.as_ref().is_some_and(|it| !it.is_empty()) {
         format!("The message attribute '{name}' with type '{own}' must use field '{field}'.")
     } else if attribute.bytes().is_none() {

@@ -74,7 +74,7 @@ pub(super) async fn publish(call: &Call) -> Result<Output, Fault> {
         return Err(fault::parameter(what));
     }
     let topic = topic(call, arn).await?;
-    one.message.check(&topic)?;
+    one.message.check(call, &topic, "")?;
     let bytes = one.message.size();
     let event = one.message.event(call, &topic)?;
     let published = send(call, &topic, vec![(event, bytes)]).await?.pop();
@@ -95,8 +95,9 @@ pub(super) async fn publish_batch(call: &Call) -> Result<Output, Fault> {
     let topic = topic(call, several.topic_arn.as_deref()).await?;
     check_batch(&topic, &several.entries)?;
     let ids: Vec<_> = several.entries.iter().map(|it| it.id.clone()).collect();
-    for message in &several.entries {
-        message.check(&topic)?;
+    for (number, message) in (1..).zip(&several.entries) {
+        let path = format!("publishBatchRequestEntries.{number}.member.");
+        message.check(call, &topic, &path)?;
     }
     let events = several.entries.into_iter();
     let events = events.map(|message| {
@@ -132,8 +133,8 @@ fn check_batch(topic: &Topic, entries: &[Message]) -> Result<(), Fault> {
     if entries.len() > ENTRIES_MAX {
         return Err(fault::batch_has_too_many());
     }
-    if !entries.iter().all(|it| is_id(&it.id)) {
-        return Err(fault::batch_has_wrong_id());
+    if let Some(entry) = entries.iter().find(|it| !is_id(&it.id)) {
+        return Err(fault::batch_has_wrong_id(&entry.id));
     }
     let repeats = |(at, it): (usize, &Message)| entries[..at].iter().any(|own| own.id == it.id);
     if entries.iter().enumerate().any(repeats) {

@@ -14,7 +14,7 @@ struct Policy {
     dead_letter_target_arn: String,
 }
 
-/// The queue that a policy names. `is_fifo` says that the topic and its queue keep the order.
+/// The queue that a policy names. `is_fifo` says that the subscribed queue is a FIFO queue.
 ///
 /// # Errors
 /// What is wrong with the policy.

@@ -6,10 +6,11 @@ use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::cursor::Run;
 use millrace_model::notification::unsubscribe_text;
 use millrace_model::subscription::{Destinations, OnFailure};
-use millrace_model::{Labels, Name, Notification, SubscriptionConfig};
+use millrace_model::{Labels, Name, Notification, SubscriptionConfig, document};
 
 use super::attributes::label;
-use super::{delivery, endpoint, fault, filter, redrive};
+use super::fault::By;
+use super::{delivery, endpoint, filter, redrive};
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 use crate::aws::flag;
@@ -34,13 +35,6 @@ const KEPT_NAMES: [&str; 5] = [
     redrive::NAME,
     "SubscriptionRoleArn",
 ];
-
-/// The action that sets the attributes. The error messages of the two differ.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum By {
-    Subscribe,
-    Set,
-}
 
 /// A subscription of `protocol` that leads to a queue. `endpoint` is what clients call it.
 pub(super) fn new(
@@ -109,14 +103,10 @@ pub(super) fn set(
     config: &mut SubscriptionConfig,
     (by, attributes): (By, &BTreeMap<String, String>),
 ) -> Result<(), Fault> {
-    let wrong = |attribute: &str, why: &str| {
-        let place = match by {
-            By::Subscribe => "Attributes Reason: ",
-            By::Set => "",
-        };
-        fault::parameter(format!("{place}{attribute}: {why}"))
-    };
-    let is_fifo = topic.settings.config.key_required;
+    let wrong = |attribute: &str, why: &str| by.invalid(&format!("{attribute}: {why}"));
+    let (protocol, endpoint) = consumer(call, config);
+    let is_fifo =
+        topic.settings.config.key_required && protocol == QUEUES && endpoint.ends_with(".fifo");
     for (attribute, value) in attributes {
         let wrong = |why: String| wrong(attribute, &why);
         match attribute.as_str() {
@@ -127,23 +117,24 @@ pub(super) fn set(
                 continue;
             }
             delivery::NAME if !value.is_empty() => {
-                delivery::Policy::read(value).map_err(wrong)?;
+                let policy = delivery::Policy::read(value).map_err(wrong)?;
+                policy.check_requests().map_err(wrong)?;
             }
             redrive::NAME if !value.is_empty() => {
                 redrive::queue(call, value, is_fifo).map_err(wrong)?;
             }
-            filter::SCOPE if ![filter::ATTRIBUTES, filter::BODY].contains(&value.as_str()) => {
+            filter::SCOPE if !["", filter::ATTRIBUTES, filter::BODY].contains(&value.as_str()) => {
                 let why = "Please use either MessageBody or MessageAttributes";
                 return Err(wrong(format!("Invalid value [{value}]. {why}")));
             }
             other if KEPT_NAMES.contains(&other) => {}
-            _ => return Err(fault::parameter("AttributeName")),
+            _ => return Err(by.unknown(attribute)),
         }
-        match value.as_str() {
-            // The default scope is not stored.
-            "" | filter::ATTRIBUTES => config.labels.0.remove(&label(attribute)),
-            value => config.labels.0.insert(label(attribute), value.to_owned()),
-        };
+        if is_unset(attribute, value) {
+            config.labels.0.remove(&label(attribute));
+        } else {
+            config.labels.0.insert(label(attribute), value.clone());
+        }
     }
     let is_set = |name: &&str| attributes.contains_key(*name);
     if is_set(&redrive::NAME) {
@@ -153,11 +144,35 @@ pub(super) fn set(
     }
     if [filter::NAME, filter::SCOPE].iter().any(is_set) {
         config.filter = filter_of(config).map_err(|why| match why.as_str() {
-            filter::NESTED => fault::parameter(filter::NESTED),
+            filter::NESTED => by.invalid(filter::NESTED),
             why => wrong(filter::NAME, why),
         })?;
     }
     Ok(())
+}
+
+/// Whether a value stands for no value. The default scope is not stored.
+fn is_unset(attribute: &str, value: &str) -> bool {
+    match attribute {
+        _ if value.is_empty() => true,
+        filter::SCOPE => value == filter::ATTRIBUTES,
+        filter::NAME => filter::is_empty(value),
+        _ => false,
+    }
+}
+
+/// An attribute as it was set.
+fn stored<'a>(config: &'a SubscriptionConfig, attribute: &str) -> Option<&'a str> {
+    let value = config.labels.get(&label(attribute));
+    value.filter(|value| !is_unset(attribute, value))
+}
+
+/// Whether two subscriptions have the same attributes. The layout of JSON does not count, nor does
+/// the filter that was made from a policy: an older broker may have translated it differently.
+pub(super) fn have_same_attributes(one: &SubscriptionConfig, other: &SubscriptionConfig) -> bool {
+    let parsed = |text: &str| document::value(text.as_bytes()).unwrap_or_else(|_| text.into());
+    let is_same = |name: &&str| stored(one, name).map(parsed) == stored(other, name).map(parsed);
+    one.notification == other.notification && KEPT_NAMES.iter().all(is_same)
 }
 
 /// The filter that the labels of a subscription say.
@@ -228,7 +243,7 @@ pub(super) fn of(
     let (topic_name, name) = (topic.name.as_str(), subscription.name.as_str());
     let (protocol, endpoint) = consumer(call, config);
     let is_web = protocol.starts_with("http");
-    let kept = |name: &str| config.labels.get(&label(name)).map(str::to_owned);
+    let kept = |name: &str| stored(config, name).map(str::to_owned);
     let policy = kept(filter::NAME);
     let scope = policy.as_ref().map(|_| {
         let scope = kept(filter::SCOPE);
@@ -244,7 +259,7 @@ pub(super) fn of(
         (delivery::NAME, own_policy.map(|it| it.shown())),
         (
             "EffectiveDeliveryPolicy",
-            is_web.then(|| delivery_policy(topic, config).complete().shown()),
+            is_web.then(|| delivery_policy(topic, config).shown_complete()),
         ),
         (ENDPOINT, Some(endpoint)),
         (filter::NAME, policy),

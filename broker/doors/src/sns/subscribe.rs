@@ -12,8 +12,10 @@ use serde_json::json;
 use std::sync::Arc;
 
 use super::attributes::optional_flag;
+use super::credentials::EndpointUrl;
 use super::endpoint::{self, Question};
-use super::settings::{self, By, QUEUES};
+use super::fault::By;
+use super::settings::{self, QUEUES};
 use super::topics::absent;
 use super::{fault, list, phones, subscriptions};
 use crate::aws::action::Output;
@@ -125,7 +127,7 @@ fn queue_config(
 ) -> Result<SubscriptionConfig, Fault> {
     let consumer = (QUEUES, request.endpoint.as_str());
     let mut config = settings::new(call, (topic, name), consumer, queue);
-    let attributes = (By::Subscribe, &request.attributes);
+    let attributes = (By::Create, &request.attributes);
     settings::set(call, (topic, name), &mut config, attributes)?;
     Ok(config)
 }
@@ -180,7 +182,10 @@ async fn subscribe_endpoint(
         let what = "Endpoint must match the specified protocol";
         return Err(fault::parameter(what));
     }
-    let name = subscriptions::name_of(topic, protocol, url)?;
+    // The name is public, so it must not depend on the password.
+    let given = EndpointUrl::new(url);
+    let url = given.masked();
+    let name = subscriptions::name_of(topic, protocol, &url)?;
     let resource = Resource::Subscription(topic.name.as_str(), name.as_str());
     // Authorize first: the next step deletes expired subscriptions that others have made.
     call.service()
@@ -188,15 +193,20 @@ async fn subscribe_endpoint(
         .await?;
     endpoint::remove_unconfirmed(call, topic).await?;
     let own = endpoint::queue_name(&name)?;
-    let mut config = settings::new(call, (topic, &name), (protocol, url), own);
-    let attributes = (By::Subscribe, &request.attributes);
+    if given.is_masked() && call.service().known_queue(own.as_str()).is_none() {
+        let what = "Endpoint Reason: the password is masked: give the real one";
+        return Err(fault::parameter(what));
+    }
+    let authorization = given.authorization();
+    let mut config = settings::new(call, (topic, &name), (protocol, &url), own);
+    let attributes = (By::Create, &request.attributes);
     settings::set(call, (topic, &name), &mut config, attributes)?;
     if let Some(notification) = &mut config.notification {
         notification.pending = true;
     }
-    endpoint::create(call, (topic, &name), &config).await?;
+    endpoint::create(call, (topic, &name), &config, authorization.as_deref()).await?;
     let subscription = put(call, (topic, &name), config, request).await?;
-    endpoint::resume(call, &name).await?;
+    endpoint::resume(call, &name, authorization.as_deref()).await?;
     if subscription.settings.config.is_pending() {
         endpoint::ask(call, topic, &name, Question::Subscribe).await?;
     }
@@ -219,9 +229,9 @@ async fn put(
             let (own, name_text) = (topic.name.as_str(), name.as_str());
             let present = service.subscription(call.principal, own, name_text).await?;
             let mut config = present.settings.config.clone();
-            let attributes = (By::Subscribe, &request.attributes);
+            let attributes = (By::Create, &request.attributes);
             settings::set(call, (topic, name), &mut config, attributes)?;
-            if config != present.settings.config {
+            if !settings::have_same_attributes(&config, &present.settings.config) {
                 let what =
                     "Attributes Reason: Subscription already exists with different attributes";
                 return Err(fault::parameter(what));

@@ -9,8 +9,8 @@ use millrace_service::{Denied, Precondition, Principal, Span, Tag};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::settings::{self, By};
-use super::{endpoint, fault, list};
+use super::fault::By;
+use super::{endpoint, fault, list, settings};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::topics::edit;
-use super::{fault, list};
+use super::{fault, list, strict};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
@@ -69,6 +69,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
+    strict::tags(call, &request.tags)?;
     let added = edit(call, name, |config| put(config, request.tags.clone()));
     added.await.map_err(untold)?;
     Ok(Output::nothing())

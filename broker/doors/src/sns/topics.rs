@@ -9,7 +9,8 @@ use millrace_service::{Precondition, Principal, Span, Tag};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{attributes, endpoint, fault, list, permissions, tags};
+use super::fault::By;
+use super::{attributes, delivery, endpoint, fault, list, permissions, strict, tags};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
@@ -61,6 +62,12 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         key_required: is_fifo,
         ..TopicConfig::default()
     };
+    for (name, value) in &request.attributes {
+        if let Some(why) = strict::attribute_problem(call, is_fifo, name, value) {
+            return Err(By::Create.invalid(&why));
+        }
+    }
+    strict::tags(call, &request.tags)?;
     attributes::set(&mut config, &request.attributes)?;
     tags::put(&mut config, request.tags.clone())?;
     let guarded = permissions::of(call, name.clone());
@@ -93,18 +100,7 @@ fn topic_name(name: &str, is_fifo: bool) -> Result<Name, Fault> {
     let is_name = |it: &str| !it.is_empty() && it.bytes().all(is_letter);
     let is_good = is_name(letters.unwrap_or(name)) && letters.is_some() == is_fifo;
     let good = Name::new(name).ok().filter(|_| is_good);
-    good.ok_or_else(|| {
-        let rest = "made up of only uppercase and lowercase ASCII letters, numbers, underscores, \
-                    and hyphens, and must be between 1 and 256 characters long.";
-        match (is_fifo, name.ends_with(FIFO)) {
-            (true, _) => {
-                let message = format!("Fifo Topic names must end with .fifo and must be {rest}");
-                fault::plain(message)
-            }
-            (false, true) => fault::plain(format!("Topic names must be {rest}")),
-            (false, false) => fault::parameter("Topic Name"),
-        }
-    })
+    good.ok_or_else(|| fault::parameter("Topic Name"))
 }
 
 /// Checks that an existing topic has the attributes and tags of a `CreateTopic` request.
@@ -167,10 +163,17 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
         guarded.set(policy).await?;
         return Ok(Output::nothing());
     }
+    let (attribute, value) = (&request.attribute_name, &request.attribute_value);
     edit(call, name, |config| {
-        attributes::set_one(config, &request.attribute_name, &request.attribute_value)
+        match strict::attribute_problem(call, config.key_required, attribute, value) {
+            Some(why) => Err(By::Set.invalid(&why)),
+            None => attributes::set_one(config, By::Set, attribute, value),
+        }
     })
     .await?;
+    if attribute == delivery::NAME {
+        endpoint::apply_topic_policy(call, name).await?;
+    }
     Ok(Output::nothing())
 }
 

@@ -1,0 +1,79 @@
+//! The user and password in the URL of an HTTP endpoint. They become a sealed `Authorization`
+//! header of the endpoint's queue; everything else has the URL with a masked password.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use percent_encoding::percent_decode_str;
+
+/// What SNS shows in place of a password.
+const MASK: &str = "****";
+
+/// The URL of an endpoint, split at its credentials.
+pub(super) struct EndpointUrl<'a> {
+    scheme: &'a str,
+    credentials: Option<(&'a str, &'a str)>,
+    /// Host, port, path and query.
+    location: &'a str,
+}
+
+impl<'a> EndpointUrl<'a> {
+    /// Splits a URL. A user without a password stays in the location, where it is refused later:
+    /// such a user is often a token, which would be shown.
+    pub(super) fn new(url: &'a str) -> Self {
+        let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+        let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+        let user_info = authority.rsplit_once('@').map(|(user_info, _)| user_info);
+        let credentials = user_info.and_then(|it| it.split_once(':'));
+        let skipped = user_info.filter(|_| credentials.is_some());
+        Self {
+            scheme,
+            credentials,
+            location: &rest[skipped.map_or(0, |it| it.len() + 1)..],
+        }
+    }
+
+    /// The URL that clients see, and that identifies the subscription.
+    pub(super) fn masked(&self) -> String {
+        match self.credentials {
+            Some((user, _)) => format!("{}://{user}:{MASK}@{}", self.scheme, self.location),
+            None => self.without_credentials(),
+        }
+    }
+
+    /// The URL that requests go to.
+    pub(super) fn without_credentials(&self) -> String {
+        format!("{}://{}", self.scheme, self.location)
+    }
+
+    /// Whether this URL is one that the broker has shown, and so lacks the password.
+    pub(super) fn is_masked(&self) -> bool {
+        self.credentials
+            .is_some_and(|(_, password)| password == MASK)
+    }
+
+    /// The value of the `Authorization` header, if the URL has a password.
+    pub(super) fn authorization(&self) -> Option<String> {
+        let (user, password) = self.credentials.filter(|_| !self.is_masked())?;
+        let pair: Vec<u8> = percent_decode_str(&format!("{user}:{password}")).collect();
+        Some(format!("Basic {}", STANDARD.encode(pair)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_end_at_the_last_at_sign_before_the_path() {
+        let url = EndpointUrl::new("https://shop:a@b:c%2F@example.com:8443/x@y");
+        assert_eq!(url.masked(), "https://shop:****@example.com:8443/x@y");
+        assert_eq!(url.without_credentials(), "https://example.com:8443/x@y");
+        let expected = format!("Basic {}", STANDARD.encode("shop:a@b:c/"));
+        assert_eq!(url.authorization(), Some(expected));
+        assert_eq!(EndpointUrl::new(&url.masked()).authorization(), None);
+        for plain in ["http://example.com:80/a:b@c", "https://token@example.com"] {
+            let url = EndpointUrl::new(plain);
+            assert_eq!((url.masked().as_str(), url.authorization()), (plain, None));
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Requests that SNS refuses and that do no harm here. They are refused only with `aws_strict`,
+//! for programs that are tested against the broker and run against SNS.
+
+use std::collections::BTreeMap;
+
+use millrace_model::problem::excerpt;
+
+use super::fault;
+use crate::aws::call::Call;
+use crate::aws::fault::Fault;
+
+/// Longest key and longest value of a tag, in characters.
+const TAG_KEY_MAX: usize = 128;
+const TAG_VALUE_MAX: usize = 256;
+
+/// Attributes of topics that have a fixed set of values.
+const CHOICES: [(&str, [&str; 2]); 3] = [
+    ("FifoThroughputScope", ["Topic", "MessageGroup"]),
+    ("SignatureVersion", ["1", "2"]),
+    ("TracingConfig", ["PassThrough", "Active"]),
+];
+
+/// Why a topic cannot have this attribute, if the broker is strict.
+pub(super) fn attribute_problem(
+    call: &Call,
+    is_fifo: bool,
+    name: &str,
+    value: &str,
+) -> Option<String> {
+    if !call.settings.is_strict || value.is_empty() {
+        return None;
+    }
+    let fifo_only = [
+        "ArchivePolicy",
+        "ContentBasedDeduplication",
+        "FifoThroughputScope",
+    ];
+    if !is_fifo && fifo_only.contains(&name) {
+        return Some(format!("Unknown attribute {name}"));
+    }
+    let (_, [one, other]) = CHOICES.into_iter().find(|(own, _)| *own == name)?;
+    (value != one && value != other).then(|| {
+        let value = excerpt(value);
+        format!("{name}: Invalid value '[{value}]'. Must be {one} or {other}.")
+    })
+}
+
+/// Refuses tags that are too long.
+pub(super) fn tags(call: &Call, tags: &BTreeMap<String, String>) -> Result<(), Fault> {
+    let is_too_long = |(key, value): (&String, &String)| {
+        key.chars().count() > TAG_KEY_MAX || value.chars().count() > TAG_VALUE_MAX
+    };
+    if call.settings.is_strict && tags.iter().any(is_too_long) {
+        return Err(fault::parameter(format!(
+            "Tags Reason: a key has at most {TAG_KEY_MAX} characters, and a value {TAG_VALUE_MAX}"
+        )));
+    }
+    Ok(())
+}
