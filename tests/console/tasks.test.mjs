@@ -174,6 +174,45 @@ test('what is in an event is text, whatever it looks like', async () => {
   await tab.assertClean()
 })
 
+/** The body of the request that a click on this button of the dialog sends. */
+async function submitted(name) {
+  const response = page.waitForResponse((one) => one.request().method() !== 'GET')
+  await dialog().getByRole('button', { name, exact: true }).click()
+  assert.ok((await response).ok())
+  await dialog().waitFor({ state: 'detached' })
+  return (await response).request().postData()
+}
+
+test('event data is sent, shown and sent again unchanged', async () => {
+  const data = '{"z":123456789012345678901,"2":10.10,"1":"\\ud83d","data":[1e400,{}]}'
+  await ask('PUT', '/v1/queues/exact', {})
+  await go('queues/exact')
+  await button('Send').click()
+  await dialog().getByLabel('Data').fill(data)
+  assert.ok((await submitted('Send')).includes(`"data":${data}`))
+  await shows(data)
+  await button('order.placed').click()
+  assert.equal((await page.locator('.data pre').textContent()).replace(/\s/g, ''), data)
+  await button('Send again').click()
+  assert.ok((await submitted('Send')).includes(`"data":${data}`))
+  for (const [type, members] of [
+    ['digits', '"datacontenttype":"text/plain","data":"12"'],
+    ['bytes', '"datacontenttype":"image/png","data_base64":"AP8="'],
+  ]) {
+    const event = `{"specversion":"1.0","id":"1","source":"/x","type":"${type}",${members}}`
+    await ask('POST', '/v1/queues/exact/messages', event, {
+      'content-type': 'application/cloudevents+json',
+    })
+    await go('queues')
+    await page.getByRole('link', { name: 'exact', exact: true }).click()
+    await button(type).click()
+    await button('Send again').click()
+    assert.ok((await submitted('Send')).includes(members), type)
+  }
+  await go('queues')
+  await ask('DELETE', '/v1/queues/exact')
+})
+
 test('a plugin is uploaded, compared, deployed to some events, then to all, and taken back', async () => {
   await ask('PUT', '/v1/queues/orders-us', {})
   await go('plugins')
@@ -243,11 +282,11 @@ test('a schedule is made and switched off', async () => {
   await button('New schedule').click()
   await page.getByLabel('Name').first().fill('report')
   await page.getByLabel('Name').last().fill('orders')
-  await button('Save').click()
-  await dialog().waitFor({ state: 'detached' })
+  await dialog().locator('textarea').fill('{"type": "due", "data": 9007199254740993}')
+  await submitted('Save')
   const saved = page.waitForResponse((answer) => answer.request().method() === 'PUT')
   await page.getByLabel('report is on').click()
-  await saved
+  assert.match((await saved).request().postData(), /"data":9007199254740993/)
   assert.equal((await ask('GET', '/v1/schedules/report')).enabled, false)
 })
 

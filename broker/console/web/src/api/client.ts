@@ -23,7 +23,7 @@ interface Sent {
   body?: unknown
   headers?: Record<string, string>
   signal?: AbortSignal
-  /** Whether numbers that JavaScript would round are kept as they were sent. */
+  /** Whether the response has events, whose `data` becomes a `RawJson`. */
   isExact?: boolean
   /** Whether the request changes nothing, whatever its method. */
   isQuestion?: boolean
@@ -59,24 +59,67 @@ export async function call<M extends Method, P extends Known<M>>(
   const response = await send(method, path, options as AnyOptions)
   const isJson = response.headers.get('content-type')?.startsWith('application/json')
   if (!isJson) return undefined as Answer<paths[P][M]>
-  return options.isExact ? exact(await response.text()) : await response.json()
+  return options.isExact ? parseExact(await response.text()) : await response.json()
 }
 
-/** Newer browsers tell how a number was written, and can write it so again. */
-interface NewerJson {
-  parse(
-    text: string,
-    revive: (key: string, value: unknown, context?: { source: string }) => unknown,
-  ): never
-  rawJSON?(text: string): unknown
+/** A token of JSON text: a string, a number or word, or punctuation. */
+const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[^\s"{}[\],:]+|\S/g
+
+/** JSON that stays text, because `JSON.parse` rounds numbers and reorders members. */
+export class RawJson {
+  constructor(readonly text: string) {}
+
+  /** The content, if this is a string without half of a surrogate pair. */
+  get string(): string | undefined {
+    const content = this.text.startsWith('"') ? (JSON.parse(this.text) as string) : undefined
+    return content !== undefined && /\p{Surrogate}/u.test(content) ? undefined : content
+  }
 }
 
-function exact(text: string): never {
-  const json = JSON as unknown as NewerJson
-  return json.parse(text, (_, value, context) => {
-    const isRounded = typeof value === 'number' && context && String(value) !== context.source
-    return isRounded && json.rawJSON ? json.rawJSON(context.source) : value
-  })
+/** How a token changes the level of nesting. */
+const nesting = (token: string) => Number('{['.includes(token)) - Number('}]'.includes(token))
+
+/** Parses valid JSON. The value of each member named `data` becomes a `RawJson`. */
+function parseExact(text: string): never {
+  let [quoted, copied, start, level, previous] = ['', 0, 0, 0, '']
+  for (const { 0: token, index } of text.matchAll(TOKEN)) {
+    if (!start) {
+      if (token === ':' && JSON.parse(previous) === 'data') start = index + 1
+      previous = token
+    } else if ((level += nesting(token)) === 0) {
+      const end = index + token.length
+      quoted += text.slice(copied, start) + JSON.stringify(text.slice(start, end).trim())
+      copied = end
+      start = 0
+    }
+  }
+  const revive = (name: string, value: string) => (name === 'data' ? new RawJson(value) : value)
+  return JSON.parse(quoted + text.slice(copied), revive) as never
+}
+
+/** As `JSON.stringify`, with the text of each `RawJson` in its place. */
+export function stringify(value: unknown): string {
+  if (value instanceof RawJson) return value.text
+  if (Array.isArray(value)) return `[${value.map(stringify).join()}]`
+  if (typeof value !== 'object' || value === null) return JSON.stringify(value) ?? 'null'
+  const members = Object.entries(value).filter(([, member]) => member !== undefined)
+  return `{${members.map(([name, member]) => `${JSON.stringify(name)}:${stringify(member)}`)}}`
+}
+
+/** JSON text without the white space between its tokens. */
+export const compact = (text: string) => text.match(TOKEN)?.join('') ?? ''
+
+/** As `stringify`, with each member and item on a line of its own. */
+export function indented(value: unknown): string {
+  let [text, level, previous] = ['', 0, '']
+  for (const [token] of stringify(value).matchAll(TOKEN)) {
+    const [isFirst, isEnd] = [nesting(previous) > 0, nesting(token) < 0]
+    level += Number(isFirst) - Number(isEnd)
+    if (isFirst !== isEnd || previous === ',') text += '\n' + '  '.repeat(level)
+    text += token === ':' ? ': ' : token
+    previous = token
+  }
+  return text
 }
 
 /** The text of an answer that is not JSON. */
@@ -95,7 +138,7 @@ async function send(method: Method, path: string, options: AnyOptions): Promise<
   const request: RequestInit = {
     method: method.toUpperCase(),
     headers,
-    body: isRaw ? (body as BodyInit) : JSON.stringify(body),
+    body: isRaw ? (body as BodyInit) : stringify(body),
     signal: signal ? AbortSignal.any([signal, late]) : late,
     // The tag of a queue is that of its settings: browsers would keep its counters, too.
     cache: 'no-store',

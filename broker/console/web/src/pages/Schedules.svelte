@@ -15,7 +15,8 @@
 
   const text = $derived(language.text.schedules)
   const all = live(
-    (signal) => call('get', '/v1/schedules', { query: { limit: SHOWN_MAX }, signal }),
+    (signal) =>
+      call('get', '/v1/schedules', { query: { limit: SHOWN_MAX }, signal, isExact: true }),
     SELDOM,
   )
   const deed = new Deed()
@@ -34,7 +35,8 @@
   }
 
   function toggle(one: Schedule) {
-    const body = { ...configOf(one), enabled: one.enabled === false }
+    // The copy that `configOf` makes would lose the text of the data.
+    const body = { ...configOf(one), event: one.event, enabled: one.enabled === false }
     const path = { schedule: one.name }
     void deed.run(() => call('put', '/v1/schedules/{schedule}', { path, body }))
   }

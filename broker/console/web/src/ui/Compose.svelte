@@ -1,5 +1,5 @@
 <script lang="ts" module>
-  import type { Schemas } from '../api/client'
+  import { indented, RawJson, stringify, type Schemas } from '../api/client'
 
   export const newDraft = () => ({
     type: 'order.placed',
@@ -8,20 +8,27 @@
     tags: '',
     partitionkey: '',
     priority: '',
+    /** The data of an event that is sent again, and the text that stands for it in the form. */
+    original: undefined as { shown: string; members: object } | undefined,
   })
 
   /** What is typed to send an event again. It gets an id of its own. */
   export function draftOf(event: Schemas['CloudEvent']): ReturnType<typeof newDraft> {
-    const { data } = event
+    const { datacontenttype, data_base64 } = event
+    const data = event.data as RawJson | undefined
+    const content = data?.string
+    const isText = content !== undefined && !isJson(content)
+    const shown = isText ? content : data ? indented(data) : (data_base64 ?? '')
     const more = event as unknown as Record<string, unknown>
     const attribute = (name: string) => String(more[name] ?? '')
     return {
       type: event.type,
-      data: typeof data === 'string' ? data : JSON.stringify(data ?? null, null, 2),
+      data: shown,
       routingkey: attribute('routingkey'),
       tags: attribute('tags'),
       partitionkey: attribute('partitionkey'),
       priority: attribute('priority'),
+      original: { shown, members: { datacontenttype, data, data_base64 } },
     }
   }
 
@@ -35,9 +42,9 @@
     }
   }
 
-  /** The event as the API takes it. The data go out as they were typed. */
+  /** The event as the API takes it. The data goes out as it was typed, or as it was received. */
   export function event(draft: ReturnType<typeof newDraft>): string {
-    const { type, data, ...more } = draft
+    const { type, data, original, ...more } = draft
     const given = Object.entries(more).filter(([, value]) => value !== '')
     const priority = draft.priority ? { priority: Number(draft.priority) } : {}
     const id = `console-${Date.now().toString(36)}-${Math.random().toString(36).slice(2, 8)}`
@@ -49,9 +56,9 @@
       ...Object.fromEntries(given),
       ...priority,
     }
-    const body = isJson(data) ? data : JSON.stringify(data)
-    const kind = isJson(data) ? 'application/json' : 'text/plain'
-    return `${JSON.stringify({ ...head, datacontenttype: kind }).slice(0, -1)},"data":${body}}`
+    if (data === original?.shown) return stringify({ ...head, ...original.members })
+    if (!isJson(data)) return stringify({ ...head, datacontenttype: 'text/plain', data })
+    return stringify({ ...head, datacontenttype: 'application/json', data: new RawJson(data) })
   }
 
   export const EVENT = { 'content-type': 'application/cloudevents+json' }
@@ -71,7 +78,10 @@
 <Field label={text.type}>
   <input bind:value={draft.type} required autocomplete="off" spellcheck="false" />
 </Field>
-<Field label={text.data} help={isJson(draft.data) ? '' : text.asText}>
+<Field
+  label={text.data}
+  help={isJson(draft.data) || draft.data === draft.original?.shown ? '' : text.asText}
+>
   <textarea bind:value={draft.data} rows="7" spellcheck="false"></textarea>
 </Field>
 <details>

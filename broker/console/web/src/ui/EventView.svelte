@@ -1,6 +1,6 @@
 <script lang="ts">
   // An event whole: its attributes, and its data.
-  import type { Schemas } from '../api/client'
+  import { indented, type RawJson, type Schemas } from '../api/client'
   import { language } from '../language.svelte'
   import Copy from './Copy.svelte'
   import Facts from './Facts.svelte'
@@ -14,7 +14,8 @@
       ([name]) => !['data', 'data_base64', 'specversion'].includes(name),
     ),
   )
-  const data = $derived(event.data ?? event.data_base64)
+  const json = $derived(event.data as RawJson | undefined)
+  const data = $derived(json?.string ?? json ?? event.data_base64)
 </script>
 
 <section>
@@ -25,7 +26,7 @@
   <section>
     <div class="row spread">
       <h3>{event.data === undefined ? text.base64 : text.data}</h3>
-      <Copy text={JSON.stringify(event, null, 2)} label={text.copyEvent} />
+      <Copy text={indented(event)} label={text.copyEvent} />
     </div>
     <div class="data">
       {#if typeof data === 'string'}<pre>{data}</pre>{:else}<Json value={data} />{/if}

@@ -1,6 +1,6 @@
 <script lang="ts">
   // The beginning of the data of an event, on one line.
-  import type { Schemas } from '../api/client'
+  import { compact, type RawJson, type Schemas } from '../api/client'
   import { bytes, language } from '../language.svelte'
 
   let { event }: { event: Schemas['CloudEvent'] } = $props()
@@ -8,10 +8,10 @@
   const LENGTH_MAX = 200
 
   const text = $derived.by(() => {
-    const { data, data_base64: coded } = event
+    const [data, coded] = [event.data as RawJson | undefined, event.data_base64]
     if (coded !== undefined) return language.text.compose.bytes(bytes((coded.length * 3) / 4))
     if (data === undefined) return ''
-    return (typeof data === 'string' ? data : JSON.stringify(data)).slice(0, LENGTH_MAX)
+    return (data.string ?? compact(data.text)).slice(0, LENGTH_MAX)
   })
 </script>
 

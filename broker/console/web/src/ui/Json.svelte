@@ -1,11 +1,13 @@
 <script lang="ts">
   // JSON with quiet colours. Every part is a text node, so that nothing in an event is run.
+  import { indented } from '../api/client'
+
   let { value }: { value: unknown } = $props()
 
   /** Longer texts are shown without colours. */
   const COLOURED_MAX = 60_000
 
-  const text = $derived(JSON.stringify(value, null, 2) ?? '')
+  const text = $derived(value === undefined ? '' : indented(value))
   const parts = $derived(
     text.length > COLOURED_MAX
       ? [{ text, kind: '' }]

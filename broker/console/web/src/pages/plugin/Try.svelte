@@ -1,6 +1,6 @@
 <script lang="ts">
   // Runs a version on an event by hand. Nothing is delivered.
-  import { call, type Schemas } from '../../api/client'
+  import { call, RawJson, type Schemas } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { destinations as placesOf, type Subscription } from '../../figures'
   import { language, whole } from '../../language.svelte'
@@ -36,7 +36,7 @@
     const body = {
       config: JSON.parse(config),
       destinations: destinations.split(/[\s,]+/).filter(Boolean),
-      cases: [{ event: JSON.parse(event(draft)) }],
+      cases: [{ event: new RawJson(event(draft)) }],
     }
     const path = { plugin, version: version.version }
     await deed.run(async () => {
@@ -44,6 +44,7 @@
         path,
         body,
         isQuestion: true,
+        isExact: true,
       })
       result = told.results[0]
     })

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { call, type Schemas } from '../../api/client'
+  import { call, indented, RawJson, type Schemas } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { language } from '../../language.svelte'
   import { configOf } from '../../settings'
@@ -32,13 +32,13 @@
   let zone = $state(before?.time_zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone)
   let kind = $state<'queue' | 'topic'>(to.queue ? 'queue' : 'topic')
   let place = $state(to.queue ?? to.topic ?? '')
-  let json = $state(JSON.stringify(event, null, 2))
+  let json = $state(indented(event))
   let isLeaving = $state(false)
 
   async function save() {
     const time = way === 'cron' ? { cron, time_zone: zone } : { every_seconds: seconds }
     const { cron: _, every_seconds: __, ...kept } = before ? configOf(before) : {}
-    const body = { ...kept, ...time, to: { [kind]: place }, event: JSON.parse(json) }
+    const body = { ...kept, ...time, to: { [kind]: place }, event: new RawJson(json) }
     const headers: Record<string, string> = before
       ? { 'if-match': `"${before.version}"` }
       : { 'if-none-match': '*' }
