@@ -47,7 +47,8 @@ impl Provider<'_> {
         let bytes: Vec<u8> = digits.chunks(2).map(|it| byte(it).expect("hex")).collect();
         let n = URL_SAFE_NO_PAD.encode(bytes);
         let keys = json!({"keys": [{"kty": "RSA", "kid": id, "n": n, "e": "AQAB"}]});
-        std::fs::write(self.file("keys.json"), keys.to_string()).expect("written");
+        // With a byte order mark, as an editor of Windows saves it.
+        std::fs::write(self.file("keys.json"), format!("\u{feff}{keys}")).expect("written");
     }
 
     /// A token with these claims, good for a while.

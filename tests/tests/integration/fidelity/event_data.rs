@@ -1,5 +1,6 @@
 //! Commands print the data of events as it was sent.
 
+use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
@@ -96,7 +97,7 @@ fn follow_prints_one_line_per_event_and_warns_that_it_deletes() {
 }
 
 #[test]
-fn a_trial_prints_data_as_the_plugin_wrote_it() {
+fn trials_and_backtests_keep_the_numbers_of_events() {
     let broker = Broker::start();
     let client = broker.client();
     let retained = json!({"retention_seconds": 3600});
@@ -122,6 +123,52 @@ fn a_trial_prints_data_as_the_plugin_wrote_it() {
             r#"{"n":123456789012345678901,"card":"#,
         );
     }
+    assert_cases_are_exact(&broker, config);
+    assert_backtests_are_exact(&broker, config);
+}
+
+fn assert_cases_are_exact(broker: &Broker, config: &str) {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let data = r#"{"z":123456789012345678901,"a":10.10,"card":"1"}"#;
+    let trial = format!(r#"{{"config": {config}, "cases": [{{"event": {{"data": {data}}}}}]}}"#);
+    fs::write(&file, format!("\u{feff}{trial}")).expect("written");
+    let path = file.path().to_str().expect("text");
+    let command = ["plugin", "try", "redactor@1.0.0", path];
+    let kept = r#"{"z":123456789012345678901,"a":10.10,"#;
+    assert_prints(broker, &command, "json", kept);
+    said(broker, &[&command[..], &["--update"]].concat());
+    let updated = fs::read_to_string(&file).expect("text");
+    let compact = updated.replace([' ', '\n'], "");
+    assert_eq!(compact.matches(kept).count(), 2, "{updated}");
+    said(broker, &command);
+    fs::write(&file, updated.replacen("678901,", "678902,", 1)).expect("written");
+    assert!(refused(broker, &command).contains("not what is expected"));
+}
+
+fn assert_backtests_are_exact(broker: &Broker, config: &str) {
+    let client = broker.client();
+    queue(&client, "q");
+    let config: Value = serde_json::from_str(config).expect("JSON");
+    let plugin = json!({"name": "redactor", "version": "1.0.0", "config": config});
+    subscribe(
+        &client,
+        "t",
+        "s",
+        &json!({"plugin": plugin, "to": {"queue": "q"}}),
+    );
+    let renames = r#"{"rules": [{"action": "rename", "paths": ["/n"], "to": "m"}]}"#;
+    let backtest = [
+        "plugin",
+        "backtest",
+        "redactor@1.0.0",
+        "--on",
+        "t/s",
+        "--config",
+        renames,
+    ];
+    let change = r#""path":"/0/event/data/m","value":123456789012345678901}"#;
+    assert_prints(broker, &backtest, "json", change);
+    assert_prints(broker, &["plugin", "backtests", "t/s"], "json", change);
 }
 
 #[test]
