@@ -109,15 +109,15 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 /// Has a subscription go through a part of the past again, or pass over events.
 pub(crate) async fn replay(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let body: ReplayBody = json::body(&mut call).await?;
+    let (body, key) = json::keyed_body::<ReplayBody>(&mut call).await?;
     let order = ReplayOrder {
         from: body.from,
         to: body.to,
         has_new_ids: matches!(body.ids, Ids::New),
     };
     let place = (call.param("topic"), call.param("subscription"));
-    let found = call.service().replay(call.principal, place, order).await?;
-    Ok(answer(&found))
+    let found = call.service().replay(call.principal, place, order, key);
+    Ok(answer(&found.await?))
 }
 
 fn answer((cursor, last): &(Cursor, u64)) -> Response {

@@ -10,7 +10,7 @@ use http::{HeaderValue, StatusCode};
 use millrace_model::depth::Census;
 use millrace_model::event::media_type;
 use millrace_model::{Name, Problem, Revision, exact, limit, problem};
-use millrace_service::{Charge, Denied};
+use millrace_service::{Charge, Denied, IdempotencyKey};
 use serde::Serialize;
 use serde::de::{Deserialize, DeserializeOwned, IgnoredAny};
 use serde_path_to_error::{Path, Segment};
@@ -111,6 +111,36 @@ pub(crate) fn parse_config<T: DeserializeOwned>(
 pub(crate) async fn exact_body<T: DeserializeOwned>(call: &mut Call) -> Result<T, Failure> {
     let body = read_document(call).await?;
     if_exact(parse(&body)?, &body)
+}
+
+/// The body of a request that runs once for an `Idempotency-Key`, and that key.
+///
+/// # Errors
+/// Those of [`body`].
+pub(crate) async fn keyed_body<T: DeserializeOwned>(
+    call: &mut Call,
+) -> Result<(T, Option<IdempotencyKey>), Failure> {
+    let body = read(call).await?;
+    Ok((parse(&body)?, idempotency_key(call, &body)))
+}
+
+/// As [`exact_body`], with the `Idempotency-Key`.
+///
+/// # Errors
+/// Those of [`exact_body`].
+pub(crate) async fn keyed_exact_body<T: DeserializeOwned>(
+    call: &mut Call,
+) -> Result<(T, Option<IdempotencyKey>), Failure> {
+    let body = read_document(call).await?;
+    let parsed = if_exact(parse(&body)?, &body)?;
+    Ok((parsed, idempotency_key(call, &body)))
+}
+
+/// The `Idempotency-Key` of a request with this JSON body. No value is refused, because release
+/// 0.1.0 took any on these routes; an empty one is no key.
+pub(crate) fn idempotency_key(call: &Call, body: &[u8]) -> Option<IdempotencyKey> {
+    let key = call.head.headers.get("idempotency-key")?.as_bytes();
+    (!key.is_empty()).then(|| IdempotencyKey::new(key, call.head.uri.path(), body))
 }
 
 /// Reads a body that may hold free JSON, and charges the request for its parsed values.

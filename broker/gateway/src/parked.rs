@@ -144,7 +144,7 @@ pub(crate) struct ParkedRedriveAnswer {
 /// Drops parked events for good: all, or those that the body names.
 pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let body: ParkedPurgeBody = json::body(&mut call).await?;
+    let (body, key) = json::keyed_body::<ParkedPurgeBody>(&mut call).await?;
     let (service, principal) = (call.service(), call.principal);
     Denied::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
     let has_reason = body.code.is_some() || body.plugin.is_some();
@@ -152,7 +152,7 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
     let (purged, next) = if is_all {
         (
             service
-                .discard_parked(principal, parked(&call), None)
+                .discard_parked(principal, parked(&call), None, key)
                 .await?,
             None,
         )
@@ -164,7 +164,7 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
             plugin: body.plugin,
         };
         service
-            .discard_wanted(principal, parked(&call), &wanted)
+            .discard_wanted(principal, parked(&call), &wanted, key)
             .await?
     };
     Ok(json::answer(
@@ -188,9 +188,9 @@ fn sequences(named: Option<Vec<u64>>) -> Result<Option<BTreeSet<u64>>, Denied> {
 pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let sequence = call.sequence()?;
-    let dropped = call
-        .service()
-        .discard_parked(call.principal, parked(&call), Some(sequence));
+    let dropped =
+        call.service()
+            .discard_parked(call.principal, parked(&call), Some(sequence), None);
     dropped.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }
@@ -239,7 +239,7 @@ pub(crate) async fn show_one(call: Call) -> Result<Response, Failure> {
 /// Plans parked events anew and delivers them, oldest first.
 pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let body: ParkedRedriveBody = json::body(&mut call).await?;
+    let (body, key) = json::keyed_body::<ParkedRedriveBody>(&mut call).await?;
     Denied::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
     let service = call.service();
     let wanted = ParkedWanted {
@@ -248,7 +248,7 @@ pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
         code: body.code,
         plugin: body.plugin,
     };
-    let done = service.redrive_parked(call.principal, parked(&call), &wanted, body.max);
+    let done = service.redrive_parked(call.principal, parked(&call), &wanted, body.max, key);
     let done = done.await?;
     let answer = ParkedRedriveAnswer {
         redriven: done.redriven,

@@ -152,7 +152,7 @@ impl<'a> From<&'a Redone> for RedoView<'a> {
 /// Begins a redo.
 pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let body: RedoBody = json::exact_body(&mut call).await?;
+    let (body, key) = json::keyed_exact_body::<RedoBody>(&mut call).await?;
     let order = RedoOrder {
         from: body.from,
         to: body.to,
@@ -160,7 +160,7 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
         is_dry: body.dry_run,
     };
     let place = (call.param("topic"), call.param("subscription"));
-    let redo = call.service().start_redo(call.principal, place, order);
+    let redo = call.service().start_redo(call.principal, place, order, key);
     let redo = redo.await?;
     Ok(json::answer(StatusCode::ACCEPTED, &RedoView::from(&redo)))
 }

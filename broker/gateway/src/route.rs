@@ -33,6 +33,8 @@ pub(crate) struct Route {
     pub(crate) is_held_back: bool,
     /// Whether it honours `If-Match` and `If-None-Match`.
     pub(crate) has_version: bool,
+    /// Whether it has a JSON body and honours `Idempotency-Key`.
+    pub(crate) is_keyed: bool,
     pub(crate) takes: Takes,
     pub(crate) gives: Vec<Gives>,
     /// The statuses of its refusals.
@@ -85,6 +87,7 @@ impl Route {
             query: &[],
             is_held_back: true,
             has_version: false,
+            is_keyed: false,
             takes: Takes::Nothing,
             gives: Vec::new(),
             refuses: &[],
@@ -103,6 +106,11 @@ impl Route {
 
     pub(crate) fn versioned(mut self) -> Self {
         self.has_version = true;
+        self
+    }
+
+    pub(crate) fn keyed(mut self) -> Self {
+        self.is_keyed = true;
         self
     }
 

@@ -6,8 +6,9 @@ use millrace_model::redrive::{RedriveCursor, RedriveProgress};
 use millrace_model::{Feature, Name, Proposal, Refusal, Topology, limit};
 
 use crate::access::{Action, Resource};
+use crate::idempotency::{Execution, numbers};
 use crate::redrives::to_same_kind;
-use crate::{Denied, Principal, Service, catalog};
+use crate::{Denied, IdempotencyKey, Principal, Service, catalog};
 
 /// Which dead letters move, and where to.
 #[derive(Clone, Debug)]
@@ -29,6 +30,7 @@ impl Service {
         principal: Principal,
         queue: &str,
         request: &RedriveRequest,
+        key: Option<IdempotencyKey>,
     ) -> Result<u64, Denied> {
         self.authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
@@ -42,16 +44,25 @@ impl Service {
         self.fresh().await?;
         // Each step is bounded, and may find only entries that have to stay.
         let (mut moved, mut cursor) = (0, None);
-        loop {
+        for number in 0.. {
             let left = u64::from(request.max) - moved;
-            let step = self.redrive_step(queue, request, left, cursor.as_ref());
-            let step = step.await?;
-            moved += step.moved;
-            cursor = step.next;
-            if cursor.is_none() || moved >= u64::from(request.max) {
-                return Ok(moved);
+            let key = key.map(|key| key.step(number));
+            let step = self.redrive_step(queue, request, left, cursor.as_ref(), key);
+            let (count, has_more);
+            (count, has_more, cursor) = match step.await? {
+                Execution::First(step) => (step.moved, step.next.is_some(), step.next),
+                // The cursor is not remembered: a step that is still to do starts at the front.
+                Execution::Repeat(record) => {
+                    let [moved, has_more] = numbers(&record)?;
+                    (moved, has_more == 1, None)
+                }
+            };
+            moved += count;
+            if !has_more || moved >= u64::from(request.max) {
+                break;
             }
         }
+        Ok(moved)
     }
 
     /// Moves at most `left` dead letters from `cursor` on. At format 1 the first step is the last.
@@ -61,17 +72,20 @@ impl Service {
         request: &RedriveRequest,
         left: u64,
         cursor: Option<&RedriveCursor>,
-    ) -> Result<RedriveProgress, Denied> {
+        key: Option<IdempotencyKey>,
+    ) -> Result<Execution<RedriveProgress>, Denied> {
         let step = self.located(queue, |topology, queue| async move {
             let mut redrive = command(&topology, &queue, request)?;
             redrive.max = u32::try_from(left).unwrap_or(request.max);
             if !topology.has(Feature::RedriveCursor) {
                 let moved = self.commit(queue.group, Proposal::bare(redrive)).await?;
-                return Ok(moved.map(|moved| RedriveProgress { moved, next: None }));
+                let step = moved.map(|moved| RedriveProgress { moved, next: None });
+                return Ok(step.map(Execution::First));
             }
             let cursor = cursor.cloned();
             let step = RedriveStep { redrive, cursor };
-            self.commit(queue.group, Proposal::bare(step)).await
+            let target = self.queue_target(&queue, key);
+            self.commit_keyed(target, &[], Proposal::bare(step)).await
         });
         step.await
     }
@@ -96,6 +110,19 @@ impl Service {
     /// `queue_not_found`, `invalid_name`, `queue_moving`, or what keeps the queue's group from
     /// answering.
     pub async fn purge(&self, principal: Principal, queue: &str) -> Result<u64, Denied> {
+        self.purge_once(principal, queue, None).await
+    }
+
+    /// As [`Service::purge`]. A retry with `key` drops nothing, and gets the first count.
+    ///
+    /// # Errors
+    /// As [`Service::purge`].
+    pub async fn purge_once(
+        &self,
+        principal: Principal,
+        queue: &str,
+        key: Option<IdempotencyKey>,
+    ) -> Result<u64, Denied> {
         self.authorize(principal, Action::Purge, Resource::Queue(queue))
             .await?;
         self.note(principal, Action::Purge, Resource::Queue(queue))
@@ -105,9 +132,10 @@ impl Service {
                 queue: queue.id,
                 sequence: None,
             };
-            self.commit(queue.group, Proposal::bare(purge)).await
+            let target = self.queue_target(&queue, key);
+            self.commit_keyed(target, &[], Proposal::bare(purge)).await
         });
-        purged.await
+        purged.await?.count()
     }
 
     /// Deletes one message that no consumer has.

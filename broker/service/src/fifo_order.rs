@@ -45,6 +45,7 @@ impl Service {
                 let addressed = it.to.zip(it.group).into_iter();
                 addressed_to(&self.whole(), home, addressed)
             }
+            Command::Keyed(it) => self.fifo_relay(home, it.command.as_deref()?),
             _ => None,
         }
     }
@@ -99,7 +100,7 @@ fn relay<'t>(home: GroupId, queues: impl Iterator<Item = (&'t Arc<Queue>, bool)>
 }
 
 /// The queues that the subscriptions of a topic lead to, also through other topics.
-fn reachable<'t>(topology: &'t Topology, topic: &Name) -> Vec<&'t Arc<Queue>> {
+pub(crate) fn reachable<'t>(topology: &'t Topology, topic: &Name) -> Vec<&'t Arc<Queue>> {
     let (mut queues, mut seen) = (Vec::new(), BTreeSet::new());
     let mut next: Vec<_> = topology.topics.get(topic).into_iter().collect();
     while let Some(route) = next.pop() {

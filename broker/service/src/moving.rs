@@ -1,14 +1,21 @@
 //! Moves a queue to another data group, with all that dead letters tie to it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::CatalogCommand;
 use millrace_model::{Answer, GroupId, Name, Query};
+use tokio::time::Instant;
 
 use crate::access::{Action, Resource};
+use crate::publish::wait;
 use crate::queues::counters;
+use crate::transactions::transaction_queue;
 use crate::{Denied, Principal, Put, Service, catalog};
+
+/// How long the request that begins to move a queue of transactions waits for its arrival.
+const ARRIVAL_MAX: Duration = Duration::from_secs(20);
 
 /// Where a queue is, or how its move stands.
 #[derive(Debug)]
@@ -25,8 +32,8 @@ impl Service {
     /// Moves a queue to a data group. The same request again asks how the move stands.
     ///
     /// # Errors
-    /// `queue_not_found`, `single_group`, `unknown_group`, `move_in_progress`, or what keeps the
-    /// catalog from being changed.
+    /// `queue_not_found`, `single_group`, `unknown_group`, `move_in_progress`, `groups_differ` if
+    /// an open transaction needs the present group, or what keeps the catalog from being changed.
     pub async fn move_queue(
         &self,
         principal: Principal,
@@ -47,11 +54,13 @@ impl Service {
         to: GroupId,
     ) -> Result<Placed, Denied> {
         let mut topology = self.fresh().await?;
-        if catalog::queue(&topology, name.as_str())?.target() != to {
+        let before = catalog::queue(&topology, name.as_str())?;
+        if before.target() != to {
             self.check_target(to)?;
-            let name = name.clone();
-            let command = CatalogCommand::MoveQueue { name, to };
-            let _: Put<Queue> = self.put(principal, command).await?;
+            match transaction_queue(&topology, before) {
+                Some(open) => self.move_with(principal, &name, to, open).await?,
+                None => self.begin_move(principal, &name, to).await?,
+            }
             topology = self.fresh().await?;
         }
         let queue = Arc::clone(catalog::queue(&topology, name.as_str())?);
@@ -68,6 +77,61 @@ impl Service {
             together,
             entries_left,
         })
+    }
+
+    async fn begin_move(
+        &self,
+        principal: Principal,
+        name: &Name,
+        to: GroupId,
+    ) -> Result<(), Denied> {
+        let name = name.clone();
+        let command = CatalogCommand::MoveQueue { name, to };
+        let _: Put<Queue> = self.put(principal, command).await?;
+        Ok(())
+    }
+
+    /// Begins a move that includes a queue of `transactions`, unless it would strand one.
+    async fn move_with(
+        &self,
+        principal: Principal,
+        name: &Name,
+        to: GroupId,
+        transactions: &Queue,
+    ) -> Result<(), Denied> {
+        let from = transactions.target();
+        if self.whole().topics.is_empty() {
+            return self.begin_move(principal, name, to).await;
+        }
+        self.check_may_leave(transactions, from).await?;
+        self.begin_move(principal, name, to).await?;
+        // A prepare may have come between the check and the move. It shows once all entries have
+        // arrived, and later prepares see the move. A longer move goes on without this check.
+        if self.has_arrived(name).await
+            && let Err(denied) = self.check_may_leave(transactions, from).await
+            && denied.code() == "groups_differ"
+        {
+            self.begin_move(principal, name, from).await?;
+            return Err(denied);
+        }
+        Ok(())
+    }
+
+    /// Waits for the end of a move, up to [`ARRIVAL_MAX`].
+    async fn has_arrived(&self, name: &Name) -> bool {
+        let until = Instant::now() + ARRIVAL_MAX;
+        let mut attempt = 0;
+        while Instant::now() < until {
+            if let Ok(topology) = self.fresh().await {
+                let queue = topology.queues.get(name);
+                if queue.is_none_or(|queue| queue.moving.is_none()) {
+                    return true;
+                }
+            }
+            attempt += 1;
+            wait(attempt).await;
+        }
+        false
     }
 
     /// Whether queues can move here, and to that group.

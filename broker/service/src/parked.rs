@@ -16,10 +16,11 @@ use millrace_model::{
 use crate::access::{Action, Resource};
 use crate::cursor::StepMemory;
 use crate::deployments::check_rest;
+use crate::idempotency::{Execution, numbers};
 use crate::publish::wait;
 use crate::replan::{delay_until, failed, readable, replanned};
 use crate::room::{Listed, answer_bytes, cut};
-use crate::{Denied, Principal, Service, across, catalog};
+use crate::{Denied, IdempotencyKey, Principal, Service, across, catalog};
 
 /// The parked list of a subscription.
 #[derive(Clone, Copy, Debug)]
@@ -87,6 +88,26 @@ pub struct ParkedRedrive {
     pub next: Option<u64>,
 }
 
+impl ParkedRedrive {
+    fn recorded(record: &[u64]) -> Result<Self, Denied> {
+        let [passed_over, next, redriven, parked] = numbers(record)?;
+        Ok(Self {
+            redriven,
+            parked: parked + passed_over,
+            next: decode_next(next),
+        })
+    }
+}
+
+/// The `next` of a response as a number of an idempotency record.
+fn encode_next(next: Option<u64>) -> u64 {
+    next.map_or(0, |next| next + 1)
+}
+
+fn decode_next(number: u64) -> Option<u64> {
+    number.checked_sub(1)
+}
+
 /// A redrive that is to be committed.
 struct Drive {
     /// None when nothing would change.
@@ -118,6 +139,7 @@ impl Service {
         principal: Principal,
         list: ParkedList<'_>,
         wanted: &ParkedWanted,
+        key: Option<IdempotencyKey>,
     ) -> Result<(u64, Option<u64>), Denied> {
         self.authorize(principal, Action::Discard, list.resource())
             .await?;
@@ -127,7 +149,14 @@ impl Service {
         let (route, subscription) = list.find(&topology)?;
         let (group, id) = (route.topic.group, subscription.id);
         let found = self.find_parked(group, id, wanted, limit::REDRIVE_MESSAGES_MAX);
-        let (found, next) = found.await?;
+        let (mut found, next) = found.await?;
+        // A retry completes the selection of the first request, and takes no later event.
+        let last = found.last().map_or(0, |event| event.sequence);
+        let selection = vec![last, found.len() as u64, encode_next(next)];
+        let selection = self.first_context(self.topic_target(&route.topic, key), selection);
+        let [last, selected, next] = numbers(&selection.await?)?;
+        found.retain(|event| event.sequence <= last);
+        let earlier = selected.saturating_sub(found.len() as u64);
         // Proposed at once, so that they go into the log together.
         let discards = found.iter().map(|event| {
             let (subscription, sequence) = (id, Some(event.sequence));
@@ -148,7 +177,7 @@ impl Service {
             }
         }
         self.flow().discarded(count);
-        failure.map_or(Ok((count, next)), Err)
+        failure.map_or(Ok((earlier + count, decode_next(next))), Err)
     }
 
     /// Drops parked events for good: the one with this sequence, or all. How many.
@@ -161,6 +190,7 @@ impl Service {
         principal: Principal,
         list: ParkedList<'_>,
         sequence: Option<u64>,
+        key: Option<IdempotencyKey>,
     ) -> Result<u64, Denied> {
         self.authorize(principal, Action::Discard, list.resource())
             .await?;
@@ -172,8 +202,12 @@ impl Service {
             subscription: subscription.id,
             sequence,
         };
-        let count = self.commit(route.topic.group, Proposal::bare(discard));
-        let count = count.await??;
+        let target = self.topic_target(&route.topic, key);
+        let count = self.commit_keyed(target, &[], Proposal::bare(discard));
+        let count = match count.await?? {
+            Execution::First(count) => count,
+            repeat @ Execution::Repeat(_) => return repeat.count(),
+        };
         if let (0, Some(sequence)) = (count, sequence) {
             let detail = format!("no event with the sequence {sequence} is parked");
             return Err(Denied::problem("", "parked_event_not_found", detail));
@@ -316,6 +350,7 @@ impl Service {
         list: ParkedList<'_>,
         wanted: &ParkedWanted,
         max: u32,
+        key: Option<IdempotencyKey>,
     ) -> Result<ParkedRedrive, Denied> {
         self.authorize(principal, Action::Redrive, list.resource())
             .await?;
@@ -329,6 +364,10 @@ impl Service {
             attempt += 1;
             let topology = self.fresh().await?;
             let (route, subscription) = list.find(&topology)?;
+            let target = self.topic_target(&route.topic, key);
+            if let Some(record) = self.earlier_record(target).await? {
+                return ParkedRedrive::recorded(&record);
+            }
             let drive = self.plan_parked(&topology, route, subscription, (wanted, max));
             let Drive {
                 proposal,
@@ -342,8 +381,10 @@ impl Service {
                     next,
                 });
             };
-            match self.commit(route.topic.group, proposal).await? {
-                Ok(done) => {
+            let context = [passed_over, encode_next(next)];
+            match self.commit_keyed(target, &context, proposal).await? {
+                Ok(Execution::Repeat(record)) => return ParkedRedrive::recorded(&record),
+                Ok(Execution::First(done)) => {
                     return Ok(ParkedRedrive {
                         redriven: done.redriven,
                         parked: done.parked + passed_over,

@@ -6,7 +6,8 @@ use millrace_model::redrive::RedriveTask;
 use millrace_model::{Answer, Name, Proposal, Query, Refusal, limit};
 
 use crate::access::{Action, Resource};
-use crate::{Denied, Principal, Service, catalog};
+use crate::idempotency::{Execution, numbers};
+use crate::{Denied, IdempotencyKey, Principal, Service, catalog};
 
 /// The order for a redrive that goes on by itself.
 #[derive(Clone, Debug)]
@@ -30,6 +31,20 @@ impl Service {
         principal: Principal,
         queue: &str,
         order: &RedriveOrder,
+    ) -> Result<RedriveTask, Denied> {
+        self.start_redrive_once(principal, queue, order, None).await
+    }
+
+    /// As [`Service::start_redrive`]. A retry with `key` gets the first redrive as it stands now.
+    ///
+    /// # Errors
+    /// As [`Service::start_redrive`].
+    pub async fn start_redrive_once(
+        &self,
+        principal: Principal,
+        queue: &str,
+        order: &RedriveOrder,
+        key: Option<IdempotencyKey>,
     ) -> Result<RedriveTask, Denied> {
         self.authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
@@ -63,9 +78,16 @@ impl Service {
                 per_second: order.per_second,
                 max: order.max,
             };
-            self.commit(queue.group, Proposal::bare(start)).await
+            let target = self.queue_target(&queue, key);
+            self.commit_keyed(target, &[], Proposal::bare(start)).await
         });
-        started.await
+        match started.await? {
+            Execution::First(task) => Ok(task),
+            Execution::Repeat(record) => {
+                let [id] = numbers(&record)?;
+                self.redrive_task(Principal::BROKER, queue, id).await
+            }
+        }
     }
 
     /// Cancels a redrive. What has moved stays where it is.

@@ -1,10 +1,12 @@
 //! Brings acked messages of a queue back.
 
 use millrace_model::command::Rewind;
+use millrace_model::outcome::Rewound;
 use millrace_model::{Proposal, Refusal, Timestamp};
 
 use crate::access::{Action, Resource};
-use crate::{Denied, Principal, Service};
+use crate::idempotency::{Execution, numbers};
+use crate::{Denied, IdempotencyKey, Principal, Service};
 
 /// Which acked messages come back.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +30,20 @@ impl Service {
         queue: &str,
         to: RewindTo,
     ) -> Result<u64, Denied> {
+        self.rewind_once(principal, queue, to, None).await
+    }
+
+    /// As [`Service::rewind`]. A retry with `key` skips the steps that were done.
+    ///
+    /// # Errors
+    /// As [`Service::rewind`].
+    pub async fn rewind_once(
+        &self,
+        principal: Principal,
+        queue: &str,
+        to: RewindTo,
+        key: Option<IdempotencyKey>,
+    ) -> Result<u64, Denied> {
         self.authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         self.note(principal, Action::Redrive, Resource::Queue(queue))
@@ -39,6 +55,7 @@ impl Service {
         let (mut rewound, mut until) = (0, None);
         loop {
             self.check_stored()?;
+            let key = key.map(|key| key.step(from));
             let step = self.located(queue, |_, queue| async move {
                 if queue.settings.config.rewind_seconds == 0 {
                     let detail = "the queue keeps no acked messages: set its `rewind_seconds`";
@@ -50,9 +67,13 @@ impl Service {
                     from,
                     until,
                 };
-                self.commit(queue.group, Proposal::bare(rewind)).await
+                let target = self.queue_target(&queue, key);
+                self.commit_keyed(target, &[], Proposal::bare(rewind)).await
             });
-            let step = step.await?;
+            let step = match step.await? {
+                Execution::First(step) => step,
+                Execution::Repeat(record) => recorded_step(&record)?,
+            };
             rewound += step.moved;
             let Some((next, end)) = step.next else {
                 return Ok(rewound);
@@ -64,4 +85,13 @@ impl Service {
             (from, until) = (next, Some(end));
         }
     }
+}
+
+fn recorded_step(record: &[u64]) -> Result<Rewound, Denied> {
+    if let [moved] = *record {
+        return Ok(Rewound { moved, next: None });
+    }
+    let [moved, from, until] = numbers(record)?;
+    let next = Some((from, until));
+    Ok(Rewound { moved, next })
 }

@@ -19,11 +19,15 @@ use crate::{
     Denied, EventResult, Incoming, Options, Principal, Published, Refused, Service, catalog, spans,
 };
 
+/// A condition on the queue that a send goes to.
+type Check<'a> = dyn Fn(&Queue) -> Result<(), Denied> + Sync + 'a;
+
 /// Events on their way to a queue.
 #[derive(Clone, Copy)]
 struct Sending<'a> {
     service: &'a Service,
     request: &'a Request,
+    check: &'a Check<'a>,
     options: Options,
 }
 
@@ -56,11 +60,22 @@ impl Service {
     ///
     /// # Errors
     /// As [`Service::publish`].
-    pub async fn send(
+    pub fn send(
         &self,
         queue: &Queue,
         events: Vec<Result<Incoming, Refused>>,
         options: Options,
+    ) -> impl Future<Output = Result<Published, Denied>> {
+        self.send_if(queue, events, options, &|_| Ok(()))
+    }
+
+    /// As [`Service::send`]. Before each attempt, `check` may refuse the queue as it is then.
+    pub(crate) async fn send_if(
+        &self,
+        queue: &Queue,
+        events: Vec<Result<Incoming, Refused>>,
+        options: Options,
+        check: &Check<'_>,
     ) -> Result<Published, Denied> {
         self.take_bytes(events.iter().flatten())?;
         let config = &queue.settings.config;
@@ -75,6 +90,7 @@ impl Service {
         let sending = Sending {
             service: self,
             request: &request,
+            check,
             options,
         };
         let results = self.located(queue.name.as_str(), |_, queue| sending.commit(queue));
@@ -99,6 +115,7 @@ impl Sending<'_> {
                 Err(refusal) => return Ok(Err(refusal)),
             }
         }
+        (self.check)(&queue)?;
         let fates = fates(self.request);
         let payloads = self.request.going.stored.clone();
         if payloads.is_empty() {

@@ -4,11 +4,13 @@
 //! received and moved like any other message; only its end is special.
 
 mod limits;
+mod moves;
+mod prepare;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Queue, Topology};
+use millrace_model::catalog::{Queue, Topic, Topology};
 use millrace_model::command::{Conclude, Concluded, Delivery, Elsewhere, Once, Routed};
 use millrace_model::ledger::Relay;
 use millrace_model::outcome::Accepted;
@@ -16,8 +18,8 @@ use millrace_model::query::States;
 use millrace_model::router::{PlanRequest, Rejection, Scope};
 use millrace_model::subscription::Destination;
 use millrace_model::{
-    Data, DeduplicationKey, Event, KeyScope, Marks, Name, Proposal, QueueId, Refusal, Revision,
-    Stamp, Timestamp, digest, limit,
+    DeduplicationKey, Event, GroupId, KeyScope, Marks, Name, Proposal, QueueId, Refusal, Revision,
+    Stamp, digest, limit,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -32,17 +34,11 @@ use crate::{
     Denied, EventResult, Incoming, Options, PeekRequest, Principal, Service, across, catalog,
 };
 
+pub(crate) use moves::transaction_queue;
+pub use prepare::Prepared;
+
 /// The type of the event that holds a transaction.
 const KIND: &str = "millrace.transaction";
-
-/// A transaction that waits.
-#[derive(Clone, Copy, Debug)]
-pub struct Prepared {
-    /// Its sequence in the queue.
-    pub sequence: u64,
-    /// When it can be received, if nobody decides before.
-    pub first_query_at: Timestamp,
-}
 
 /// The data of the event that holds a transaction.
 #[derive(Serialize, Deserialize)]
@@ -62,53 +58,6 @@ struct HeldEvent<'a> {
 type Ready = (Concluded, Vec<Bytes>, Revision);
 
 impl Service {
-    /// Puts events into a queue, where they wait for [`Service::commit_transaction`] or
-    /// [`Service::roll_back_transaction`]. Whether topics and plugins take them is found out at the
-    /// commit.
-    ///
-    /// # Errors
-    /// `queue_not_found`, `topic_not_found`, `no_transactions`, `out_of_range`, what is wrong with
-    /// an event, or what keeps the queue's group from answering.
-    pub async fn prepare_transaction(
-        &self,
-        principal: Principal,
-        queue: &str,
-        messages: Vec<(Destination, Incoming)>,
-    ) -> Result<Prepared, Denied> {
-        let queue = self.queue_for_events(principal, queue).await?;
-        let rules = queue.settings.config.transactions.ok_or_else(none_kept)?;
-        let most = limit::TRANSACTION_EVENTS_MAX as u64;
-        Denied::check_range("/messages", messages.len() as u64, 1, most)?;
-        let topology = self.fresh().await?;
-        let mut held = Vec::with_capacity(messages.len());
-        for (at, (to, incoming)) in messages.into_iter().enumerate() {
-            self.authorize_for(principal, to.as_ref()).await?;
-            let taken = checked(&topology, &to, incoming);
-            let taken = taken.map_err(|it| it.below(&format!("/messages/{at}/event")))?;
-            let text = String::from_utf8(taken.stored.to_vec()).ok();
-            let event = text.and_then(|text| RawValue::from_string(text).ok());
-            held.push((
-                to,
-                event.ok_or_else(|| Denied::bug("an event is stored as JSON"))?,
-            ));
-        }
-        let event = holder(&queue, &held)?;
-        let seconds = u64::from(rules.first_query_seconds);
-        let options = Options {
-            delay_ms: Some(seconds * 1_000),
-            ..Options::default()
-        };
-        let sent = self
-            .send(&queue, vec![Ok(Incoming::new(event))], options)
-            .await?;
-        let result = sent.events().next().map(|(_, event)| event.result.clone());
-        let accepted = result.ok_or_else(|| Denied::bug("a send has a result"))??;
-        Ok(Prepared {
-            sequence: accepted.sequence,
-            first_query_at: self.clock().now().plus_ms(seconds * 1_000),
-        })
-    }
-
     /// Accepts all events of a transaction, in one step. Asked again, it answers the same.
     ///
     /// # Errors
@@ -290,12 +239,7 @@ impl Service {
             Destination::Topic(name) => {
                 let topic = &catalog::topic(topology, name.as_str())?.topic;
                 if topic.group != home.group {
-                    let detail = format!(
-                        "topic {name} is in group {}, and queue {} in group {}: `millrace cluster \
-                         move` moves the queue",
-                        topic.group, home.name, home.group
-                    );
-                    return Err(Denied::problem("", "groups_differ", detail));
+                    return Err(groups_differ(topic, home, home.group));
                 }
                 self.to_topic(topology, name, event).await
             }
@@ -365,10 +309,14 @@ fn unless_arriving(queue: &Queue, refusal: Refusal) -> Refusal {
     }
 }
 
-fn none_kept() -> Denied {
-    let detail = "the queue keeps no transactions: `millrace queue update NAME --transactions 30` \
-                  changes that, or \"transactions\": {} in its configuration";
-    Denied::problem("", "no_transactions", detail)
+/// The refusal of a topic outside `group`, which is that of the transaction's queue.
+fn groups_differ(topic: &Topic, home: &Queue, group: GroupId) -> Denied {
+    let detail = format!(
+        "topic {} is in group {}, and queue {} in group {group}: `millrace cluster move` moves the \
+         queue",
+        topic.name, topic.group, home.name
+    );
+    Denied::problem("", "groups_differ", detail)
 }
 
 /// The event, if its destination is there and takes events of its form and size.
@@ -392,27 +340,6 @@ pub(crate) fn checked(
         }
     };
     taken.map_err(|refused| refused.denied)
-}
-
-/// The event that holds a transaction in its queue.
-fn holder(queue: &Queue, messages: &[(Destination, Box<RawValue>)]) -> Result<Event, Denied> {
-    let messages = messages.iter().map(|(to, event)| HeldEvent {
-        to: to.clone(),
-        event,
-    });
-    let held = Held {
-        messages: messages.collect(),
-    };
-    let data = serde_json::to_vec(&held);
-    let data = data.map_err(|_| Denied::bug("a transaction is written as JSON"))?;
-    Ok(Event {
-        id: uuid::Uuid::now_v7().to_string(),
-        source: format!("/queues/{}", queue.name),
-        kind: KIND.to_owned(),
-        content_type: Some("application/json".to_owned()),
-        data: Data::Json(data.into()),
-        ..Event::default()
-    })
 }
 
 /// About how many bytes of memory an event takes with its plan.

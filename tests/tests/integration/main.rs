@@ -41,6 +41,7 @@ mod guards;
 mod history;
 mod hostile;
 mod house;
+mod idempotency;
 mod import;
 mod kept;
 mod kinds;

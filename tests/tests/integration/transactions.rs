@@ -1,5 +1,7 @@
 //! Events that wait in a queue until their producer decides about them.
 
+mod prepare;
+
 use std::thread;
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use millrace_tests::{Broker, Client, Endpoint};
 use serde_json::{Value, json};
 
 use crate::first_minute::said;
+use crate::idempotency::move_to;
 use crate::push;
 use crate::scene::{
     counter, drain, eventually, queue, queue_with, receive, send, settle, subscribe, topic,
@@ -233,15 +236,21 @@ fn a_forged_transaction_can_do_no_more_than_a_real_one() {
 #[test]
 fn a_commit_refuses_an_event_that_its_queue_would_drop_before_it_is_due() {
     let (_broker, client) = scene();
-    queue_with(&client, "brief", &json!({"retention_seconds": 60}));
-    let brief = json!({"to": {"queue": "brief"}});
-    subscribe(&client, "orders", "brief", &brief);
+    queue(&client, "brief");
+    topic(&client, "late");
+    subscribe(&client, "late", "brief", &json!({"to": {"queue": "brief"}}));
+    let retain = |seconds: Value| {
+        let config = json!({ "retention_seconds": seconds });
+        client.put("/v1/queues/brief", &config).expect(200);
+    };
     let mut late = event(&json!(1));
     late["deliverat"] = json!("2099-01-01T00:00:00Z");
-    for to in [json!({"queue": "brief"}), json!({"topic": "orders"})] {
+    for to in [json!({"queue": "brief"}), json!({"topic": "late"})] {
+        retain(Value::Null);
         let body = json!({"messages": [{"to": to, "event": late}]});
         let prepared = client.post("/v1/queues/tx/transactions", &body);
         let id = prepared.with(201).json()["id"].as_u64().expect("a number");
+        retain(json!(60));
         end(&client, id, "commit").refused(422, "out_of_range");
     }
 }
@@ -267,16 +276,15 @@ fn a_transaction_is_found_while_its_queue_moves() {
     end(&client, dropped, "rollback").expect(204);
     for group in [1, 2, 1, 2] {
         let mut waiting: Vec<_> = (0..10).map(|_| open()).collect();
-        let asked = json!({"queue": "tx", "group": group});
-        // No pause between the requests: the handover takes only milliseconds.
-        let has_moved = (0..10_000).any(|_| {
-            let placed = client.post("/v1/cluster/move", &asked).json();
-            found(waiting.pop().unwrap_or(committed), "commit");
-            found(committed, "commit");
-            found(dropped, "rollback");
-            placed["is_moving"] == false
+        thread::scope(|scope| {
+            let mover = scope.spawn(|| move_to(&client, "tx", group));
+            // No pause between the requests: the handover takes only milliseconds.
+            while !mover.is_finished() {
+                found(waiting.pop().unwrap_or(committed), "commit");
+                found(committed, "commit");
+                found(dropped, "rollback");
+            }
         });
-        assert!(has_moved, "the move to group {group} ends");
     }
 }
 

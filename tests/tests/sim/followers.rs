@@ -155,7 +155,7 @@ impl Client {
         };
         // If this node dies now, nobody knows.
         self.scene.followed(follower).doubts += 1;
-        let ordered = self.service.replay(CLIENT, place, order).await;
+        let ordered = self.service.replay(CLIENT, place, order, None).await;
         let ordered = ordered.map(|(cursor, _)| cursor);
         self.scene.tell(format!(
             "node {}: {follower} is to go back: {order:?}: {ordered:?}",

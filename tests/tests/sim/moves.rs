@@ -40,7 +40,7 @@ impl Client {
         let all = ParkedWanted::default();
         let done = self
             .service
-            .redrive_parked(CLIENT, list, &all, REDRIVEN_MAX);
+            .redrive_parked(CLIENT, list, &all, REDRIVEN_MAX, None);
         match done.await {
             Ok(ParkedRedrive { redriven: 0, .. }) => {}
             Ok(done) => {
@@ -60,7 +60,7 @@ impl Client {
             to: Some(name(AGAIN)),
             max: 1 + u32::try_from(below(10)).unwrap(),
         };
-        match self.service.redrive(CLIENT, DEAD, &request).await {
+        match self.service.redrive(CLIENT, DEAD, &request, None).await {
             Ok(0) | Err(Denied::Unavailable(_)) => {}
             Err(Denied::Refused(Refusal::StalePlan(_) | Refusal::QueueMoving(_))) => {}
             Ok(count) => {

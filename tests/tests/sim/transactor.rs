@@ -49,7 +49,7 @@ impl Client {
         });
         let prepared = self
             .service
-            .prepare_transaction(CLIENT, PENDING, messages.into());
+            .prepare_transaction(CLIENT, PENDING, messages.into(), None);
         // Of one whose answer is lost nobody knows: it is never committed.
         Ok(prepared.await?.sequence)
     }

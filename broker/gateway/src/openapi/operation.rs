@@ -60,6 +60,10 @@ fn parameters(route: &Route) -> Vec<Parameter> {
         let about = "Entity tags of versions, or `*`.";
         parameters.extend(["If-Match", "If-None-Match"].map(|name| header(name, about, tags())));
     }
+    if route.is_keyed {
+        let about = "Runs the request once within the window.";
+        parameters.push(header("Idempotency-Key", about, text()));
+    }
     if matches!(route.takes, Takes::Events) {
         let key = text()
             .min_length(Some(1))

@@ -194,8 +194,8 @@ pub const CODES: &[Code] = &[
         .fix("End the canary first: `millrace plugin promote TOPIC/SUBSCRIPTION` or `millrace plugin rollback TOPIC/SUBSCRIPTION`. A migration ends by itself."),
     code(409, "events_not_stored", "A subscription runs from events, and the topic would not keep them.")
         .fix("`detail` says why. The topic needs `retention_bytes`, and events that come from another topic are not kept."),
-    code(409, "groups_differ", "A topic is in another data group than the queue of the transaction.")
-        .fix("`millrace cluster move QUEUE GROUP` brings the queue to the group of the topic."),
+    code(409, "groups_differ", "A topic of a transaction is in another data group than its queue, or would be after a move.")
+        .fix("`millrace cluster move QUEUE GROUP` brings the queue to the group of the topic. Topics in different groups need a transaction each. Before a move, end the open transactions that name topics."),
     code(409, "in_use", "Another thing uses what is to be deleted or changed.")
         .fix("`detail` names what uses the thing: change or delete that first."),
     code(409, "kinds_differ", "Two queues are of different kinds.")

@@ -54,11 +54,11 @@ pub(crate) struct PurgedAnswer {
 /// Moves dead letters back.
 pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let RedriveBody { to, max } = json::body(&mut call).await?;
+    let (RedriveBody { to, max }, key) = json::keyed_body(&mut call).await?;
     let request = RedriveRequest { to, max };
     let moved = call
         .service()
-        .redrive(call.principal, call.param("queue"), &request);
+        .redrive(call.principal, call.param("queue"), &request, key);
     let moved = moved.await?;
     Ok(json::answer(StatusCode::OK, &MovedAnswer { moved }))
 }
@@ -66,10 +66,10 @@ pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
 /// Drops everything in a queue.
 pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let NoFields {} = json::body(&mut call).await?;
+    let (NoFields {}, key) = json::keyed_body(&mut call).await?;
     let purged = call
         .service()
-        .purge(call.principal, call.param("queue"))
+        .purge_once(call.principal, call.param("queue"), key)
         .await?;
     Ok(json::answer(StatusCode::OK, &PurgedAnswer { purged }))
 }

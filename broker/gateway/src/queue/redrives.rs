@@ -62,8 +62,8 @@ pub(crate) struct RedriveView {
 }
 
 /// Why messages stay.
-const STAY: &str = "the queues that the other messages came from are gone or full: name another \
-                    one with `to`";
+const STAY: &str = "the target queues of the other messages are gone, full or in another data \
+                    group: name another one with `to`";
 
 impl From<RedriveTask> for RedriveView {
     fn from(task: RedriveTask) -> Self {
@@ -85,15 +85,15 @@ impl From<RedriveTask> for RedriveView {
 /// Begins a redrive.
 pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let body: StartRedriveBody = json::body(&mut call).await?;
+    let (body, key) = json::keyed_body::<StartRedriveBody>(&mut call).await?;
     let order = RedriveOrder {
         to: body.to,
         per_second: body.per_second,
         max: body.max,
     };
     let (service, queue) = (call.service(), call.param("queue"));
-    let task = service.start_redrive(call.principal, queue, &order).await?;
-    let view = RedriveView::from(task);
+    let task = service.start_redrive_once(call.principal, queue, &order, key);
+    let view = RedriveView::from(task.await?);
     Ok(json::answer(StatusCode::ACCEPTED, &view))
 }
 

@@ -35,7 +35,7 @@ pub(crate) struct RewindAnswer {
 /// Brings acked messages back.
 pub(crate) async fn rewind(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let body: RewindBody = json::body(&mut call).await?;
+    let (body, key) = json::keyed_body::<RewindBody>(&mut call).await?;
     let time = |text: &String| {
         let wrong = || Failure::new("out_of_range", "must be a time as in 2030-01-31T08:00:00Z");
         Timestamp::read(text).ok_or_else(|| wrong().at("/to"))
@@ -50,7 +50,7 @@ pub(crate) async fn rewind(mut call: Call) -> Result<Response, Failure> {
     };
     let rewound = call
         .service()
-        .rewind(call.principal, call.param("queue"), to);
+        .rewind_once(call.principal, call.param("queue"), to, key);
     let rewound = rewound.await?;
     Ok(json::answer(StatusCode::OK, &RewindAnswer { rewound }))
 }

@@ -78,7 +78,8 @@ pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
         messages.push((to, Incoming::new(event)));
     }
     let (service, queue) = (call.service(), call.param("queue"));
-    let prepared = service.prepare_transaction(call.principal, queue, messages);
+    let key = json::idempotency_key(&call, &text);
+    let prepared = service.prepare_transaction(call.principal, queue, messages, key);
     let prepared = prepared.await?;
     let answer = PrepareAnswer {
         id: prepared.sequence,

@@ -29,7 +29,8 @@ impl Keyed {
     #[must_use]
     pub fn summary(outcome: &Outcome) -> Option<Vec<u64>> {
         Some(match outcome {
-            Outcome::Purged(count) | Outcome::Redriven(count) => vec![*count],
+            Outcome::Purged(count) => vec![*count],
+            Outcome::RedriveProgress(it) => vec![it.moved, it.next.is_some().into()],
             Outcome::ParkedRedriven(it) => vec![it.redriven, it.parked],
             Outcome::Rewound(it) => match it.next {
                 Some((from, until)) => vec![it.moved, from, until],

@@ -21,8 +21,9 @@ pub(crate) use state::check_memory;
 
 use crate::access::{Action, Resource};
 use crate::ask::Answered;
+use crate::idempotency::{Execution, Target};
 use crate::publish::wait;
-use crate::{Denied, Principal, Service, catalog};
+use crate::{Denied, IdempotencyKey, Principal, Service, catalog};
 
 /// What is asked of a replay.
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +67,7 @@ impl Service {
         principal: Principal,
         (topic, name): (&str, &str),
         order: ReplayOrder,
+        key: Option<IdempotencyKey>,
     ) -> Result<(Cursor, u64), Denied> {
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Redrive, resource).await?;
@@ -90,19 +92,25 @@ impl Service {
             to: order.to,
             has_new_ids: order.has_new_ids,
         };
-        let cursor = self.change(route.topic.group, replay).await?;
-        Ok((cursor, last))
+        let target = self.topic_target(&route.topic, key);
+        match self.change(target, replay).await? {
+            Execution::First(cursor) => Ok((cursor, last)),
+            Execution::Repeat(_) => Ok(self.cursor_of(route.topic.group, found.id).await??),
+        }
     }
 
     /// Changes a cursor, as soon as its group has heard of the subscription.
-    async fn change<C>(&self, group: GroupId, change: C) -> Result<Cursor, Denied>
+    async fn change<C>(&self, target: Target, change: C) -> Result<Execution<Cursor>, Denied>
     where
         C: Paired<Outcome = Cursor> + Clone,
     {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            match self.commit(group, Proposal::bare(change.clone())).await? {
+            match self
+                .commit_keyed(target, &[], Proposal::bare(change.clone()))
+                .await?
+            {
                 Ok(cursor) => return Ok(cursor),
                 Err(Refusal::StalePlan(_)) if attempt < limit::PLAN_ATTEMPTS_MAX => {
                     wait(attempt).await;

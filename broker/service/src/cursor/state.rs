@@ -112,7 +112,8 @@ impl Service {
             clears,
             writes,
         };
-        self.change(route.topic.group, set).await
+        let changed = self.change(self.topic_target(&route.topic, None), set);
+        changed.await?.first()
     }
 }
 

@@ -13,7 +13,8 @@ use millrace_model::subscription::PluginBinding;
 use millrace_model::{Answer, Name, Proposal, Query, Refusal, Topology};
 
 use crate::access::{Action, Resource};
-use crate::{Denied, Principal, Service, catalog};
+use crate::idempotency::Execution;
+use crate::{Denied, IdempotencyKey, Principal, Service, catalog};
 
 /// What is asked of a redo.
 #[derive(Clone, Debug)]
@@ -50,6 +51,7 @@ impl Service {
         principal: Principal,
         (topic, name): (&str, &str),
         order: RedoOrder,
+        key: Option<IdempotencyKey>,
     ) -> Result<Redone, Denied> {
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Redrive, resource).await?;
@@ -88,8 +90,12 @@ impl Service {
             from,
             to,
         };
-        let started = self.commit(route.topic.group, Proposal::bare(start));
-        Ok(self.redone(&topology, *started.await??))
+        let target = self.topic_target(&route.topic, key);
+        let started = self.commit_keyed(target, &[], Proposal::bare(start));
+        match started.await?? {
+            Execution::First(task) => Ok(self.redone(&topology, *task)),
+            Execution::Repeat(_) => self.last_redo(Principal::BROKER, (topic, name)).await,
+        }
     }
 
     /// The last redo of a subscription.
