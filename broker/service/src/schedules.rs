@@ -2,6 +2,7 @@
 
 mod event;
 mod follow;
+mod resume;
 mod times;
 
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use millrace_model::catalog::Schedule;
 use millrace_model::command::CatalogCommand;
 use millrace_model::schedule::ScheduleConfig;
-use millrace_model::{Name, Refusal, Revision, Timestamp, Topology};
+use millrace_model::{Feature, Name, Refusal, Revision, Timestamp, Topology};
 
 use crate::access::{Action, Resource};
 use crate::transactions::checked;
@@ -77,6 +78,15 @@ impl Service {
         }
         let times = Times::read(self.account(), &config).await;
         let times = times.map_err(|problem| Denied::Problems(vec![problem]))?;
+        let has_open_step = config.cron.as_deref().is_some_and(times::has_open_step);
+        if has_open_step && !self.whole().has(Feature::CronSteps) {
+            let detail = format!(
+                "a step without a range needs format {}: write `0-59/5` for `0/5`, or finish the \
+                 upgrade of the cluster",
+                Feature::CronSteps.since()
+            );
+            return Err(Denied::problem("/cron", "invalid_schedule", detail));
+        }
         let now = self.clock().now();
         if times.after(now).is_none() {
             let detail = "no day has this date: the schedule would never publish";

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, Client, faketime};
 use serde_json::{Value, json};
 
 use crate::first_minute::said;
+use crate::idempotency::broker_with;
 use crate::scene::{counter, drain, eventually, queue, queue_with, receive, settle, topic};
 
 /// The times of events, in seconds; each id is that of its time.
@@ -162,4 +163,80 @@ fn a_schedule_that_cannot_work_is_refused_with_the_place() {
         .get("/v1/schedules/s")
         .refused(404, "schedule_not_found");
     assert_eq!(drain(&client, "q"), Vec::<Value>::new());
+}
+
+/// Kills the broker, and starts it with this clock of libfaketime.
+fn restart_at(broker: &mut Broker, clock: &str) -> Client {
+    broker.kill();
+    for (variable, value) in faketime::environment(clock) {
+        broker.set(&variable, &value);
+    }
+    broker.restart();
+    broker.client()
+}
+
+#[test]
+fn the_last_event_of_a_schedule_is_made_up_for_and_never_repeated() {
+    let mut broker = Broker::start();
+    let client = broker.client();
+    queue_with(&client, "once", &json!({"retention_seconds": null}));
+    queue(&client, "beats");
+    let once = json!({"cron": "0 0 1 1 1 * 2090", "to": {"queue": "once"}, "event": {"type": "t"}});
+    client.put("/v1/schedules/once", &once).expect(201);
+    let client = restart_at(&mut broker, "@2090-01-01 05:00:00");
+    eventually("the missed event", Duration::from_secs(30), || {
+        counter(&client, "once", "ready") == 1
+    });
+    let client = restart_at(&mut broker, "@2090-12-01 00:00:00");
+    // The other schedule has been looked at when this one publishes.
+    let pulse = json!({"every_seconds": 1, "to": {"queue": "beats"}, "event": {"type": "t"}});
+    client.put("/v1/schedules/pulse", &pulse).expect(201);
+    eventually("a beat", Duration::from_secs(30), || {
+        counter(&client, "beats", "ready") >= 1
+    });
+    assert_eq!(counter(&client, "once", "ready"), 1);
+}
+
+#[test]
+fn a_schedule_goes_on_after_a_restart_without_proposing_its_past_again() {
+    let mut broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "beats");
+    let pulse = json!({"every_seconds": 1, "missed": "all", "to": {"queue": "beats"},
+        "event": {"type": "beat"}});
+    client.put("/v1/schedules/pulse", &pulse).expect(201);
+    let await_beats = |client: &Client, least| {
+        eventually("beats", Duration::from_secs(60), || {
+            counter(client, "beats", "ready") >= least
+        });
+    };
+    let applied = |client: &Client| {
+        let cluster = client.get("/v1/cluster").with(200).json();
+        cluster["groups"][1]["applied"].as_u64().expect("an index")
+    };
+    let client = restart_at(&mut broker, "+120");
+    await_beats(&client, 120);
+    let (beats, entries) = (counter(&client, "beats", "ready"), applied(&client));
+    let client = restart_at(&mut broker, "+130");
+    await_beats(&client, beats + 10);
+    let entries = applied(&client) - entries;
+    let beats = counter(&client, "beats", "ready") - beats;
+    assert!(entries < beats + 60, "{entries} entries for {beats} events");
+    let times = times(&receive(&client, "beats", 1_000));
+    assert!(follow_each_other(&times), "{times:?}");
+}
+
+#[test]
+fn a_step_from_a_number_needs_a_format_that_all_nodes_can_read() {
+    for (format, status) in [("1", 422), ("2", 201)] {
+        let broker = broker_with(&["--format-version-max", format]);
+        let client = broker.client();
+        queue(&client, "q");
+        let put = |name: &str, cron: &str| {
+            let config = json!({"cron": cron, "to": {"queue": "q"}, "event": {"type": "t"}});
+            client.put(&format!("/v1/schedules/{name}"), &config)
+        };
+        put("open", "0/5 * * * *").expect(status);
+        put("range", "0-59/5 * * * *").expect(201);
+    }
 }

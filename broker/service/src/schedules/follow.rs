@@ -2,8 +2,8 @@
 //!
 //! The node that leads the catalog does that, with one task for each schedule. No progress is
 //! stored: an event is published under a key made of its schedule and its time, which its topic or
-//! queue accepts once. So a new leader publishes what may have been due again, and nothing comes
-//! twice.
+//! queue accepts once. A new leader searches these keys for the place where it goes on, and
+//! nothing comes twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use std::time::Duration;
 use millrace_model::catalog::Schedule;
 use millrace_model::schedule::Missed;
 use millrace_model::subscription::Destination;
-use millrace_model::{Account, DeduplicationKey, Event, GroupId, Name, Revision, Timestamp};
+use millrace_model::{Account, Event, GroupId, Name, Revision, Timestamp};
 use tokio::task::AbortHandle;
 
 use super::event;
-use super::times::{MISSED_MS, Times};
-use crate::event::key_of;
+use super::resume::key;
+use super::times::{LAST_MISSED_MS, MISSED_MS, Times};
 use crate::{Denied, Incoming, Options, Permit, Principal, Published, Service};
 
 /// How often the node looks for changes of the schedules, and whether it leads.
@@ -144,12 +144,15 @@ async fn publish_all(service: Service, schedule: Arc<Schedule>) {
     let Ok(times) = Times::read(account.unwrap_or_default(), config).await else {
         return tracing::error!(schedule = %schedule.name, "a schedule cannot be read");
     };
-    let mut done = schedule.settings.updated_at;
+    let (mut done, began) = (schedule.settings.updated_at, service.clock().now());
     loop {
         let now = service.clock().now();
         if let Some(at) = times.owed(config.missed, done, now) {
-            publish_one(&service, &schedule, &times, at).await;
-            done = at;
+            let accepted = service.last_accepted(&schedule, &times, at, began).await;
+            if accepted.is_none() {
+                publish_one(&service, &schedule, &times, at).await;
+            }
+            done = accepted.unwrap_or(at);
             continue;
         }
         let Some(next) = times.after(now) else {
@@ -162,9 +165,11 @@ async fn publish_all(service: Service, schedule: Arc<Schedule>) {
 
 /// Publishes one event, again and again until it is accepted or it is time to give up.
 async fn publish_one(service: &Service, schedule: &Schedule, times: &Times, at: Timestamp) {
-    let until_next = times.after(at).map_or(TRIED_MS.1, |next| next.since(at));
+    let next = times.after(at);
+    let until_next = next.map_or(TRIED_MS.1, |next| next.since(at));
     // How far back a new leader looks for missed events.
     let back = match schedule.settings.config.missed {
+        Missed::All | Missed::One if next.is_none() => LAST_MISSED_MS,
         Missed::All => MISSED_MS,
         Missed::Skip | Missed::One => 0,
     };
@@ -201,9 +206,4 @@ async fn publish_one(service: &Service, schedule: &Schedule, times: &Times, at: 
         pause = (pause * 2).min(SLEEP_MAX);
     }
     service.flow().scheduled(true);
-}
-
-/// The key under which an event is accepted once.
-fn key(name: &Name, at: Timestamp) -> DeduplicationKey {
-    key_of("schedule", format!("{name}\n{}", at.0).as_bytes())
 }

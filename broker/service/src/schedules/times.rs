@@ -17,6 +17,10 @@ const LATE_MS: u64 = 60_000;
 /// How far back missed events are looked for, in milliseconds: a day.
 pub(super) const MISSED_MS: u64 = 86_400_000;
 
+/// How long the last event of a schedule that ends is made up for, in milliseconds: a year. No later
+/// event replaces it, so its key must be remembered as long.
+pub(super) const LAST_MISSED_MS: u64 = 366 * MISSED_MS;
+
 /// A `cron` without a year and of at most so many bytes is parsed on a serving thread.
 const INLINE_BYTES_MAX: usize = 64;
 
@@ -39,6 +43,13 @@ pub(super) fn length_problem(cron: &str) -> Option<Problem> {
         format!("the year must have at most {year_most} bytes, got {bytes}")
     };
     Some(Problem::new("/cron", "invalid_schedule", detail))
+}
+
+/// Whether `cron` has a step without a range, as in `0/5`. Release 0.1.0 cannot parse that.
+pub(super) fn has_open_step(cron: &str) -> bool {
+    let items = cron.split_whitespace().flat_map(|field| field.split(','));
+    let mut steps = items.filter_map(|item| item.split_once('/'));
+    steps.any(|(start, _)| !start.contains(['*', '?', '-']))
 }
 
 /// The times of a schedule.
@@ -79,7 +90,8 @@ impl Times {
             Problem::new("/time_zone", "invalid_schedule", detail)
         })?;
         let text = config.cron.as_deref().unwrap_or_default();
-        let cron = CronParser::new().parse(text).map_err(|error| {
+        let parser = CronParser::builder().sloppy_ranges(true).build();
+        let cron = parser.parse(text).map_err(|error| {
             let detail = format!(
                 "must be minute, hour, day of the month, month and day of the week, as in \
                  \"0 9 * * MON-FRI\": {error}"
@@ -128,7 +140,8 @@ impl Times {
         if next.is_some() || missed == Missed::Skip {
             return next;
         }
-        self.upto(now).filter(|at| *at > done)
+        let last = self.upto(now).filter(|at| *at > done)?;
+        (now.since(last) <= LAST_MISSED_MS || self.after(last).is_some()).then_some(last)
     }
 }
 
@@ -193,6 +206,36 @@ mod tests {
         let expected = ["2026-01-01T10:00:00.000Z", "2026-01-01T10:15:00.000Z"];
         let config = json!({"every_seconds": 900});
         assert_eq!(next(config, "2026-01-01T09:45:00Z", 2), expected);
+    }
+
+    #[test]
+    fn steps_and_day_fields_are_read_as_documented() {
+        // After a Thursday.
+        let first = |cron: &str| next(json!({ "cron": cron }), "2026-01-01T10:01:00Z", 1).remove(0);
+        for (cron, expected, is_open) in [
+            ("0/5 * * * *", "2026-01-01T10:05", true),
+            ("1,7/20 * * * *", "2026-01-01T10:07", true),
+            ("0-30/10 * * * *", "2026-01-01T10:10", false),
+            ("0 0 */2 * MON", "2026-01-03T00:00", false),
+            ("0 0 */2 * +MON", "2026-01-05T00:00", false),
+            ("0 0 9 ? * 1", "2026-01-05T09:00", false),
+            ("0 0 * * 0", "2026-01-04T00:00", false),
+            ("0 0 * * 7", "2026-01-04T00:00", false),
+        ] {
+            assert_eq!(first(cron), format!("{expected}:00.000Z"), "{cron}");
+            assert_eq!(has_open_step(cron), is_open, "{cron}");
+        }
+    }
+
+    #[test]
+    fn the_last_event_is_owed_no_longer_than_its_key_is_remembered() {
+        let times = times(json!({"cron": "0 0 0 1 1 * 2026"})).unwrap();
+        let (done, last) = (at("2025-06-01T00:00:00Z"), at("2026-01-01T00:00:00Z"));
+        for missed in [Missed::One, Missed::All] {
+            let owed = |late| times.owed(missed, done, last.plus_ms(late));
+            assert_eq!(owed(LAST_MISSED_MS), Some(last));
+            assert_eq!(owed(LAST_MISSED_MS + 1), None);
+        }
     }
 
     #[test]
