@@ -264,11 +264,13 @@ impl Node {
         let group = self.group(group)?;
         let _waiting = self.waiters.enter().ok_or(Unavailable::Overloaded)?;
         let mut is_sure = group.leader() == Leader::Alone;
+        let mut was_here = false;
         loop {
             if !group.is_leader() {
                 return Err(Unavailable::NoQuorum);
             }
             let waiters = self.waiters.get(group.id(), receive.queue);
+            was_here |= waiters.is_some();
             if let Some(waiters) = &waiters
                 && let Some(claim) = waiters.claim(receive.max)
             {
@@ -304,7 +306,7 @@ impl Node {
                     waiters.count(receive, &nothing);
                     return Ok(nothing);
                 }
-                None => return Ok(Err(gone(receive))),
+                None => return Ok(Err(gone(receive, was_here))),
             }
         }
     }
@@ -340,6 +342,8 @@ impl Node {
             Outcome::Received(leases) if !leases.is_empty() => {
                 Some(Ok(self.messages(group, leases).await?))
             }
+            // It was proposed for a queue that was here.
+            Outcome::Refused(Refusal::QueueNotFound(it)) => Some(Err(Refusal::QueueMoving(it))),
             Outcome::Refused(refusal) => Some(Err(refusal)),
             _ => None,
         })
@@ -435,8 +439,14 @@ fn others(group: GroupId, data_groups: u32) -> impl Iterator<Item = GroupId> {
     others.filter(move |other| group != GroupId::CATALOG && *other != group)
 }
 
-fn gone(receive: Receive) -> Refusal {
-    Refusal::QueueNotFound(receive.queue.into())
+/// `QueueMoving` says that the queue was here during the receive: it has left or was deleted.
+/// `QueueNotFound` leaves open whether the caller's catalog was merely behind.
+fn gone(receive: Receive, was_here: bool) -> Refusal {
+    if was_here {
+        Refusal::QueueMoving(receive.queue.into())
+    } else {
+        Refusal::QueueNotFound(receive.queue.into())
+    }
 }
 
 /// Opens log and tables; refuses when one of them is gone. `was_opened` says whether they were

@@ -66,7 +66,9 @@ pub trait Ledger: Send + Sync + 'static {
     /// else [`Ledger::fill`] reads them, so that room can be made for them first.
     ///
     /// # Errors
-    /// [`Unavailable`] as [`Ledger::commit`]; the inner error when the queue is gone.
+    /// [`Unavailable`] as [`Ledger::commit`]; the inner error when the queue is gone. That is
+    /// [`Refusal::QueueMoving`] if the group had the queue during the receive, whether it has
+    /// left or was deleted.
     fn receive(
         &self,
         group: GroupId,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
-use millrace_model::{Refusal, Topology, WhichQueue};
+use millrace_model::{QueueId, Refusal, Topology, WhichQueue};
 use tokio::time::Instant;
 
 use crate::ask::Answered;
@@ -22,14 +22,39 @@ use crate::{Denied, Service, catalog};
 /// leader first, which takes two seconds.
 pub(crate) const MOVE_MAX: Duration = Duration::from_secs(5);
 
+/// Which queue a request means when its queue is deleted and created again.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Binding {
+    /// The one that has the name at each attempt.
+    Name,
+    /// The first one that is known to have existed during the request. This node's catalog does not
+    /// prove that, so the first attempt binds only if the group says that it had the queue.
+    First,
+    /// This one.
+    Id(QueueId),
+}
+
 impl Service {
     /// Does something with the queue of this name, where it is.
     ///
     /// # Errors
     /// What `work` comes to, `queue_not_found`, or `queue_moving`.
-    pub(crate) async fn located<T, F>(
+    pub(crate) fn located<T, F>(
         &self,
         name: &str,
+        work: impl Fn(Arc<Topology>, Arc<Queue>) -> F,
+    ) -> impl Future<Output = Result<T, Denied>>
+    where
+        F: Future<Output = Answered<T>>,
+    {
+        self.located_as(name, Binding::Name, work)
+    }
+
+    /// As [`Service::located`]. A queue that replaced the bound one counts as not found.
+    pub(crate) async fn located_as<T, F>(
+        &self,
+        name: &str,
+        mut binding: Binding,
         work: impl Fn(Arc<Topology>, Arc<Queue>) -> F,
     ) -> Result<T, Denied>
     where
@@ -41,14 +66,26 @@ impl Service {
         loop {
             let begun = Instant::now();
             let queue = Arc::clone(catalog::queue(&topology, name)?);
-            let id = WhichQueue::Id(queue.id);
+            let id = queue.id;
+            match binding {
+                Binding::Id(bound) if bound != id => {
+                    return Err(Refusal::QueueNotFound(name.to_owned().into()).into());
+                }
+                Binding::First if attempt > 0 => binding = Binding::Id(id),
+                _ => {}
+            }
             // Handed on whole: a long poll must not keep an old catalog alive.
             let refusal = match work(topology, queue).await? {
                 Ok(done) => return Ok(done),
-                // The groups know its id alone.
-                Err(Refusal::QueueMoving(_)) => moving(name),
+                Err(Refusal::QueueMoving(_)) => {
+                    if matches!(binding, Binding::First) {
+                        binding = Binding::Id(id);
+                    }
+                    // The groups know its id alone.
+                    moving(name)
+                }
                 // Treated as a move. If the queue was deleted, the fresh catalog will say so.
-                Err(Refusal::QueueNotFound(it)) if it == id => moving(name),
+                Err(Refusal::QueueNotFound(it)) if it == WhichQueue::Id(id) => moving(name),
                 Err(refusal) => refusal,
             };
             let may_be_elsewhere = matches!(

@@ -1,12 +1,16 @@
 //! Limits of events a second that topics and queues set. Each node counts for itself.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+mod receives;
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use millrace_model::catalog::Queue;
 use millrace_model::{Problem, QueueId, TopicId};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use crate::{Denied, Pace};
+use receives::{ReceiveLimit, Reservation};
 
 /// With more limits than this in use, the node forgets those that delay nobody at the moment.
 const PACES_MAX: usize = 10_000;
@@ -18,13 +22,14 @@ pub(crate) enum Limited {
     Published(TopicId),
     /// Events that are sent to a queue.
     Sent(QueueId),
-    /// Messages that consumers receive from a queue.
-    Received(QueueId),
 }
 
 /// How much of each limit is used up.
 #[derive(Debug, Default)]
-pub(crate) struct Rates(Mutex<BTreeMap<Limited, (u32, Pace)>>);
+pub(crate) struct Rates {
+    arrivals: Mutex<BTreeMap<Limited, (u32, Pace)>>,
+    receives: Mutex<BTreeMap<QueueId, Arc<ReceiveLimit>>>,
+}
 
 impl Rates {
     /// Counts events that come in, if there is a limit. One request may go past it; the next ones
@@ -55,42 +60,30 @@ impl Rates {
         })
     }
 
-    /// How many messages may go out: waits for the first one, but not past `until`.
-    pub(crate) async fn room(
-        &self,
-        limited: Limited,
-        per_second: Option<u32>,
-        until: Instant,
-    ) -> u32 {
-        let Some(per_second) = per_second else {
-            return u32::MAX;
-        };
-        loop {
-            let (next, room) = self.with(limited, per_second, |pace| {
-                // The one that is allowed at any time is in the burst already.
-                (pace.next(), pace.room().saturating_sub(1).max(1))
-            });
-            let now = Instant::now();
-            if next <= now {
-                return room;
-            }
-            if now >= until {
-                return 0;
-            }
-            sleep_until(next.min(until)).await;
+    /// Reserves up to `max` messages of a queue for a receive. Waits for the first one, but not
+    /// past `until`.
+    pub(crate) async fn reserve(&self, queue: &Queue, max: u32, until: Instant) -> Reservation {
+        match queue.settings.config.max_received_per_second {
+            Some(rate) => self.receive_limit(queue.id, rate).reserve(max, until).await,
+            None => Reservation::unlimited(max),
         }
     }
 
-    /// Counts messages that went out, if there is a limit.
-    pub(crate) fn spend(&self, limited: Limited, per_second: Option<u32>, messages: usize) {
-        if let Some(per_second) = per_second.filter(|_| messages > 0) {
-            let messages = u32::try_from(messages).unwrap_or(u32::MAX);
-            self.with(limited, per_second, |pace| pace.spend(messages));
+    fn receive_limit(&self, queue: QueueId, per_second: u32) -> Arc<ReceiveLimit> {
+        let mut limits = self.receives.lock().unwrap_or_else(PoisonError::into_inner);
+        if limits.len() >= PACES_MAX {
+            limits.retain(|_, limit| Arc::strong_count(limit) > 1 || limit.is_exhausted());
         }
+        let fresh = || Arc::new(ReceiveLimit::new(per_second));
+        let known = limits.entry(queue).or_insert_with(fresh);
+        if known.per_second != per_second {
+            *known = fresh();
+        }
+        Arc::clone(known)
     }
 
     fn with<T>(&self, limited: Limited, per_second: u32, work: impl FnOnce(&mut Pace) -> T) -> T {
-        let mut paces = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paces = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
         if paces.len() >= PACES_MAX {
             let now = Instant::now();
             paces.retain(|_, (_, pace)| pace.next() > now);
@@ -124,18 +117,8 @@ mod tests {
         tokio::time::advance(Duration::from_millis(200)).await;
         assert!(take(1));
         assert!(rates.take(Limited::Sent(QueueId(2)), Some(10), 1).is_ok());
-        assert!((0..100).all(|_| rates.take(SENT, None, 1_000).is_ok()));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn who_receives_waits_for_room_and_no_longer_than_asked() {
-        let (rates, began) = (Rates::default(), Instant::now());
-        let room = |ms| rates.room(SENT, Some(2), began + Duration::from_millis(ms));
-        assert_eq!(room(0).await, 2);
-        rates.spend(SENT, Some(2), 2);
-        assert_eq!((room(300).await, began.elapsed().as_millis()), (0, 300));
-        assert_eq!((room(5_000).await, began.elapsed().as_millis()), (1, 500));
         // Another limit counts from now on.
         assert!(rates.take(SENT, Some(3), 1).is_ok());
+        assert!((0..100).all(|_| rates.take(SENT, None, 1_000).is_ok()));
     }
 }

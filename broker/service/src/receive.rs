@@ -1,5 +1,6 @@
 //! Leases messages, waiting for the first if asked to.
 
+mod limited;
 mod pushed;
 
 use std::future::Future;
@@ -10,13 +11,13 @@ use futures::future::Either;
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Receive, Settle, Verb};
 use millrace_model::ledger::Message;
-use millrace_model::{GroupId, Proposal, Refusal, Unavailable, limit};
+use millrace_model::{GroupId, Proposal, Refusal, limit};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::access::{Action, Resource};
 use crate::ask::Answered;
-use crate::rates::Limited;
+use crate::located::Binding;
 use crate::room::shares::{Holder, Share};
 use crate::room::{Charge, answer_bytes};
 use crate::{Attempt, Denied, Principal, Service, spans};
@@ -69,7 +70,8 @@ impl Service {
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `queue_moving`, or what keeps the queue's
-    /// group from answering. Nothing stays leased then.
+    /// group from answering. Nothing stays leased then. A receive whose queue is deleted gets
+    /// `queue_not_found`, even if a new queue has the name by then.
     pub fn receive<L: Future<Output = ()>>(
         &self,
         principal: &Principal,
@@ -77,8 +79,20 @@ impl Service {
         request: ReceiveRequest,
         left: impl Fn() -> L,
     ) -> impl Future<Output = Result<Received, Denied>> {
+        self.receive_bound(Binding::First, principal, queue, request, left)
+    }
+
+    /// Like `receive`, from the queue that `binding` means.
+    pub(crate) fn receive_bound<L: Future<Output = ()>>(
+        &self,
+        binding: Binding,
+        principal: &Principal,
+        queue: &str,
+        request: ReceiveRequest,
+        left: impl Fn() -> L,
+    ) -> impl Future<Output = Result<Received, Denied>> {
         let nonce = self.entropy().number() & !Receive::AGAIN;
-        self.receive_with(nonce, principal, queue, request, left)
+        self.receive_with(nonce, binding, principal, queue, request, left)
     }
 
     /// Like `receive`, for a named attempt. If an earlier request with this name leased messages
@@ -106,7 +120,7 @@ impl Service {
         if !leased.messages.is_empty() {
             return Box::pin(self.hand_out(leased, None)).await;
         }
-        self.receive_with(nonce, principal, queue, request, left)
+        self.receive_with(nonce, Binding::First, principal, queue, request, left)
             .await
     }
 
@@ -115,12 +129,13 @@ impl Service {
     fn receive_with<L: Future<Output = ()>>(
         &self,
         nonce: u64,
+        binding: Binding,
         principal: &Principal,
         queue: &str,
         request: ReceiveRequest,
         left: impl Fn() -> L,
     ) -> impl Future<Output = Result<Received, Denied>> {
-        let received = self.receive_freely(nonce, principal, queue, request, left);
+        let received = self.receive_freely(nonce, binding, principal, queue, request, left);
         match principal.who.is_revocable() {
             true => Either::Right(Box::pin(async {
                 tokio::select! {
@@ -137,6 +152,7 @@ impl Service {
     async fn receive_freely<L: Future<Output = ()>>(
         &self,
         nonce: u64,
+        binding: Binding,
         principal: &Principal,
         queue: &str,
         request: ReceiveRequest,
@@ -147,7 +163,7 @@ impl Service {
         request.check()?;
         self.answers().check()?;
         let begun = Instant::now();
-        let leased = self.located(queue, |topology, queue| {
+        let leased = self.located_as(queue, binding, |topology, queue| {
             // A long poll must not keep an old catalog alive.
             drop(topology);
             let (receive, wait) = request.of(&queue, nonce);
@@ -184,6 +200,13 @@ impl Service {
             };
             if messages.as_ref().is_ok_and(Vec::is_empty) {
                 Box::pin(self.note_use(&queue)).await;
+            } else if waits
+                && let Ok(messages) = &messages
+                && self.must_follow_new_limit(&queue)
+            {
+                Box::pin(self.give_back(self.leased(&queue, messages.clone()))).await;
+                // The caller tries again with the present configuration.
+                return Ok(Err(Refusal::StalePlan(queue.settings.version)));
             }
             Ok(messages.map(|messages| self.leased(&queue, messages)))
         }
@@ -196,28 +219,6 @@ impl Service {
             holder: Holder::of(queue),
             messages,
         }
-    }
-
-    /// Receives from a queue with a limit of messages a second: fewer, or later.
-    async fn receive_slowly(
-        &self,
-        queue: Arc<Queue>,
-        receive: Receive,
-        wait: Duration,
-    ) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
-        let rate = queue.settings.config.max_received_per_second;
-        let (limited, until) = (Limited::Received(queue.id), Instant::now() + wait);
-        let room = self.rates().room(limited, rate, until).await;
-        if room == 0 {
-            return Ok(Ok(Vec::new()));
-        }
-        let max = receive.max.min(room);
-        let left = until.saturating_duration_since(Instant::now());
-        let receive = Receive { max, ..receive };
-        let messages = self.ledger().receive(queue.group, receive, left).await?;
-        let count = messages.as_ref().map_or(0, Vec::len);
-        self.rates().spend(limited, rate, count);
-        Ok(messages)
     }
 
     /// Reserves memory for the messages and reads their events. If that fails, the messages are

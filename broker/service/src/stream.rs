@@ -1,13 +1,15 @@
 //! Messages as they come: a stream leases ahead of its client, and only so far.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::{Answer, Query, Receipt, limit};
+use millrace_model::{Answer, Query, QueueId, Receipt, limit};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::access::{Action, Resource};
+use crate::located::Binding;
 use crate::receive::check_visibility;
 use crate::{Denied, Principal, ReceiveRequest, Received, Service, Settling, catalog};
 
@@ -37,6 +39,10 @@ pub struct MessageStream {
     service: Service,
     principal: Principal,
     queue: String,
+    /// The stream ends with this queue, even if a new one takes its name.
+    id: QueueId,
+    /// The length of the last leases, in seconds. Never 0.
+    lease_seconds: u32,
     request: StreamRequest,
     /// What the client has and may not have settled yet.
     in_flight: Vec<Receipt>,
@@ -66,7 +72,19 @@ impl Service {
             self.authorize(principal, Action::Ack, Resource::Queue(queue))
                 .await?;
         }
-        self.check_lease(queue, request).await?;
+        let own = self.fresh().await?;
+        let own = Arc::clone(catalog::queue(&own, queue)?);
+        let lease_seconds = request.visibility_seconds;
+        let lease_seconds = lease_seconds.unwrap_or(own.settings.config.visibility_seconds);
+        if lease_seconds == 0 {
+            // The stream would send the same message without end.
+            let detail = "a stream needs leases of a second or more: set `visibility_seconds`";
+            return Err(Denied::problem(
+                "visibility_seconds",
+                "out_of_range",
+                detail,
+            ));
+        }
         let place = self.streams().clone().try_acquire_owned();
         let place = place.map_err(|_| {
             let detail = "this node keeps as many streams open as it may: try another node";
@@ -76,6 +94,8 @@ impl Service {
             service: self.clone(),
             principal,
             queue: queue.to_owned(),
+            id: own.id,
+            lease_seconds,
             request,
             in_flight: Vec::new(),
             first: None,
@@ -84,26 +104,6 @@ impl Service {
         self.flow().streams().inc();
         stream.first = Some(stream.receive(0, std::future::pending).await?);
         Ok(stream)
-    }
-}
-
-impl Service {
-    /// Refuses leases of 0 seconds: the stream would send the same message without end.
-    async fn check_lease(&self, queue: &str, request: StreamRequest) -> Result<(), Denied> {
-        let topology = self
-            .catalog_with(|it| it.queues.contains_key(queue))
-            .await?;
-        let own = catalog::queue(&topology, queue)?;
-        let own = own.settings.config.visibility_seconds;
-        if request.visibility_seconds.unwrap_or(own) > 0 {
-            return Ok(());
-        }
-        let detail = "a stream needs leases of a second or more: set `visibility_seconds`";
-        Err(Denied::problem(
-            "visibility_seconds",
-            "out_of_range",
-            detail,
-        ))
     }
 }
 
@@ -174,22 +174,31 @@ impl MessageStream {
         let request = ReceiveRequest {
             max: self.room().min(MESSAGES_AT_ONCE_MAX),
             wait_seconds: Some(wait_seconds),
-            visibility_seconds: self.request.visibility_seconds,
+            visibility_seconds: Some(self.next_lease_seconds()),
         };
-        let received = self
-            .service
-            .receive(&self.principal, &self.queue, request, left);
+        let (service, binding) = (&self.service, Binding::Id(self.id));
+        let received = service.receive_bound(binding, &self.principal, &self.queue, request, left);
         let received = received.await?;
         let receipts = received.messages.iter().map(|one| one.lease.receipt);
         self.in_flight.extend(receipts);
         Ok(received)
     }
 
+    /// The length of the next leases: that of the request, or the queue's last one that was not 0.
+    /// The command always names it, because the queue's may become 0 during the wait.
+    fn next_lease_seconds(&mut self) -> u32 {
+        let queue = self.service.known_queue(&self.queue);
+        let own = queue.map(|queue| queue.settings.config.visibility_seconds);
+        let seconds = self.request.visibility_seconds.or(own);
+        self.lease_seconds = seconds.filter(|it| *it > 0).unwrap_or(self.lease_seconds);
+        self.lease_seconds
+    }
+
     /// Forgets the messages that the client has settled, through whatever node, or whose leases
     /// have ended.
     async fn forget_settled(&mut self) -> Result<(), Denied> {
         let service = &self.service;
-        let leased = service.located(&self.queue, |_, queue| {
+        let leased = service.located_as(&self.queue, Binding::Id(self.id), |_, queue| {
             let question = Query::Leased {
                 queue: queue.id,
                 receipts: self.in_flight.clone(),

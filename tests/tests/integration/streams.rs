@@ -1,5 +1,7 @@
 //! Messages as Server-Sent Events.
 
+mod waiting;
+
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};

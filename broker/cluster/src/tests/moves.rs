@@ -143,7 +143,12 @@ async fn a_long_poll_is_told_when_its_queue_leaves() {
     tokio::time::sleep(Duration::from_millis(200)).await;
     begin(&node, GroupId(2)).await;
     let told = poll.await.unwrap().unwrap();
-    assert!(matches!(told, Err(Refusal::QueueNotFound(_))), "{told:?}");
+    // The second if the poll began only after the move.
+    let has_left = matches!(
+        told,
+        Err(Refusal::QueueMoving(_) | Refusal::QueueNotFound(_))
+    );
+    assert!(has_left, "{told:?}");
     moved(&rig, GroupId(2)).await;
     drop(node);
     rig.stop().await;

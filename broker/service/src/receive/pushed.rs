@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::{Leased, ReceiveRequest, Received};
 use crate::ask::Answered;
-use crate::rates::Limited;
 use crate::room::answer_bytes;
 use crate::room::shares::Holder;
 use crate::{Denied, Service};
@@ -87,15 +86,14 @@ impl Service {
         receive: Receive,
         (after, wait): (u64, Duration),
     ) -> Answered<Leased> {
-        let rate = queue.settings.config.max_received_per_second;
-        let limited = Limited::Received(queue.id);
-        let allowed = self.rates().room(limited, rate, Instant::now() + wait);
-        let max = receive.max.min(allowed.await);
+        let until = Instant::now() + wait;
+        let reservation = self.rates().reserve(queue, receive.max, until).await;
+        let max = reservation.count;
         let receive = Receive { max, ..receive };
         let command = Proposal::bare(ReceiveAfter { after, receive });
         let leases = self.commit(queue.group, command).await?;
         Ok(leases.map(|leases| {
-            self.rates().spend(limited, rate, leases.len());
+            reservation.spend(leases.len());
             let unread = |lease| Message {
                 lease,
                 event: bytes::Bytes::new(),
