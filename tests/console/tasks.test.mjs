@@ -120,6 +120,23 @@ test('the settings of a queue change, and never those that somebody else has cha
   await page.waitForFunction(() => document.querySelector('main form input')?.value === '7')
 })
 
+test('the headers of a push are set, kept and never shown again', async () => {
+  await ask('PUT', '/v1/queues/hook', { push: { url: `${server}/hook`, paused: true } })
+  await go('queues/hook?tab=settings')
+  await page.getByLabel('Headers').fill('{"Authorization": "Bearer typed-secret"}')
+  await button('Save').click()
+  await page.waitForFunction(() =>
+    document.querySelector('main form textarea')?.value.includes('"Authorization": null'),
+  )
+  await page.getByLabel('Lease').fill('45')
+  await button('Save').click()
+  await button('Save').waitFor({ state: 'detached' })
+  const saved = await ask('GET', '/v1/queues/hook')
+  assert.deepEqual([saved.visibility_seconds, saved.push.headers], [45, { Authorization: null }])
+  await go('queues')
+  await ask('DELETE', '/v1/queues/hook')
+})
+
 test('a transaction that nobody has decided is committed by hand', async () => {
   await ask('PUT', '/v1/queues/payments', { transactions: {} })
   const event = { specversion: '1.0', id: '1', source: '/pay', type: 'payment.captured' }

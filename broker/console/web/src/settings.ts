@@ -1,7 +1,7 @@
 // The settings of things as forms show them: which fields, in which groups, and of what kind.
 
 export type Kind =
-  'seconds' | 'number' | 'bytes' | 'text' | 'flag' | 'list' | 'json' | readonly string[]
+  'seconds' | 'number' | 'bytes' | 'text' | 'lines' | 'flag' | 'list' | 'json' | readonly string[]
 
 export interface Field {
   /** Where it is in the configuration, as in `push.url`. */
@@ -43,6 +43,8 @@ export const QUEUE = {
     field('push.format', ['binary', 'structured', 'batch', 'sns']),
     field('push.max_in_flight', 'number'),
     field('push.paused', 'flag'),
+    field('push.headers', 'json'),
+    field('push.ca', 'lines'),
   ],
 } satisfies Record<string, Field[]>
 

@@ -36,9 +36,11 @@
     if (!isChanged && thing.version !== version) reset()
   })
 
-  function reset() {
-    draft = configOf(thing)
-    version = thing.version
+  const reset = () => show(thing)
+
+  function show(stored: Props['thing']) {
+    draft = configOf(stored)
+    version = stored.version
     isChanged = false
     deed.problem = undefined
     if (json !== undefined) json = JSON.stringify(draft, null, 2)
@@ -53,6 +55,7 @@
     const { kind } = spec
     if (value.trim() === '') change(spec, undefined)
     else if (kind === 'list') change(spec, value.split(/[ ,]+/).filter(Boolean).map(Number))
+    else if (kind === 'lines') change(spec, value)
     else if (kind === 'json') parse(value, (parsed) => change(spec, parsed))
     else change(spec, kind === 'text' || Array.isArray(kind) ? value.trim() : Number(value))
   }
@@ -76,12 +79,16 @@
   async function submit(event: SubmitEvent) {
     event.preventDefault()
     const sent = draft
+    let saved = thing
     const isDone = await deed.run(async () => {
-      version = (await save(sent, version)).version
+      saved = await save(sent, version)
+      version = saved.version
     })
     if (!isDone) return
     // What was typed meanwhile is still to be saved.
     isChanged = draft !== sent
+    // The response has no secrets, so those that were typed leave the page.
+    if (!isChanged) show(saved)
     told.say(text.saved)
   }
 </script>
@@ -136,6 +143,12 @@
                   rows="8"
                   spellcheck="false"
                   value={value === undefined ? '' : JSON.stringify(value, null, 2)}
+                  oninput={(event) => typed(spec, event.currentTarget.value)}></textarea>
+              {:else if spec.kind === 'lines'}
+                <textarea
+                  rows="8"
+                  spellcheck="false"
+                  value={String(value ?? '')}
                   oninput={(event) => typed(spec, event.currentTarget.value)}></textarea>
               {:else}
                 <span class="with-hint">

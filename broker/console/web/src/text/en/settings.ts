@@ -43,6 +43,14 @@ export const settings = {
     'push.format': ['Format', 'How requests carry the event.'],
     'push.max_in_flight': ['Requests at one time', 'The most that wait for an answer.'],
     'push.paused': ['Paused', 'Messages stay in the queue for now.'],
+    'push.headers': [
+      'Headers',
+      'As in {"Authorization": "Bearer …"}. Saved values show as null, which keeps them; {} removes all.',
+    ],
+    'push.ca': [
+      'Certificate authority',
+      'PEM certificates to trust in place of those of the system.',
+    ],
   },
   topic: {
     retention_seconds: ['Retention', 'Seconds that events stay readable in the topic.'],

@@ -37,6 +37,11 @@ export const settings = {
     'push.format': ['格式', '请求承载事件的方式。'],
     'push.max_in_flight': ['并发请求', '同时等待回答的最多请求数。'],
     'push.paused': ['暂停', '消息暂时留在队列中。'],
+    'push.headers': [
+      '请求头',
+      '例如 {"Authorization": "Bearer …"}。已保存的值显示为 null，表示保持不变；{} 删除全部。',
+    ],
+    'push.ca': ['证书颁发机构', '代替系统证书而信任的 PEM 证书。'],
   },
   topic: {
     retention_seconds: ['保留期', '事件在主题中可读的秒数。'],
