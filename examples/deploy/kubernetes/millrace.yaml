@@ -52,8 +52,8 @@ spec:
     metadata:
       labels: {app: millrace}
     spec:
-      # Enough to hand the leaders over, and to make everything durable.
-      terminationGracePeriodSeconds: 60
+      # Enough to drain, to hand the leaders over, and to make everything durable.
+      terminationGracePeriodSeconds: 75
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -85,6 +85,8 @@ spec:
             - {name: MILLRACE_OPERATOR_TOKENS, value: /etc/millrace/operator-token}
             - {name: MILLRACE_TOKEN_FILE, value: /etc/millrace/operator-token}
             - {name: MILLRACE_SHARED_SECRETS, value: /etc/millrace/shared-secrets}
+            # SIGTERM arrives while the Service still routes to the pod: keep serving until it has stopped.
+            - {name: MILLRACE_DRAIN_SECONDS, value: "10"}
             - {name: MILLRACE_LOG_FORMAT, value: json}
           ports:
             - {name: http, containerPort: 7440}

@@ -40,7 +40,7 @@ impl Cgroup {
     }
 
     /// With both versions mounted, the memory controller belongs to version 1 if that lists it.
-    fn find(memberships: &str, mounts: &str) -> Option<Self> {
+    pub(crate) fn find(memberships: &str, mounts: &str) -> Option<Self> {
         let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
         let member_of = |is_wanted: &dyn Fn(&str) -> bool| {
             memberships.lines().find_map(|line| {

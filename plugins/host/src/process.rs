@@ -215,3 +215,42 @@ async fn hand_over(input: &mut ChildStdin, order: &Order, component: &[u8]) -> s
     input.write_all(component).await?;
     input.flush().await
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn compilers_share_what_the_cgroup_has_left() {
+        let top = tempfile::tempdir().unwrap();
+        let compilation = Compilation {
+            program: top.path().join("no compiler"),
+            arguments: Vec::new(),
+            folder: top.path().to_owned(),
+        };
+        let form = serde_json::from_str("{}").unwrap();
+        let mut process = CompilerProcess::new(&compilation, form, &Limits::default());
+        let mounts = format!("1 0 0:1 / {} rw - cgroup2 none rw", top.path().display());
+        process.cgroup = Cgroup::find("0::/", &mounts);
+        let set = |file: &str, mib: u64| {
+            fs::write(top.path().join(file), (mib << 20).to_string()).unwrap();
+        };
+        set("memory.current", 200);
+        for (limit, budget, is_alone) in
+            [(4096, 1024, false), (2048, 1024, true), (1024, 696, true)]
+        {
+            set("memory.max", limit);
+            let (bytes, turn) = process.memory_budget().await;
+            assert_eq!((bytes >> 20, turn.is_some()), (budget, is_alone));
+        }
+        set("memory.max", 300);
+        let output = top.path().join("compiled");
+        let refused = process.compile(b"", &output, Duration::from_secs(60)).await;
+        let Err(ProcessError::Failed(why)) = refused else {
+            panic!("the component is not to blame: {refused:?}");
+        };
+        assert!(why.contains("raise its memory limit"), "{why}");
+    }
+}

@@ -20,6 +20,8 @@ mod certificates;
 mod clients;
 mod compiled;
 mod components;
+mod configuration;
+mod containers;
 mod contract;
 mod crowds;
 mod cursors;

@@ -25,6 +25,8 @@ fn findings(words: &[&str], url: &str) -> (Vec<String>, bool) {
     });
     let findings = told["findings"].as_array().expect("a list").iter();
     let codes = findings.map(|finding| finding["code"].as_str().expect("a code").to_owned());
+    // This one depends on where the machine has its temporary directory.
+    let codes = codes.filter(|code| code != "data_ephemeral");
     (codes.collect(), output.status.code() == Some(1))
 }
 

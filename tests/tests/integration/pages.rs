@@ -75,6 +75,10 @@ pub(crate) fn check(page: &Path, text: &str, folder: &Path) {
     let printed = run(page, &broker, &blocks, folder);
     for (block, printed) in blocks.iter().zip(&printed) {
         let Some(shown) = &block.output else { continue };
+        // The doctor adds a finding if the temporary directory is on tmpfs or overlayfs.
+        if printed.contains("has its data on ") {
+            continue;
+        }
         let (printed, shown) = (printed.trim(), shown.trim());
         if env::var_os("UPDATE").is_some() {
             update(page, shown, &printed.replace(broker.url(), SERVERS[0]));

@@ -141,13 +141,58 @@ fn a_collector_that_is_away_holds_up_nobody_and_is_told_of_once() {
     assert!(broker.stop().success());
 }
 
-#[test]
-fn a_protocol_that_is_not_spoken_is_refused_at_the_start() {
+/// Runs a broker with these variables for one traced request. Returns its log, and the service
+/// names of the batches that the collector got.
+fn traced_with(variables: &[(&str, &str)]) -> (String, Vec<Option<Value>>) {
+    let collector = Endpoint::answering(200);
     let mut broker = Broker::idle(&["--listen", "127.0.0.1:0"]);
-    let collector = format!("http://{}", closed_address());
-    broker.set("OTEL_EXPORTER_OTLP_ENDPOINT", &collector);
-    broker.set("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc");
-    assert!(broker.try_restart().is_err());
-    let log = broker.log();
-    assert!(log.contains("give http/protobuf"), "{log}");
+    broker.set("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", collector.url());
+    broker.set("OTEL_BSP_SCHEDULE_DELAY", "50");
+    for (name, value) in variables {
+        broker.set(name, value);
+    }
+    broker.restart();
+    let client = broker.client();
+    assert_eq!(
+        post(&client, "/v1/queues/none/receive", CONSUMER, "{}"),
+        404
+    );
+    if variables
+        .iter()
+        .any(|(_, value)| value.contains("service.name"))
+    {
+        eventually("the span is sent", SOON, || counted(&client, "sent") > 0);
+    }
+    // Stopping sends the spans that still wait.
+    assert!(broker.stop().success());
+    let batches = collector.posted().into_iter();
+    let batches = batches.map(|it| ExportTraceServiceRequest::decode(&*it.bytes).unwrap());
+    let resources = batches.flat_map(|batch| batch.resource_spans);
+    let attributes = resources.flat_map(|it| it.resource.unwrap().attributes);
+    let names = attributes.filter(|it| it.key == "service.name");
+    (broker.log(), names.map(|it| it.value?.value).collect())
+}
+
+#[test]
+fn standard_variables_turn_tracing_off_and_never_prevent_the_start() {
+    for (variable, is_warned) in [
+        (("OTEL_SDK_DISABLED", "TRUE"), false),
+        (("OTEL_TRACES_EXPORTER", "none"), false),
+        (("OTEL_TRACES_EXPORTER", "zipkin"), true),
+        (("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc"), true),
+    ] {
+        let (log, batches) = traced_with(&[variable]);
+        assert!(batches.is_empty(), "{variable:?}");
+        assert_eq!(log.contains("tracing is off"), is_warned, "{log}");
+        assert_eq!(log.contains(variable.0), is_warned, "{log}");
+    }
+}
+
+#[test]
+fn the_service_name_comes_from_its_variable_or_else_from_the_resource_attributes() {
+    let attributes = ("OTEL_RESOURCE_ATTRIBUTES", "service.name=shop");
+    let exporters = ("OTEL_TRACES_EXPORTER", "console, otlp");
+    assert_eq!(traced_with(&[attributes, exporters]).1[0], text("shop"));
+    let name = ("OTEL_SERVICE_NAME", "bank");
+    assert_eq!(traced_with(&[attributes, name]).1[0], text("bank"));
 }

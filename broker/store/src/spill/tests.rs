@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod disk;
+mod journals;
 mod random;
 mod steps;
 
@@ -29,7 +30,7 @@ const PAYLOAD_BYTES: u32 = 500;
 pub(crate) struct Node {
     pub(crate) tables: GroupTables,
     pub(crate) payloads: Payloads,
-    _store: TableStore,
+    store: TableStore,
     pub(crate) log: Arc<Log>,
     pub(crate) next: u64,
 }
@@ -85,7 +86,7 @@ impl Node {
         let mut node = Self {
             tables,
             payloads,
-            _store: store,
+            store,
             log,
             next,
         };

@@ -1,0 +1,50 @@
+//! A broker in a container: the drain period, and data on a file system that does not keep it.
+
+use std::process::Command;
+use std::time::Duration;
+
+use millrace_tests::{Broker, millrace};
+use serde_json::json;
+
+use crate::scene::{counter, eventually, queue, send};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+#[test]
+fn a_draining_node_is_not_ready_but_serves_until_the_time_ends_or_a_second_signal() {
+    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0"]);
+    broker.set("MILLRACE_DRAIN_SECONDS", "600");
+    broker.restart();
+    queue(&broker.client(), "q");
+    broker.ask_to_stop();
+    let ready = || broker.client().get("/readyz");
+    eventually("the node is not ready", PATIENCE, || ready().status == 503);
+    assert!(ready().text().contains("stopping"));
+    broker.client().get("/livez").expect(200);
+    send(&broker.client(), "q", &json!(1));
+    broker.ask_to_stop();
+    assert!(broker.wait_for_end(PATIENCE).success());
+
+    broker.restart();
+    assert_eq!(counter(&broker.client(), "q", "ready"), 1);
+    broker.signal("INT");
+    assert!(broker.wait_for_end(PATIENCE).success());
+
+    broker.set("MILLRACE_DRAIN_SECONDS", "1");
+    broker.restart();
+    broker.ask_to_stop();
+    assert!(broker.wait_for_end(PATIENCE).success());
+    assert!(broker.log().contains("draining"));
+}
+
+#[test]
+fn data_on_tmpfs_is_named_by_the_log_and_the_doctor() {
+    let data = tempfile::tempdir_in("/dev/shm").unwrap();
+    let broker = Broker::start_in(data.path());
+    let log = broker.log();
+    assert!(log.contains("the data directory is on tmpfs"), "{log}");
+    let mut doctor = Command::new(millrace());
+    let output = doctor.args(["doctor", "--server", broker.url()]).output();
+    let findings = String::from_utf8(output.unwrap().stdout).unwrap();
+    assert!(findings.contains("has its data on tmpfs"), "{findings}");
+}
