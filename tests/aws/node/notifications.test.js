@@ -14,6 +14,7 @@ import { after, test } from "node:test";
 import {
   CreateTopicCommand,
   PublishCommand,
+  SetTopicAttributesCommand,
   SNSClient,
   SubscribeCommand,
 } from "@aws-sdk/client-sns";
@@ -77,4 +78,10 @@ test("an endpoint can check what it gets", async () => {
   const message = await next();
   assert.equal((await check(message)).Message, "größer\n{}");
   await assert.rejects(check({ ...message, Message: "smaller" }), /signature is invalid/);
+  assert.equal(message.SignatureVersion, "2");
+
+  const sha1 = { TopicArn, AttributeName: "SignatureVersion", AttributeValue: "1" };
+  await sns.send(new SetTopicAttributesCommand(sha1));
+  await sns.send(new PublishCommand({ TopicArn, Message: "older" }));
+  assert.equal((await check(await next())).SignatureVersion, "1");
 });

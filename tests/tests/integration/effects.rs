@@ -2,6 +2,7 @@
 //! that act later, or through what a response reveals.
 
 mod caller;
+mod conditions;
 mod converted;
 mod matrix;
 mod policies;

@@ -76,6 +76,7 @@ mod schedules;
 mod secrets;
 mod series;
 mod shown;
+mod sns;
 mod states;
 mod streams;
 mod tls;

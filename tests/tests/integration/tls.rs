@@ -50,6 +50,39 @@ fn ready(broker: &Broker) -> Value {
 }
 
 #[test]
+fn a_policy_that_demands_tls_lets_an_encrypted_request_in() {
+    let broker = secured();
+    let write = |method: &str, path: &str, body: &Value| {
+        let (body, json) = (body.to_string(), "content-type: application/json");
+        curl(&broker, path, &["-X", method, "-H", json, "-d", &body])
+    };
+    write("PUT", "/v1/queues/q", &json!({}));
+    write("PUT", "/v1/users/ann", &json!({}));
+    let key = write("POST", "/v1/users/ann/keys", &json!({}));
+    let key: Value = serde_json::from_str(&key).expect("JSON");
+    let statements = json!([
+        {"principals": ["*"], "actions": ["queue:send"], "tls": true},
+        {"principals": ["*"], "actions": ["*"], "tls": false, "effect": "deny"},
+    ]);
+    write(
+        "PUT",
+        "/v1/queues/q/policy",
+        &json!({ "statements": statements }),
+    );
+    let token = key["token"].as_str().expect("a token");
+    let send = [
+        "--oauth2-bearer",
+        token,
+        "-H",
+        "content-type: application/json",
+        "-d",
+        "1",
+    ];
+    curl(&broker, "/v1/queues/q/messages", &send);
+    assert_eq!(ready(&broker), 1);
+}
+
+#[test]
 fn curl_speaks_http_1_and_2_over_tls() {
     let broker = secured();
     curl(&broker, "/v1/queues/q", &["-X", "PUT"]);

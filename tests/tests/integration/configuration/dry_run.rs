@@ -92,7 +92,11 @@ fn a_dry_run_follows_deletions_and_the_rights_of_the_caller() {
     let new = file(r#"{"queues": {"new": {}}}"#);
     let arguments = ["config", "apply", path(&new), "--dry-run"];
     let refused = run(broker.url(), &arguments, key["token"].as_str());
-    assert!(refused.stderr.contains("create new: "), "{}", refused.stderr);
+    assert!(
+        refused.stderr.contains("create new: "),
+        "{}",
+        refused.stderr
+    );
     assert!(refused.stderr.contains("forbidden"), "{}", refused.stderr);
 }
 
@@ -144,7 +148,11 @@ fn a_file_that_would_be_misread_is_refused_as_a_whole() {
         ("users", r#"{"u": {"teams": [], "teams": []}}"#, "twice"),
         ("subscriptions", filter.as_str(), long),
         ("subscriptions", plugin, "would be rounded"),
-        ("topics", r#"{"t": {"schema": {"const": 1e-400}}}"#, "1e-400"),
+        (
+            "topics",
+            r#"{"t": {"schema": {"const": 1e-400}}}"#,
+            "1e-400",
+        ),
         ("subscriptions", r#"{"s": {}}"#, "TOPIC/NAME"),
         ("topics", r#"{"t": null}"#, "must be an object"),
         ("account_resources", r#"{"shop": {}}"#, "12 digits"),

@@ -12,7 +12,10 @@ fn all_accounts_move_to_another_broker_and_omissions_are_named() {
     let text = three_accounts(&format!("http://{}", closed_address())).to_string();
     let planned = apply(&first, &text, &["--dry-run"]).json();
     assert_eq!(planned["changes"].as_array().unwrap().len(), 12);
-    assert_eq!(apply(&first, &text, &[]).json()["changes"], planned["changes"]);
+    assert_eq!(
+        apply(&first, &text, &[]).json()["changes"],
+        planned["changes"]
+    );
 
     let exported = run(first.url(), &["config", "export"], None);
     for note in [
@@ -26,7 +29,10 @@ fn all_accounts_move_to_another_broker_and_omissions_are_named() {
     let again = apply(&first, &exported.stdout, &["--prune"]).json();
     assert_eq!(again["changes"], json!([]));
     let hook = first.client().get(&format!("/v1/queues/{BANK}:hook"));
-    assert_eq!(hook.json()["push"]["headers"], json!({"authorization": null}));
+    assert_eq!(
+        hook.json()["push"]["headers"],
+        json!({"authorization": null})
+    );
 
     let applied = apply(&second, &exported.stdout, &[]);
     let note = "create hook: the file has no secrets";
@@ -37,7 +43,10 @@ fn all_accounts_move_to_another_broker_and_omissions_are_named() {
     // Pruning stays inside the accounts that have a section.
     let sections = copy["account_resources"].as_object_mut().unwrap();
     sections.remove(SHOP);
-    sections[BANK]["queues"].as_object_mut().unwrap().remove("hook");
+    sections[BANK]["queues"]
+        .as_object_mut()
+        .unwrap()
+        .remove("hook");
     let pruned = apply(&second, &copy.to_string(), &["--prune"]).json();
     let deleted = json!({"change": "delete", "kind": "queues", "name": "hook", "account": BANK});
     assert_eq!(pruned["changes"], json!([deleted]));

@@ -84,7 +84,10 @@ fn the_file_is_applied_with_tls_and_tokens() {
     eventually("the file is applied", Duration::from_secs(120), is_applied);
     let ca = broker.data().join("tls/certificate.pem");
     let show = ["queue", "show", "orders", "--ca", ca.to_str().unwrap()];
-    assert_eq!(run(broker.url(), &show, Some(TOKEN)).json()["name"], "orders");
+    assert_eq!(
+        run(broker.url(), &show, Some(TOKEN)).json()["name"],
+        "orders"
+    );
     assert_eq!(run(broker.url(), &show, None).code, Some(1));
 }
 

@@ -10,6 +10,9 @@
     /** What it is about, in the policy of users. */
     resources?: string[]
     from?: string[]
+    except?: string[]
+    not_from?: string[]
+    tls?: boolean
   }
 
   let { statements }: { statements: Statement[] } = $props()
@@ -29,6 +32,11 @@
       {#if one.from?.length}
         <span class="muted">{text.from} {one.from.join(', ')}</span>
       {/if}
+      {#each ['except', 'not_from', 'tls'] as const as field (field)}
+        {#if one[field] !== undefined}
+          <code>{field}: {[one[field]].flat().join(' ')}</code>
+        {/if}
+      {/each}
     </p>
   {/each}
 </div>
