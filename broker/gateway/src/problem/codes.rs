@@ -348,7 +348,7 @@ pub const REASONS: &[Code] = &[
         .fix("Let the plugin take a shorter text of the event, or a digest of it, for the key."),
     code(0, "change_too_large", "The plugin changed too much of its state for one event: 1,000 keys and 1 MiB are the most.")
         .fix("Keep less for an event. A value has 64 KiB at most."),
-    code(0, "destination_denied", "The queue is of another account, which does not let the topic in, or has deleted the queue.")
+    code(0, "destination_denied", "The policy of the destination does not let the topic in, or another account has deleted the queue.")
         .fix("Whoever owns the queue can allow `queue:send` to `topic/ACCOUNT:TOPIC` in its policy. Redrive the event then."),
     code(0, "migration_timeout", "The new version has not migrated the state of the subscription within an hour.")
         .fix("The version before goes on. `millrace plugin logs NAME@VERSION` has what the new one wrote: make it faster, and deploy it again."),
