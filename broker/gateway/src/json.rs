@@ -2,6 +2,7 @@
 
 pub(crate) mod deprecated;
 mod read_only;
+mod utf16;
 mod words;
 
 use bytes::Bytes;
@@ -18,6 +19,8 @@ use serde_path_to_error::{Path, Segment};
 use crate::call::Call;
 use crate::problem::Failure;
 use crate::response::{Body, Charged, JSON, Response};
+
+pub(crate) use utf16::to_utf8;
 
 /// Configurations up to so many bytes are not charged for their parsed values.
 const UNCHARGED_BYTES_MAX: usize = 16 * 1024;
@@ -47,10 +50,8 @@ pub(crate) async fn read_up_to(call: &mut Call, limit: usize) -> Result<Bytes, F
             "the body must be JSON: send it with Content-Type: application/json",
         ));
     }
-    let body = call
-        .read_body(limit, "body_too_large")
-        .await
-        .map(without_bom)?;
+    let body = call.read_body(limit, "body_too_large").await?;
+    let body = to_utf8(call, body, limit, "body_too_large")?;
     Ok(if body.is_empty() {
         Bytes::from_static(b"{}")
     } else {

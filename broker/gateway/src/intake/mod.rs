@@ -50,18 +50,19 @@ pub(crate) async fn read(call: &mut Call, place: &str) -> Result<Intake, Failure
         Form::Batch => "batch_too_large",
         _ => "message_too_large",
     };
-    let body = call
-        .read_body(call.gateway.config().request_bytes_max, code)
-        .await?;
+    let bytes_max = call.gateway.config().request_bytes_max;
+    let body = call.read_body(bytes_max, code).await?;
     let instructions = Instructions::read(call, place, &body)?;
     let finish = |event: Result<Event, Refused>| Ok(traced(event?, &instructions));
     let events = match form {
         Form::Batch => {
-            let body = json::without_bom(body);
+            let body = json::to_utf8(call, body, bytes_max, code)?;
             let events = batch::read(&body, call.gateway.config().request_events_max)?;
             events.into_iter().map(finish).collect()
         }
-        Form::Structured => vec![finish(structured(json::without_bom(body)))],
+        Form::Structured => vec![finish(structured(json::to_utf8(
+            call, body, bytes_max, code,
+        )?))],
         Form::Binary => {
             let event = binary::read(&call.head.headers, body, call.gateway.config().ce_headers);
             vec![finish(event.map_err(Refused::from))]
