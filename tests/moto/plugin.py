@@ -4,6 +4,7 @@ import os
 
 import boto3
 import moto.core.models
+import pytest
 
 CLIENT = {
     "endpoint_url": os.environ["TEST_SERVER_MODE_ENDPOINT"],
@@ -25,3 +26,12 @@ def reset(_):
 
 
 moto.core.models.ServerModeMockAWS.reset = reset
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Deselects tests by their whole name. pytest would also drop those that begin with it."""
+    names, config.option.deselect = config.option.deselect or [], None
+    skipped = [item for item in items if item.nodeid.partition("[")[0] in names]
+    config.hook.pytest_deselected(items=skipped)
+    items[:] = [item for item in items if item not in skipped]
