@@ -302,6 +302,9 @@ mod tests {
         let dir = TempDir::new().unwrap();
         write(dir.path(), "ca");
         fs::copy(dir.path().join("2.pem"), dir.path().join("1.pem")).unwrap();
+        let refused = load(dir.path(), 1, "ca.pem").expect_err("with the key of node 1");
+        assert!(refused.contains("the key does not belong"), "{refused}");
+        fs::copy(dir.path().join("2-key.pem"), dir.path().join("1-key.pem")).unwrap();
         let refused = load(dir.path(), 1, "ca.pem").expect_err("that of node 2");
         assert!(refused.contains("is not for node-1.millrace"), "{refused}");
     }

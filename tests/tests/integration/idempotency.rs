@@ -130,7 +130,7 @@ fn repeated_requests_about_a_subscription_run_once() {
     let delivered = |count| {
         eventually("a delivery", HANG, || {
             counter(&client, "q", "ready") == count
-        })
+        });
     };
     delivered(1);
     let from = json!({"from": {"sequence": 1}});

@@ -374,8 +374,12 @@ fn errors_have_the_codes_and_texts_of_aws() {
         let refusal = sns.refusal(action, &parameters);
         assert!(refusal.contains(expected), "{refusal}");
     }
+}
 
-    // Only a FIFO queue needs a FIFO dead-letter queue.
+#[test]
+fn only_a_fifo_queue_needs_a_fifo_dead_letter_queue() {
+    let sns = Sns::start(&[]);
+    let fifo = sns.topic("t.fifo");
     queue(&sns.client(), "plain");
     queue(&sns.client(), "dead");
     queue_with(&sns.client(), "q.fifo", &json!({"kind": "fifo"}));

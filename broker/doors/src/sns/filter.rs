@@ -322,18 +322,6 @@ mod tests {
                 operation(json!({"anything-but": {"prefix": false}})),
                 "prefix match pattern must be a string",
             ),
-            (
-                operation(json!({"cidr": "10.0.0.0"})),
-                "Malformed CIDR, one '/' required",
-            ),
-            (
-                operation(json!({"cidr": "10.0.0.0/x"})),
-                "Malformed CIDR, mask bits must be an integer",
-            ),
-            (
-                operation(json!({"cidr": "10.0/8"})),
-                "Nonstandard IP address: 10.0",
-            ),
             (json!({"key": "x"}), "\"key\" must be an object or an array"),
             (json!({"key": []}), "Empty arrays are not allowed"),
         ] {
@@ -342,6 +330,17 @@ mod tests {
         assert_eq!(refused(&json!({"a": {"b": [1]}}), ATTRIBUTES), NESTED);
         let many = (0..6).map(|at| (at.to_string(), json!([1])));
         assert!(refused(&Value::Object(many.collect()), BODY).contains("more than 5 keys"));
+    }
+
+    #[test]
+    fn malformed_networks_are_refused_as_sns_does() {
+        for (cidr, why) in [
+            ("10.0.0.0", "Malformed CIDR, one '/' required"),
+            ("10.0.0.0/x", "Malformed CIDR, mask bits must be an integer"),
+            ("10.0/8", "Nonstandard IP address: 10.0"),
+        ] {
+            assert_eq!(refused(&json!({"key": [{"cidr": cidr}]}), BODY), why);
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod keyed;
 mod leases;
+mod wrappers;
 
 use bytes::Bytes;
 use millrace_model::command::{
@@ -342,21 +343,7 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
         "raise-version" => CatalogCommand::RaiseVersion { to: format() },
         _ => rights::command(line).or_else(|| alarms::command(line))?,
     };
-    let command = match line.number("before") {
-        Some(deadline) => CatalogCommand::Before {
-            deadline: Timestamp(deadline),
-            command: Box::new(command),
-        },
-        None => command,
-    };
-    let command = match line.option("by") {
-        Some(_) => CatalogCommand::By {
-            actor: rights::actor(line),
-            command: Box::new(command),
-        },
-        None => command,
-    };
-    let command = Command::Catalog(command);
+    let command = Command::Catalog(wrappers::wrap(line, command));
     Some(Proposal { command, payloads })
 }
 

@@ -80,7 +80,7 @@ impl Naive {
             cursor.has_leftovers = true;
             match target {
                 _ if redrive.to.is_some() => {
-                    (cursor.next, cursor.retry_from) = (cursor.until, None)
+                    (cursor.next, cursor.retry_from) = (cursor.until, None);
                 }
                 Some((to, _)) if !cursor.full.contains(&to) => cursor.full.push(to),
                 _ => {}

@@ -1,0 +1,23 @@
+//! The options of a line that wrap its catalog command in another one.
+
+use millrace_model::Timestamp;
+use millrace_model::command::CatalogCommand;
+
+use super::Line;
+use crate::rights;
+
+pub(super) fn wrap(line: &Line<'_>, mut command: CatalogCommand) -> CatalogCommand {
+    if let Some(deadline) = line.number("before") {
+        command = CatalogCommand::Before {
+            deadline: Timestamp(deadline),
+            command: Box::new(command),
+        };
+    }
+    if line.option("by").is_some() {
+        command = CatalogCommand::By {
+            actor: rights::actor(line),
+            command: Box::new(command),
+        };
+    }
+    command
+}
