@@ -12,7 +12,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use millrace_machine::{Departure, Machine, Outbox};
 use millrace_model::board::{Board, BoardWriter, Thing};
-use millrace_model::{Fault, GroupId, Outcome, QueueId, Revision, Timestamp, TopicId, Topology};
+use millrace_model::{Catalog, Fault, GroupId, Outcome, QueueId, Revision, Timestamp, TopicId};
 use millrace_store::log::GroupLog;
 use millrace_store::spill::Payloads;
 use millrace_store::tables::{GroupTables, Staging, TableHandle};
@@ -38,7 +38,7 @@ pub(crate) struct View {
     /// The figures of the group's queues and topics.
     pub(crate) board: Arc<Board>,
     /// The catalog; only group 0 sets it.
-    pub(crate) topology: Arc<ArcSwap<Topology>>,
+    pub(crate) catalog: Arc<ArcSwap<Catalog>>,
     /// The revision that the group stands at.
     pub(crate) revision: watch::Sender<Revision>,
     /// The group's time, as of the last applied entry, in ms since 1970.
@@ -88,7 +88,7 @@ impl View {
     /// A view with nothing applied. `others` are the groups that this group may deliver to.
     pub(crate) fn new(
         waiters: Arc<WaitersByQueue>,
-        topology: Arc<ArcSwap<Topology>>,
+        catalog: Arc<ArcSwap<Catalog>>,
         others: impl Iterator<Item = GroupId>,
     ) -> Self {
         let channels = |other| {
@@ -101,7 +101,7 @@ impl View {
         Self {
             waiters,
             board: Arc::default(),
-            topology,
+            catalog,
             revision: watch::Sender::new(Revision(0)),
             at: AtomicU64::new(0),
             due: watch::Sender::new(Timestamp::MAX),
@@ -410,8 +410,8 @@ impl Applier {
             self.show_queue(queue);
         }
         applied.topics.iter().for_each(|it| self.show_topic(*it));
-        if applied.topology_changed {
-            self.view.topology.store(self.machine.topology());
+        if applied.catalog_changed {
+            self.view.catalog.store(self.machine.catalog());
         }
         Ok(applied.outcomes)
     }
@@ -447,7 +447,7 @@ impl Applier {
         let topics: Vec<_> = self.machine.topics().collect();
         topics.into_iter().for_each(|it| self.show_topic(it));
         if self.group == GroupId::CATALOG {
-            self.view.topology.store(self.machine.topology());
+            self.view.catalog.store(self.machine.catalog());
         }
         self.publish_position();
     }

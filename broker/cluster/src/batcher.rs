@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use millrace_model::{Batch, Command, GroupId, Proposal, Topology, Unavailable, limit};
+use millrace_model::{Batch, Catalog, Command, GroupId, Proposal, Unavailable, limit};
 use openraft::errors::ClientWriteError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -49,7 +49,7 @@ pub(crate) struct Receivers {
     /// The receivers of all groups.
     pub(crate) waiters: Arc<WaitersByQueue>,
     /// Its format version decides how the leases of receivers that left are given back.
-    pub(crate) topology: Arc<ArcSwap<Topology>>,
+    pub(crate) catalog: Arc<ArcSwap<Catalog>>,
 }
 
 impl Batcher {
@@ -66,7 +66,7 @@ impl Batcher {
     ) -> Self {
         let (queue, waiting) = mpsc::unbounded_channel();
         let load = Arc::new(Load::default());
-        let returns = Returns::new(&queue, &load, Arc::clone(&receivers.topology));
+        let returns = Returns::new(&queue, &load, Arc::clone(&receivers.catalog));
         let proposer = Proposer {
             raft,
             clock,

@@ -17,8 +17,8 @@ use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::{
-    Answer, BoxFuture, Fault, GroupId, Ledger, Outcome, PayloadRef, Proposal, Query, Refusal,
-    Tables, TopicId, Topology, Unavailable,
+    Answer, BoxFuture, Catalog, Fault, GroupId, Ledger, Outcome, PayloadRef, Proposal, Query,
+    Refusal, Tables, TopicId, Unavailable,
 };
 use millrace_transport::Listener;
 use prometheus_client::registry::Registry;
@@ -380,12 +380,12 @@ impl Ledger for Cluster {
         Box::pin(request::fresh(&self.node, self.node.meta()))
     }
 
-    fn topology(&self) -> Arc<Topology> {
-        self.node.topology()
+    fn catalog(&self) -> Arc<Catalog> {
+        self.node.catalog()
     }
 
     fn copy_catalog(&self) -> Box<dyn CatalogCopy> {
-        Machine::<dyn Tables>::copy_catalog(self.node.topology())
+        Machine::<dyn Tables>::copy_catalog(self.node.catalog())
     }
 
     fn data_groups(&self) -> Vec<GroupId> {
@@ -400,7 +400,7 @@ impl Ledger for Cluster {
             is_removed: self.standing.members.is_removed(),
             storage_full: self.node.is_full(),
             groups,
-            version: self.topology().version,
+            version: self.catalog().version,
             nodes: Vec::new(),
         }
     }

@@ -204,7 +204,7 @@ impl AnswerForm {
             Answer::State(entries) => Self::State(entries),
             Answer::Redos(redos) => Self::Redos(redos),
             Answer::Made(made) => Self::Made(made),
-            Answer::Topology(_) | Answer::Audit(_) => return None,
+            Answer::Catalog(_) | Answer::Audit(_) => return None,
         })
     }
 }

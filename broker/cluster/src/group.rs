@@ -87,7 +87,7 @@ impl Group {
         let receivers = Receivers {
             group: id,
             waiters: Arc::clone(&view.waiters),
-            topology: Arc::clone(&view.topology),
+            catalog: Arc::clone(&view.catalog),
         };
         let batcher = Batcher::start(
             raft.clone(),

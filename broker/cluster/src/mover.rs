@@ -38,15 +38,15 @@ const ADOPT_MAX: Duration = Duration::from_secs(1);
 /// Hands over the queues that leave `home`, for as long as the group lives. Sleeps while none does.
 pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
     let mut departures = home.view().departures.subscribe();
-    let mut catalog = node.meta().view().revision.subscribe();
+    let mut revisions = node.meta().view().revision.subscribe();
     loop {
-        catalog.borrow_and_update();
+        revisions.borrow_and_update();
         let leaving = departures.borrow_and_update().clone();
         let bound = bound(&node, &home);
         if leaving.is_empty() && bound.is_empty() {
             tokio::select! {
                 changed = departures.changed() => if changed.is_err() { return },
-                changed = catalog.changed() => if changed.is_err() { return },
+                changed = revisions.changed() => if changed.is_err() { return },
             }
             continue;
         }
@@ -75,9 +75,9 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
 type Bound = BTreeMap<Revision, (GroupId, Vec<QueueId>)>;
 
 fn bound(node: &Node, home: &Group) -> Bound {
-    let topology = node.topology();
+    let catalog = node.catalog();
     let mut moves = Bound::new();
-    for (queue, moving) in topology.placement.bound() {
+    for (queue, moving) in catalog.placement.bound() {
         if moving.from == home.id() {
             let (_, queues) = moves
                 .entry(moving.revision)

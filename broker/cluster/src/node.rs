@@ -9,8 +9,8 @@ use millrace_model::command::Receive;
 use millrace_model::ledger::{GroupStatus, Message};
 use millrace_model::outcome::Lease;
 use millrace_model::{
-    Answer, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Refusal, Revision,
-    Timestamp, Topology, Unavailable, limit,
+    Answer, Catalog, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Refusal,
+    Revision, Timestamp, Unavailable, limit,
 };
 use millrace_store::log::{Log, LogError};
 use millrace_store::spill::{Moved, Spiller};
@@ -35,7 +35,7 @@ pub(crate) struct Node {
     tables: TableStore,
     meta: Arc<Group>,
     data: Vec<Arc<Group>>,
-    topology: Arc<ArcSwap<Topology>>,
+    catalog: Arc<ArcSwap<Catalog>>,
     waiters: Arc<WaitersByQueue>,
     peers: Arc<Peers>,
     relay: Arc<Relay>,
@@ -64,13 +64,13 @@ impl Node {
         tables: TableStore,
         peers: Arc<Peers>,
     ) -> Result<Self, Fault> {
-        let topology = Arc::new(ArcSwap::from_pointee(Topology::default()));
+        let catalog = Arc::new(ArcSwap::from_pointee(Catalog::default()));
         let waiters = Arc::new(WaitersByQueue::default());
         let mut groups = Vec::new();
         let data_groups = peers.standing.own.data_groups;
         for id in (0..=data_groups).map(GroupId) {
-            let (waiters, topology) = (Arc::clone(&waiters), Arc::clone(&topology));
-            let view = Arc::new(View::new(waiters, topology, others(id, data_groups)));
+            let (waiters, catalog) = (Arc::clone(&waiters), Arc::clone(&catalog));
+            let view = Arc::new(View::new(waiters, catalog, others(id, data_groups)));
             let peers = Arc::clone(&peers);
             let group = Group::start(tables.group(id)?, &log, view, peers, &options).await?;
             groups.push(Arc::new(group));
@@ -85,7 +85,7 @@ impl Node {
             tables,
             meta,
             data,
-            topology,
+            catalog,
             waiters,
             relay: Relay::new(Arc::clone(&peers)),
             peers,
@@ -126,8 +126,8 @@ impl Node {
     }
 
     /// The catalog, as applied here.
-    pub(crate) fn topology(&self) -> Arc<Topology> {
-        self.topology.load_full()
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.catalog.load_full()
     }
 
     /// The receivers of all queues.
@@ -190,7 +190,7 @@ impl Node {
     /// # Errors
     /// A [`Fault`] when this node does not support it, or cannot write it down.
     pub(crate) fn note_version(&self) -> Result<(), Fault> {
-        self.standing().formats.apply(self.topology().version)
+        self.standing().formats.apply(self.catalog().version)
     }
 
     /// All groups, group 0 first.
@@ -241,7 +241,7 @@ impl Node {
         async move {
             let outcome = proposed?.await?;
             if changes_catalog && !matches!(outcome, Outcome::Refused(_)) {
-                let revision = self.topology.load().revision;
+                let revision = self.catalog.load().revision;
                 // Boxed, to keep the future small for commands that do not change the catalog.
                 let adopted = catalog::adopted(&self.data, revision, self.options.commit_timeout);
                 Box::pin(adopted).await?;

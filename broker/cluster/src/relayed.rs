@@ -90,15 +90,15 @@ async fn changed(
     groups: &BTreeSet<GroupId>,
     queues: &[Arc<Queue>],
 ) -> Result<Vec<Arc<Queue>>, Unavailable> {
-    let mut catalog = node.meta().view().revision.subscribe();
+    let mut revisions = node.meta().view().revision.subscribe();
     for group in groups {
         let adopted = *node.group(*group)?.view().revision.borrow();
-        let known = catalog.wait_for(|revision| *revision >= adopted).await;
+        let known = revisions.wait_for(|revision| *revision >= adopted).await;
         known.map(drop).map_err(|_| Unavailable::OutcomeUnknown)?;
     }
-    let topology = node.topology();
+    let catalog = node.catalog();
     let rewritten = |before: &Arc<Queue>| {
-        let now = topology.queue(before.id)?;
+        let now = catalog.queue(before.id)?;
         (!Arc::ptr_eq(now, before)).then(|| Arc::clone(now))
     };
     Ok(queues.iter().filter_map(rewritten).collect())

@@ -160,7 +160,7 @@ async fn commit_at(
 /// After a stale plan: waits until this node's catalog or the group, whichever is behind, has
 /// caught up.
 async fn await_catalog(node: &Node, group: &Group, revision: Revision) {
-    let here = node.topology().revision;
+    let here = node.catalog().revision;
     if here < revision {
         node.catalog_at(revision, CATALOG_MAX).await;
     } else if here > revision {
@@ -246,7 +246,7 @@ pub(crate) async fn query(
     let group = node.group(group)?;
     match &query {
         Query::Audit => return group.query(query).await,
-        Query::Topology => {
+        Query::Catalog => {
             fresh(node, group).await?;
             return group.query(query).await;
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use millrace_model::command::{Settle, Verb};
 use millrace_model::outcome::Lease;
-use millrace_model::{Command, Outcome, Proposal, Topology, Unavailable};
+use millrace_model::{Catalog, Command, Outcome, Proposal, Unavailable};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::backlog::{Answered, Load, Waiting};
@@ -20,20 +20,20 @@ pub(crate) struct Returns(Arc<Way>);
 struct Way {
     queue: mpsc::WeakUnboundedSender<Waiting>,
     load: Arc<Load>,
-    topology: Arc<ArcSwap<Topology>>,
+    catalog: Arc<ArcSwap<Catalog>>,
 }
 
 impl Returns {
-    /// Into `queue`, whose load is `load`. `topology` has the format version.
+    /// Into `queue`, whose load is `load`. `catalog` has the format version.
     pub(crate) fn new(
         queue: &mpsc::UnboundedSender<Waiting>,
         load: &Arc<Load>,
-        topology: Arc<ArcSwap<Topology>>,
+        catalog: Arc<ArcSwap<Catalog>>,
     ) -> Self {
         Self(Arc::new(Way {
             queue: queue.downgrade(),
             load: Arc::clone(load),
-            topology,
+            catalog,
         }))
     }
 
@@ -61,7 +61,7 @@ impl Returns {
             return;
         };
         let receipts = leases.iter().map(|lease| lease.receipt);
-        let verb = Verb::unseen(self.0.topology.load().version);
+        let verb = Verb::unseen(self.0.catalog.load().version);
         let settle = Settle::all(first.receipt.queue, receipts, verb);
         let proposal = Proposal::bare(Command::Settle(settle));
         let bytes = proposal.bytes();

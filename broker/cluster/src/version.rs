@@ -44,14 +44,14 @@ const ADOPT_MAX: Duration = Duration::from_secs(5);
 /// as long as the node lives. A node that `is_new` to any cluster raises without a wait: nobody can
 /// be about to go back to an older broker.
 pub(crate) async fn run(node: Arc<Node>, is_new: bool) {
-    let mut catalog = node.meta().view().revision.subscribe();
+    let mut revisions = node.meta().view().revision.subscribe();
     let mut supported = None;
     loop {
         if let Err(fault) = node.note_version() {
             tracing::error!(%fault, "the format version of the cluster is not written down");
         }
-        let is_forming = is_new && node.topology().revision == Revision(0);
-        let can_raise = node.topology().version < node.options().format_version_max;
+        let is_forming = is_new && node.catalog().revision == Revision(0);
+        let can_raise = node.catalog().version < node.options().format_version_max;
         let (steady, pause) = if is_forming && can_raise {
             (Duration::ZERO, FORMING_POLL_INTERVAL)
         } else {
@@ -59,7 +59,7 @@ pub(crate) async fn run(node: Arc<Node>, is_new: bool) {
         };
         supported = consider(&node, supported, steady).await;
         tokio::select! {
-            _ = catalog.changed() => {}
+            _ = revisions.changed() => {}
             () = tokio::time::sleep(pause) => {}
         }
     }
@@ -73,9 +73,9 @@ pub(crate) async fn raise_alone(node: &Node) {
     }
     let raised = async {
         consider(node, None, Duration::ZERO).await;
-        catalog::adopted(node.data(), node.topology().revision, ADOPT_MAX).await
+        catalog::adopted(node.data(), node.catalog().revision, ADOPT_MAX).await
     };
-    if node.topology().version < node.options().format_version_max {
+    if node.catalog().version < node.options().format_version_max {
         let _ = tokio::time::timeout(ADOPT_MAX, raised).await;
     }
 }
@@ -94,7 +94,7 @@ async fn consider(node: &Node, before: Supported, steady: Duration) -> Supported
     }
     match raise(node, common).await {
         // A new cluster had no other version that an operator could have seen.
-        Ok(()) if node.topology().revision == Revision(0) => {}
+        Ok(()) if node.catalog().revision == Revision(0) => {}
         Ok(()) => tracing::info!(version = %common, "the format version of the cluster is raised"),
         Err(error) => {
             tracing::warn!(version = %common, %error, "the format version is not raised yet");
@@ -119,7 +119,7 @@ async fn common(node: &Node) -> Option<FormatVersion> {
             .filter(|_| node.peers().reaches(other))?;
         common = common.min(seen.max);
     }
-    (common > node.topology().version).then_some(common)
+    (common > node.catalog().version).then_some(common)
 }
 
 /// All other members of group 0, learners too.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use millrace_model::metric::{QueueFigures, TopicFigures};
 use millrace_model::{
-    Batch, Fault, FormatVersion, GroupId, Item, Outcome, QueueId, Revision, SubscriptionId, Tables,
-    TopicId, Topology,
+    Batch, Catalog, Fault, FormatVersion, GroupId, Item, Outcome, QueueId, Revision,
+    SubscriptionId, Tables, TopicId,
 };
 
-use crate::catalog::{Catalog, version};
+use crate::catalog::{CatalogState, version};
 use crate::cursors::Cursors;
 use crate::deduplication::Deduplications;
 use crate::inbox::Inboxes;
@@ -43,7 +43,7 @@ pub struct Machine<T: Tables + ?Sized> {
     /// The format whose rules apply: the cluster's in group 0, the adopted one in a data group.
     pub(crate) format: FormatVersion,
     pub(crate) state: State,
-    pub(crate) catalog: Catalog,
+    pub(crate) catalog: CatalogState,
     pub(crate) queues: Queues,
     pub(crate) topics: Topics,
     pub(crate) parked: ParkedLists,
@@ -71,7 +71,7 @@ pub struct Applied {
     /// Topics that the batch may have changed or removed.
     pub topics: Vec<TopicId>,
     /// Whether the catalog changed, or what it knows of alarms (group 0).
-    pub topology_changed: bool,
+    pub catalog_changed: bool,
 }
 
 impl<T: Tables + 'static> Machine<T> {
@@ -88,7 +88,7 @@ impl<T: Tables + 'static> Machine<T> {
         Ok(Self {
             group,
             format,
-            catalog: Catalog::open(&tables, state.revision)?,
+            catalog: CatalogState::open(&tables, state.revision)?,
             queues: Queues::open(&tables, format, |id| moves.is_elsewhere(id))?,
             topics: Topics::open(&tables, &cursors)?,
             parked: ParkedLists::open(&tables)?,
@@ -161,7 +161,7 @@ impl Machine<dyn Tables> {
             outcomes,
             receivable,
             topics,
-            topology_changed: self.group == GroupId::CATALOG
+            catalog_changed: self.group == GroupId::CATALOG
                 && (self.state.revision, self.state.alarms, self.format)
                     != (before.revision, before.alarms, format),
         })
@@ -195,7 +195,7 @@ impl Machine<dyn Tables> {
     pub fn reload(&mut self) -> Result<(), Fault> {
         self.state = State::open(&self.tables)?;
         self.format = version::open(&self.tables)?;
-        self.catalog = Catalog::open(&self.tables, self.state.revision)?;
+        self.catalog = CatalogState::open(&self.tables, self.state.revision)?;
         self.moves = Moves::open(&self.tables)?;
         self.queues = Queues::open(&self.tables, self.format, |id| self.moves.is_elsewhere(id))?;
         self.cursors = Cursors::open(&self.tables)?;
@@ -256,8 +256,8 @@ impl Machine<dyn Tables> {
 
     /// The catalog (group 0; empty in a data group).
     #[must_use]
-    pub fn topology(&self) -> Arc<Topology> {
-        self.catalog.topology()
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.catalog.current()
     }
 
     /// The revision: of the catalog in group 0, the adopted one in a data group.

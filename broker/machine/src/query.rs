@@ -20,7 +20,7 @@ impl Machine<dyn Tables> {
     /// A [`Fault`] when a row cannot be read or is damaged.
     pub fn query(&self, query: &Query) -> Result<Answer, Fault> {
         match query {
-            Query::Topology => Ok(Answer::Topology(self.topology())),
+            Query::Catalog => Ok(Answer::Catalog(self.catalog())),
             Query::Component(digest) => Ok(match self.catalog.component(&self.tables, digest)? {
                 Some(bytes) => Answer::Component(bytes),
                 None => Answer::Refused(Refusal::PluginNotFound(digest.clone())),

@@ -277,7 +277,7 @@ impl Former {
 /// Everything that routing must know, at one revision. Immutable; a change makes a new one that
 /// shares all that did not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Topology {
+pub struct Catalog {
     /// The revision of the catalog.
     pub revision: Revision,
     /// The format version of the cluster at that revision.
@@ -314,7 +314,7 @@ pub struct Topology {
     pub accounts: SharedMap<Name, Arc<Account>>,
     /// Collaborators by name.
     pub collaborators: SharedMap<Name, Arc<Collaborator>>,
-    /// The whole catalog, if this topology is the view of one account.
+    /// The whole catalog, if this catalog is the view of one account.
     pub whole: Option<Whole>,
     /// Which groups they are placed in.
     pub placement: Placement,
@@ -332,10 +332,10 @@ pub struct Whole {
     /// The account.
     pub account: account::Account,
     /// All accounts together.
-    pub topology: Arc<Topology>,
+    pub catalog: Arc<Catalog>,
 }
 
-impl Topology {
+impl Catalog {
     /// Whether `feature` is on: every member of the cluster understands it.
     #[must_use]
     pub fn has(&self, feature: Feature) -> bool {
@@ -427,7 +427,7 @@ impl Topology {
     #[must_use]
     pub fn is_used(&self, queue: &Name) -> bool {
         match &self.whole {
-            Some(whole) => whole.topology.uses.has_queue(&queue.full(whole.account)),
+            Some(whole) => whole.catalog.uses.has_queue(&queue.full(whole.account)),
             None => self.uses.has_queue(queue),
         }
     }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backtest::{BacktestTask, Backtests, BacktestsWanted};
 use crate::batch::Proposal;
-use crate::catalog::{Queue, Topology};
+use crate::catalog::{Catalog, Queue};
 use crate::command::{CatalogCommand, Receive};
 use crate::fault::Fault;
 use crate::id::{GroupId, PayloadRef, TopicId};
@@ -131,7 +131,7 @@ pub trait Ledger: Send + Sync + 'static {
         Box::pin(std::future::pending())
     }
 
-    /// Ready when [`Ledger::topology`] holds every change of the catalog that was acknowledged,
+    /// Ready when [`Ledger::catalog`] holds every change of the catalog that was acknowledged,
     /// through whatever node, before the call. At once on a node alone.
     ///
     /// # Errors
@@ -141,7 +141,7 @@ pub trait Ledger: Send + Sync + 'static {
 
     /// The catalog as applied here, which may be behind on a node that does not lead. Cheap: for
     /// every request.
-    fn topology(&self) -> Arc<Topology>;
+    fn catalog(&self) -> Arc<Catalog>;
 
     /// A private copy of the whole catalog as applied here, for a dry run. Cheap.
     fn copy_catalog(&self) -> Box<dyn CatalogCopy>;
@@ -200,7 +200,7 @@ pub trait CatalogCopy: Send {
     fn change(&mut self, command: CatalogCommand, at: Timestamp) -> Result<Outcome, Fault>;
 
     /// The catalog with all changes so far.
-    fn current(&self) -> Arc<Topology>;
+    fn current(&self) -> Arc<Catalog>;
 }
 
 /// Bytes that are made piece by piece, as they are asked for.

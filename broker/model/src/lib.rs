@@ -71,7 +71,7 @@ pub mod whole;
 
 pub use account::Account;
 pub use batch::{Batch, Item, Proposal};
-pub use catalog::{Topology, Versioned};
+pub use catalog::{Catalog, Versioned};
 pub use command::Command;
 pub use decision::{Decision, Decisions};
 pub use event::{Data, Event};

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::Topology;
+use crate::catalog::Catalog;
 use crate::cursor::Cursor;
 use crate::decision::{Decisions, Made};
 use crate::digest::Digest;
@@ -27,7 +27,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
     /// The catalog (group 0).
-    Topology,
+    Catalog,
     /// The bytes of a component (group 0), by digest (`sha256:…`).
     Component(String),
     /// The counters of a queue.
@@ -185,7 +185,7 @@ pub enum Answer {
     /// There is nothing to answer about.
     Refused(Refusal),
     /// The catalog.
-    Topology(Arc<Topology>),
+    Catalog(Arc<Catalog>),
     /// A component.
     Component(Vec<u8>),
     /// Counters, by the time of the last batch.

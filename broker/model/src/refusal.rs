@@ -46,7 +46,7 @@ pub enum Refusal {
     /// A limit on the number of things is reached.
     #[error("the limit of {1} {0} is reached: delete some first")]
     LimitReached(String, u64),
-    /// The plan was made against another revision of the topology than the group stands at: plan
+    /// The plan was made against another revision of the catalog than the group stands at: plan
     /// again.
     #[error("the configuration changed while the request was handled: try again")]
     StalePlan(Revision),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::{Subscription, TopicRoute, Topology};
+use crate::catalog::{Catalog, Subscription, TopicRoute};
 use crate::command::{Delivery, Park};
 use crate::cursor::Obstacle;
 use crate::decision::{Decision, Verdict};
@@ -93,7 +93,7 @@ pub trait Router: Send + Sync + 'static {
     /// Why events of some subscription of the catalog would have to wait: a sentence for each
     /// plugin that is still being loaded after the start of the node. Once the list has been empty,
     /// it stays empty.
-    fn loading(&self, topology: &Topology) -> Vec<String>;
+    fn loading(&self, catalog: &Catalog) -> Vec<String>;
 }
 
 /// What an admission plugin leaves of an event: another form of it, `None` for the event as it is,
@@ -104,7 +104,7 @@ pub type Admitted = Result<Option<Event>, Rejection>;
 #[derive(Clone, Debug)]
 pub struct PlanRequest {
     /// The catalog to plan against.
-    pub topology: Arc<Topology>,
+    pub catalog: Arc<Catalog>,
     /// The topic with its subscriptions.
     pub route: Arc<TopicRoute>,
     /// For which of its subscriptions.
@@ -125,7 +125,7 @@ pub struct PlanRequest {
 #[derive(Clone, Debug)]
 pub struct MigrateRequest {
     /// The catalog to plan against.
-    pub topology: Arc<Topology>,
+    pub catalog: Arc<Catalog>,
     /// The topic with its subscriptions.
     pub route: Arc<TopicRoute>,
     /// The subscription.
@@ -165,7 +165,7 @@ pub enum Scope {
 #[derive(Clone, Debug)]
 pub struct BacktestRequest {
     /// The catalog to plan against.
-    pub topology: Arc<Topology>,
+    pub catalog: Arc<Catalog>,
     /// The topic with its subscriptions.
     pub route: Arc<TopicRoute>,
     /// The subscription with its own plugin, and with the other one. Nothing else differs.

@@ -42,7 +42,7 @@ impl fmt::Display for FormatVersion {
 }
 
 /// What is off until every member of the cluster understands it. Ask
-/// [`Topology::has`](crate::Topology::has) before something of it is proposed. A new command is
+/// [`Catalog::has`](crate::Catalog::has) before something of it is proposed. A new command is
 /// applied without asking; a changed rule asks the format that its group has adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {

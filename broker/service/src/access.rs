@@ -14,7 +14,7 @@ use millrace_model::access::{Asker, Deed, PolicyConfig, allows, decide, decide_a
 use millrace_model::catalog::{Collaborator, User};
 use millrace_model::id::KeyId;
 use millrace_model::user::{CollaboratorConfig, Key};
-use millrace_model::{Account, BoxFuture, Name, Topology, digest};
+use millrace_model::{Account, BoxFuture, Catalog, Name, digest};
 
 pub(crate) use millrace_model::access::{Action, Resource};
 
@@ -172,18 +172,17 @@ impl Service {
         let rest = std::str::from_utf8(token).ok()?.strip_prefix(TOKEN)?;
         let (id, secret) = rest.split_once('_')?;
         let id = KeyId(id.parse().ok()?);
-        let topology = self.whole();
-        let key = self.good_key(&topology, id)?;
+        let catalog = self.whole();
+        let key = self.good_key(&catalog, id)?;
         // Digests may be compared in any time: whoever learns a part of one knows no token.
         let is_token = key.config.access.is_none() && key.digest == digest::of(secret.as_bytes());
         is_token.then_some(Who::Key(id))
     }
 
     /// The key, unless it has ended, or its user is disabled.
-    fn good_key<'t>(&self, topology: &'t Topology, id: KeyId) -> Option<&'t Arc<Key>> {
-        let key = topology.keys.get(&id)?;
-        let is_good =
-            enabled(topology, &key.user).is_some() && !key.has_expired(self.clock().now());
+    fn good_key<'t>(&self, catalog: &'t Catalog, id: KeyId) -> Option<&'t Arc<Key>> {
+        let key = catalog.keys.get(&id)?;
+        let is_good = enabled(catalog, &key.user).is_some() && !key.has_expired(self.clock().now());
         is_good.then_some(key)
     }
 
@@ -312,13 +311,13 @@ impl Service {
     }
 
     fn may_with(&self, who: Who, deed: &Deed<'_>, there: There) -> bool {
-        let topology = self.whole();
+        let catalog = self.whole();
         match who {
             Who::Key(key) => {
-                let key = self.good_key(&topology, key);
-                key.is_some_and(|key| may(&topology, key, deed, there))
+                let key = self.good_key(&catalog, key);
+                key.is_some_and(|key| may(&catalog, key, deed, there))
             }
-            Who::Login(login) => self.may_login(&topology, login, deed, there),
+            Who::Login(login) => self.may_login(&catalog, login, deed, there),
             Who::Anybody | Who::Operator(_) | Who::Broker => true,
             Who::Nobody => false,
         }
@@ -331,9 +330,9 @@ fn unknown() -> Denied {
 }
 
 /// The user of this name, unless the user or the user's account is disabled.
-pub(crate) fn enabled<'t>(topology: &'t Topology, name: &Name) -> Option<&'t Arc<User>> {
-    let user = topology.users.get(name)?;
-    let account = topology.account(name.account().unwrap_or_default());
+pub(crate) fn enabled<'t>(catalog: &'t Catalog, name: &Name) -> Option<&'t Arc<User>> {
+    let user = catalog.users.get(name)?;
+    let account = catalog.account(name.account().unwrap_or_default());
     let is_disabled = user.settings.config.disabled || account.is_some_and(|it| it.disabled);
     (!is_disabled).then_some(user)
 }
@@ -357,7 +356,7 @@ impl There {
 }
 
 /// Whether the user of a key may do something with it: a restriction takes away, and never gives.
-pub(crate) fn may(topology: &Topology, key: &Key, deed: &Deed<'_>, there: There) -> bool {
+pub(crate) fn may(catalog: &Catalog, key: &Key, deed: &Deed<'_>, there: There) -> bool {
     let home = key.user.account().unwrap_or_default();
     let restriction = &key.config.restriction;
     let is_allowed =
@@ -365,16 +364,16 @@ pub(crate) fn may(topology: &Topology, key: &Key, deed: &Deed<'_>, there: There)
     if !restriction.as_ref().is_none_or(is_allowed) {
         return false;
     }
-    let user = topology.users.get(&key.user);
-    user.is_some_and(|user| may_user(topology, user, deed, there))
+    let user = catalog.users.get(&key.user);
+    user.is_some_and(|user| may_user(catalog, user, deed, there))
 }
 
 /// The user of an account who may do everything there, except in the default account: there those
 /// who have the node's own token may.
 const ROOT: &str = "root";
 
-/// Whether a user may do something. The names of `topology` are full ones.
-pub(crate) fn may_user(topology: &Topology, user: &User, deed: &Deed<'_>, there: There) -> bool {
+/// Whether a user may do something. The names of `catalog` are full ones.
+pub(crate) fn may_user(catalog: &Catalog, user: &User, deed: &Deed<'_>, there: There) -> bool {
     let (account, name) = Account::split(user.name.as_str());
     let asker = Asker::User {
         account: account.unwrap_or_default(),
@@ -382,16 +381,16 @@ pub(crate) fn may_user(topology: &Topology, user: &User, deed: &Deed<'_>, there:
         teams: &user.settings.config.teams,
     };
     if account.is_none() || name != ROOT {
-        let policies = topology.policies_of(&user.settings.config);
-        return may_by(topology, asker, policies, deed, there);
+        let policies = catalog.policies_of(&user.settings.config);
+        return may_by(catalog, asker, policies, deed, there);
     }
     // A policy of a queue or topic cannot lock everybody out of it.
     let opens = matches!(
         deed.action,
         Action::Get | Action::PutPolicy | Action::Delete
     );
-    let is_own = account == Some(deed.owner) && topology.policy_for(deed).is_some();
-    opens && is_own || may_by(topology, asker, [&*ALL].into_iter(), deed, there)
+    let is_own = account == Some(deed.owner) && catalog.policy_for(deed).is_some();
+    opens && is_own || may_by(catalog, asker, [&*ALL].into_iter(), deed, there)
 }
 
 /// The policy that allows everything.
@@ -401,25 +400,25 @@ static ALL: LazyLock<Name> =
 /// Whether somebody with these policies may do something: they count beside the policy of the queue
 /// or topic. In another account they are not enough: that must allow it, too.
 pub(crate) fn may_by<'a>(
-    topology: &Topology,
+    catalog: &Catalog,
     asker: Asker<'_>,
     policies: impl Iterator<Item = &'a Name>,
     deed: &Deed<'_>,
     there: There,
 ) -> bool {
-    let named = |name: &Name| policy(topology, name.as_str());
+    let named = |name: &Name| policy(catalog, name.as_str());
     let policies = policies.filter_map(named).chain(there.assumed());
-    let own = topology.policy_for(deed);
+    let own = catalog.policy_for(deed);
     if asker.account() == deed.owner {
         return decide(asker, policies, own, deed);
     }
     if there == There::Agrees {
         return allows(policies, &deed.read_by(asker.account()));
     }
-    if topology.account(deed.owner).is_some_and(|it| it.disabled) {
+    if catalog.account(deed.owner).is_some_and(|it| it.disabled) {
         return false;
     }
-    let entry = collaborator(topology, asker, deed.owner);
+    let entry = collaborator(catalog, asker, deed.owner);
     let entry = entry.map(|entry| &entry.settings.config.0);
     if entry.is_some_and(|entry| entry.disabled) {
         return false;
@@ -434,14 +433,14 @@ pub(crate) fn may_by<'a>(
     };
     let here = entry
         .into_iter()
-        .flat_map(|entry| topology.policies_of(entry));
+        .flat_map(|entry| catalog.policies_of(entry));
     let here = here.filter_map(named).chain(there.assumed());
     decide_across(asker, policies, here, own, deed)
 }
 
 /// What an account says of a user of another one.
 fn collaborator<'t>(
-    topology: &'t Topology,
+    catalog: &'t Catalog,
     asker: Asker<'_>,
     owner: Account,
 ) -> Option<&'t Arc<Collaborator>> {
@@ -449,11 +448,11 @@ fn collaborator<'t>(
         return None;
     };
     let name = CollaboratorConfig::name_of(account, name);
-    topology.collaborators.get(&*owner.full(&name))
+    catalog.collaborators.get(&*owner.full(&name))
 }
 
 /// The policy of this name: one that every broker has, or one of the catalog.
-fn policy<'t>(topology: &'t Topology, name: &str) -> Option<&'t PolicyConfig> {
-    let own = || Some(&topology.policies.get(name)?.settings.config);
+fn policy<'t>(catalog: &'t Catalog, name: &str) -> Option<&'t PolicyConfig> {
+    let own = || Some(&catalog.policies.get(name)?.settings.config);
     shipped().get(name).or_else(own)
 }

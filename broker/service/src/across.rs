@@ -3,11 +3,11 @@
 use millrace_model::command::{
     Advance, Conclude, Delivery, Elsewhere, Park, Publish, Redo, RedriveParked,
 };
-use millrace_model::{GroupId, Topology};
+use millrace_model::{Catalog, GroupId};
 
 /// The command that publishes in group `home`, with what its plans name of other groups.
-pub(crate) fn publish(topology: &Topology, home: GroupId, mut publish: Publish) -> Publish {
-    let mut found = Finder::new(topology, home);
+pub(crate) fn publish(catalog: &Catalog, home: GroupId, mut publish: Publish) -> Publish {
+    let mut found = Finder::new(catalog, home);
     for event in &publish.events {
         found.look(&event.deliveries, &event.parked);
     }
@@ -17,11 +17,11 @@ pub(crate) fn publish(topology: &Topology, home: GroupId, mut publish: Publish) 
 
 /// The same for the command that delivers parked events.
 pub(crate) fn redrive_parked(
-    topology: &Topology,
+    catalog: &Catalog,
     home: GroupId,
     mut redrive: RedriveParked,
 ) -> RedriveParked {
-    let mut found = Finder::new(topology, home);
+    let mut found = Finder::new(catalog, home);
     for event in &redrive.events {
         found.look(&event.deliveries, &event.parked);
     }
@@ -30,8 +30,8 @@ pub(crate) fn redrive_parked(
 }
 
 /// The same for the command that advances a subscription's cursor.
-pub(crate) fn advance(topology: &Topology, home: GroupId, mut advance: Advance) -> Advance {
-    let mut found = Finder::new(topology, home);
+pub(crate) fn advance(catalog: &Catalog, home: GroupId, mut advance: Advance) -> Advance {
+    let mut found = Finder::new(catalog, home);
     for event in &advance.events {
         found.look(&event.deliveries, &event.parked);
     }
@@ -40,8 +40,8 @@ pub(crate) fn advance(topology: &Topology, home: GroupId, mut advance: Advance) 
 }
 
 /// The same for the command that advances a redo.
-pub(crate) fn redo(topology: &Topology, home: GroupId, mut redo: Redo) -> Redo {
-    let mut found = Finder::new(topology, home);
+pub(crate) fn redo(catalog: &Catalog, home: GroupId, mut redo: Redo) -> Redo {
+    let mut found = Finder::new(catalog, home);
     for event in &redo.events {
         found.look(&event.deliveries, &event.parked);
     }
@@ -50,8 +50,8 @@ pub(crate) fn redo(topology: &Topology, home: GroupId, mut redo: Redo) -> Redo {
 }
 
 /// The same for the command that ends a transaction.
-pub(crate) fn conclude(topology: &Topology, home: GroupId, mut conclude: Conclude) -> Conclude {
-    let mut found = Finder::new(topology, home);
+pub(crate) fn conclude(catalog: &Catalog, home: GroupId, mut conclude: Conclude) -> Conclude {
+    let mut found = Finder::new(catalog, home);
     for concluded in &conclude.events {
         found.look(&concluded.event.deliveries, &concluded.event.parked);
     }
@@ -61,7 +61,7 @@ pub(crate) fn conclude(topology: &Topology, home: GroupId, mut conclude: Conclud
 
 /// Finds what is not in one group.
 struct Finder<'a> {
-    topology: &'a Topology,
+    catalog: &'a Catalog,
     home: GroupId,
     /// Whether there is more than one group to look in.
     looks: bool,
@@ -69,11 +69,11 @@ struct Finder<'a> {
 }
 
 impl<'a> Finder<'a> {
-    fn new(topology: &'a Topology, home: GroupId) -> Self {
+    fn new(catalog: &'a Catalog, home: GroupId) -> Self {
         Self {
-            topology,
+            catalog,
             home,
-            looks: topology.placement.groups().any(|group| group != home),
+            looks: catalog.placement.groups().any(|group| group != home),
             elsewhere: Elsewhere::default(),
         }
     }
@@ -82,7 +82,7 @@ impl<'a> Finder<'a> {
         if !self.looks {
             return;
         }
-        let (home, placement) = (self.home, &self.topology.placement);
+        let (home, placement) = (self.home, &self.catalog.placement);
         let queues = deliveries.iter().map(|delivery| delivery.queue);
         let queues = queues.map(|queue| (queue, placement.queue(queue)));
         let queues = queues.filter(|(_, group)| *group != home);

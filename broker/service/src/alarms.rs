@@ -176,8 +176,8 @@ impl Service {
     fn try_now(&self, config: &AlarmConfig, hours: u64) -> Tried {
         let now = self.clock().now().0 / 1_000;
         let view = View::new(self, config, (now.saturating_sub(hours * 3_600), now));
-        let topology = self.ledger().topology();
-        let things = Things::seen(&topology, self.account());
+        let catalog = self.ledger().catalog();
+        let things = Things::seen(&catalog, self.account());
         let (mut objects, mut episodes, most) = (0, Vec::new(), limit::ALARM_OBJECTS_MAX);
         let mut is_partial = false;
         for object in view::watched(self, (config, usize::MAX), &things) {

@@ -13,7 +13,7 @@ use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask, Backtests
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::plugin::World;
 use millrace_model::subscription::{OnFailure, PluginBinding};
-use millrace_model::{Timestamp, Topology, Unavailable};
+use millrace_model::{Catalog, Timestamp, Unavailable};
 use tokio::time::Instant;
 
 use self::run::Run;
@@ -49,20 +49,20 @@ impl Service {
         self.authorize_backtest(principal, names).await?;
         let plugin = Resource::Plugin(wanted.plugin.name.as_str());
         self.authorize(principal, Action::Use, plugin).await?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, names.0)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, names.0)?;
         let present = catalog::subscription(route, names.1)?;
         let own = present.settings.config.plugin.as_ref();
         let binding = wanted.plugin.clone().binding(own);
         let to = &present.settings.config.to;
-        self.check_plugin(&topology, &binding, Some(to)).await?;
+        self.check_plugin(&catalog, &binding, Some(to)).await?;
         let versions = [
             with_plugin(present, present.settings.config.plugin.clone()),
             with_plugin(present, Some(binding)),
         ];
         // A configuration that cannot be deployed need not be compared.
         Denied::check(versions[1].settings.config.problems())?;
-        check_worlds(&topology, &versions)?;
+        check_worlds(&catalog, &versions)?;
         let report = self.range(route, &wanted).await?;
         let report = BacktestReport {
             from: plugin_of(&versions[0]),
@@ -77,7 +77,7 @@ impl Service {
                 "this node runs too many backtests: wait for the end of one, or cancel it",
             ))?;
         let run = Run {
-            topology: Arc::clone(&topology),
+            catalog: Arc::clone(&catalog),
             route: Arc::clone(route),
             versions,
             wanted,
@@ -172,8 +172,8 @@ impl Service {
         (id, cancelled_at): (Option<u64>, Option<Timestamp>),
     ) -> Result<BTreeMap<u64, Option<Vec<BacktestTask>>>, Denied> {
         self.authorize_backtest(principal, names).await?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, names.0)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, names.0)?;
         let wanted = BacktestsWanted {
             subscription: catalog::subscription(route, names.1)?.id,
             id,
@@ -257,11 +257,11 @@ pub(crate) fn with_plugin(
 }
 
 /// Refuses plugins that remember: what they answer depends on all that they have handled.
-fn check_worlds(topology: &Topology, versions: &Versions) -> Result<(), Denied> {
+fn check_worlds(catalog: &Catalog, versions: &Versions) -> Result<(), Denied> {
     let plugins = versions
         .iter()
         .flat_map(|one| one.settings.config.plugins());
-    let mut found = plugins.filter_map(|(_, it)| topology.plugin(&it.name, &it.version));
+    let mut found = plugins.filter_map(|(_, it)| catalog.plugin(&it.name, &it.version));
     if found.any(|version| version.description.world == World::Stateful) {
         let detail = "a plugin of the world stateful cannot be compared: try it with `millrace \
                       plugin try`, or in another subscription";

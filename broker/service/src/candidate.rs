@@ -9,7 +9,7 @@ use millrace_model::deployment::{Candidate, Permissions};
 use millrace_model::plugin::World;
 use millrace_model::subscription::{Destinations, PluginBinding};
 use millrace_model::trial::{PluginAnswer, TrialRequest};
-use millrace_model::{Event, Name, PluginVersion, Refusal, SubscriptionConfig, Topology};
+use millrace_model::{Catalog, Event, Name, PluginVersion, Refusal, SubscriptionConfig};
 
 use crate::access::{Action, Resource};
 use crate::{Denied, Principal, Service, catalog};
@@ -58,8 +58,8 @@ impl Service {
 
     /// Nothing that fails here may fail the request: the version is stored.
     async fn sheet_in_place(&self, principal: Principal, version: &PluginVersion) -> Option<Sheet> {
-        let topology = self.fresh().await.ok()?;
-        let (topic, subscription, present) = in_use(&topology, &version.name)?;
+        let catalog = self.fresh().await.ok()?;
+        let (topic, subscription, present) = in_use(&catalog, &version.name)?;
         let name = topic.name.as_str();
         let resource = match subscription {
             Some(own) => Resource::Subscription(name, own.name.as_str()),
@@ -113,15 +113,15 @@ impl Service {
         (present, to): (Option<&PluginBinding>, Option<&Destinations>),
         plugin: &PluginBinding,
     ) -> Result<Permissions, Denied> {
-        let topology = self.fresh().await?;
-        let wanted = self.check_plugin(&topology, plugin, to).await?;
+        let catalog = self.fresh().await?;
+        let wanted = self.check_plugin(&catalog, plugin, to).await?;
         let is_other =
             |own: &&PluginBinding| (&own.name, &own.version) != (&plugin.name, &plugin.version);
         let Some(present) = present.filter(is_other) else {
             return Ok(wanted);
         };
         // A version that does not run any more has nothing to be compared with.
-        let present = self.check_plugin(&topology, present, to).await;
+        let present = self.check_plugin(&catalog, present, to).await;
         Ok(match present {
             Ok(present) => wanted.compared_with(&present),
             Err(_) => wanted,
@@ -177,16 +177,16 @@ impl Service {
         to: Option<&Destinations>,
         plugin: &PluginBinding,
     ) -> Result<(), Denied> {
-        let topology = self.fresh().await?;
+        let catalog = self.fresh().await?;
         let kept = Resource::Topic(topic);
-        let topic = &catalog::topic(&topology, topic)?.topic;
+        let topic = &catalog::topic(&catalog, topic)?.topic;
         let found = self.newest_events(topic, PROBE_EVENTS).await?;
         let Some((first, _)) = found.items.first() else {
             return Ok(());
         };
         let (name, version) = (&plugin.name, &plugin.version);
         let missing = || Refusal::PluginNotFound(format!("{name}@{version}"));
-        let own = topology.plugin(name, version).ok_or_else(missing)?;
+        let own = catalog.plugin(name, version).ok_or_else(missing)?;
         if own.description.world == World::Stateful {
             return Ok(());
         }
@@ -235,8 +235,8 @@ type InUse<'t> = (&'t Topic, Option<&'t Subscription>, &'t PluginBinding);
 
 /// The subscription whose plugin changed last, among those that have a version of this one; or the
 /// first topic to which such a version admits events.
-fn in_use<'t>(topology: &'t Topology, plugin: &Name) -> Option<InUse<'t>> {
-    let routes = topology.topics.values();
+fn in_use<'t>(catalog: &'t Catalog, plugin: &Name) -> Option<InUse<'t>> {
+    let routes = catalog.topics.values();
     let all = routes.flat_map(|route| {
         let own = route.subscriptions.values();
         own.filter_map(move |one| {
@@ -247,7 +247,7 @@ fn in_use<'t>(topology: &'t Topology, plugin: &Name) -> Option<InUse<'t>> {
     let own = all.filter(|(.., present)| present.name == *plugin);
     let last = own.max_by_key(|(_, one, _)| Some(one.as_ref()?.deployments.last()?.revision));
     last.or_else(|| {
-        let mut topics = topology.topics.values().map(|route| &*route.topic);
+        let mut topics = catalog.topics.values().map(|route| &*route.topic);
         topics.find_map(|topic| {
             let admission = topic.settings.config.admission.as_ref()?;
             (admission.plugin.name == *plugin).then_some((topic, None, &admission.plugin))

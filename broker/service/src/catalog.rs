@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, SharedMap, Subscription, TopicRoute};
-use millrace_model::{GroupId, Name, Refusal, Topology};
+use millrace_model::{Catalog, GroupId, Name, Refusal};
 
 use crate::{Denied, Service};
 
@@ -49,24 +49,24 @@ impl Service {
     ///
     /// # Errors
     /// `account_not_found`, or what keeps the node from telling.
-    pub(crate) async fn fresh(&self) -> Result<Arc<Topology>, Denied> {
+    pub(crate) async fn fresh(&self) -> Result<Arc<Catalog>, Denied> {
         self.ledger().fresh().await?;
         let account = self.account();
         if !account.is_default() && self.whole().account(account).is_none() {
             return Err(Refusal::AccountNotFound(account.to_string()).into());
         }
-        Ok(self.ledger().topology())
+        Ok(self.ledger().catalog())
     }
 
     /// This node's copy of the catalog, which is enough for commands that a group checks again. If
     /// `is_there` fails, a fresh catalog: the thing may have been created through another node.
     pub(crate) async fn catalog_with(
         &self,
-        is_there: impl Fn(&Topology) -> bool,
-    ) -> Result<Arc<Topology>, Denied> {
-        let topology = self.ledger().topology();
-        if is_there(&topology) {
-            return Ok(topology);
+        is_there: impl Fn(&Catalog) -> bool,
+    ) -> Result<Arc<Catalog>, Denied> {
+        let catalog = self.ledger().catalog();
+        if is_there(&catalog) {
+            return Ok(catalog);
         }
         self.fresh().await
     }
@@ -79,14 +79,14 @@ impl Service {
 }
 
 /// The topic of this name.
-pub(crate) fn topic<'a>(topology: &'a Topology, name: &str) -> Result<&'a Arc<TopicRoute>, Denied> {
-    let found = topology.topics.get(name);
+pub(crate) fn topic<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Arc<TopicRoute>, Denied> {
+    let found = catalog.topics.get(name);
     found.ok_or_else(|| missing("topic", name, Refusal::TopicNotFound))
 }
 
 /// The queue of this name.
-pub(crate) fn queue<'a>(topology: &'a Topology, name: &str) -> Result<&'a Arc<Queue>, Denied> {
-    let found = topology.queues.get(name);
+pub(crate) fn queue<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Arc<Queue>, Denied> {
+    let found = catalog.queues.get(name);
     found.ok_or_else(|| missing("queue", name, |name| Refusal::QueueNotFound(name.into())))
 }
 

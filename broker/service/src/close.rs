@@ -2,7 +2,7 @@
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::{CatalogCommand, Close, CloseIf, Expect};
-use millrace_model::{Feature, Name, Proposal, Timestamp, Topology};
+use millrace_model::{Catalog, Feature, Name, Proposal, Timestamp};
 
 use crate::ask::Answered;
 use crate::detach::{leading_only_to, sources};
@@ -33,11 +33,11 @@ impl Service {
     /// Closes a queue; `None` if `condition` does not hold.
     pub(crate) async fn close(
         &self,
-        topology: &Topology,
+        catalog: &Catalog,
         queue: &Queue,
         condition: CloseIf,
     ) -> Answered<Option<Closed>> {
-        if !topology.has(Feature::ClosedDeletes) {
+        if !catalog.has(Feature::ClosedDeletes) {
             return Ok(Ok(Some(Closed { deadline: None })));
         }
         if queue.moving.is_some() {
@@ -67,13 +67,13 @@ impl Service {
         if left > 0 {
             return Err(not_empty(&format!(": {left}")));
         }
-        let closed = self.located(name.as_str(), |topology, queue| async move {
-            if topology.has(Feature::ClosedDeletes) && is_used(&topology, &queue.name) {
+        let closed = self.located(name.as_str(), |catalog, queue| async move {
+            if catalog.has(Feature::ClosedDeletes) && is_used(&catalog, &queue.name) {
                 // It stays open for its publishers, and the catalog names what uses it.
                 let deadline = Some(Timestamp(0));
                 return Ok(Ok((Some(Closed { deadline }), queue)));
             }
-            let closed = self.close(&topology, &queue, CloseIf::Empty).await?;
+            let closed = self.close(&catalog, &queue, CloseIf::Empty).await?;
             Ok(closed.map(|closed| (closed, queue)))
         });
         let (closed, queue) = closed.await?;
@@ -88,7 +88,7 @@ impl Service {
     }
 }
 
-fn is_used(topology: &Topology, queue: &Name) -> bool {
-    let subscriptions = leading_only_to(topology, queue);
-    subscriptions.is_none_or(|all| !all.is_empty()) || !sources(topology, queue).is_empty()
+fn is_used(catalog: &Catalog, queue: &Name) -> bool {
+    let subscriptions = leading_only_to(catalog, queue);
+    subscriptions.is_none_or(|all| !all.is_empty()) || !sources(catalog, queue).is_empty()
 }

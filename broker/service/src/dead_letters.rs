@@ -3,7 +3,7 @@
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Purge, Redrive, RedriveStep};
 use millrace_model::redrive::{RedriveCursor, RedriveProgress};
-use millrace_model::{Feature, Name, Proposal, Refusal, Topology, limit};
+use millrace_model::{Catalog, Feature, Name, Proposal, Refusal, limit};
 
 use crate::access::{Action, Resource};
 use crate::idempotency::{Execution, numbers};
@@ -74,10 +74,10 @@ impl Service {
         cursor: Option<&RedriveCursor>,
         key: Option<IdempotencyKey>,
     ) -> Result<Execution<RedriveProgress>, Denied> {
-        let step = self.located(queue, |topology, queue| async move {
-            let mut redrive = command(&topology, &queue, request)?;
+        let step = self.located(queue, |catalog, queue| async move {
+            let mut redrive = command(&catalog, &queue, request)?;
             redrive.max = u32::try_from(left).unwrap_or(request.max);
-            if !topology.has(Feature::RedriveCursor) {
+            if !catalog.has(Feature::RedriveCursor) {
                 let moved = self.commit(queue.group, Proposal::bare(redrive)).await?;
                 let step = moved.map(|moved| RedriveProgress { moved, next: None });
                 return Ok(step.map(Execution::First));
@@ -165,13 +165,9 @@ impl Service {
     }
 }
 
-fn command(
-    topology: &Topology,
-    queue: &Queue,
-    request: &RedriveRequest,
-) -> Result<Redrive, Denied> {
+fn command(catalog: &Catalog, queue: &Queue, request: &RedriveRequest) -> Result<Redrive, Denied> {
     let to = request.to.as_ref();
-    let to = to.map(|name| catalog::queue(topology, name.as_str()));
+    let to = to.map(|name| catalog::queue(catalog, name.as_str()));
     let to = to.transpose()?;
     if let Some(to) = to {
         to_same_kind(queue, to)?;
@@ -187,7 +183,7 @@ fn command(
         queue: queue.id,
         to: to.map(|to| to.id),
         group,
-        revision: topology.revision,
+        revision: catalog.revision,
         max: request.max,
     })
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::TopicRoute;
 use millrace_model::subscription::DestinationRef;
-use millrace_model::{Name, Revision, Topology};
+use millrace_model::{Catalog, Name, Revision};
 
 use crate::access::{Action, Resource};
 use crate::{Denied, Precondition, Principal, Service, Tag, catalog};
@@ -24,8 +24,8 @@ impl Service {
     ) -> Result<Vec<Name>, Denied> {
         self.authorize(principal, Action::Get, Resource::Queue(queue))
             .await?;
-        let topology = self.fresh().await?;
-        Ok(sources(&topology, &catalog::queue(&topology, queue)?.name))
+        let catalog = self.fresh().await?;
+        Ok(sources(&catalog, &catalog::queue(&catalog, queue)?.name))
     }
 
     /// Deletes a queue with everything in it. First removes the subscriptions and dead-letter rules
@@ -54,19 +54,19 @@ impl Service {
     }
 
     async fn detach(&self, principal: Principal, name: &Name) -> Result<(), Denied> {
-        let topology = self.fresh().await?;
+        let catalog = self.fresh().await?;
         // Checked before the first change: a queue that stays must keep getting events.
-        let Some(subscriptions) = leading_only_to(&topology, name) else {
+        let Some(subscriptions) = leading_only_to(&catalog, name) else {
             return Ok(());
         };
-        self.may_detach(principal, &topology, name, &subscriptions)
+        self.may_detach(principal, &catalog, name, &subscriptions)
             .await?;
         for (topic, subscription, version) in subscriptions {
             self.delete_subscription(principal, topic, subscription, &unchanged(version))
                 .await?;
         }
-        for source in sources(&topology, name) {
-            let Some(queue) = topology.queues.get(&source) else {
+        for source in sources(&catalog, name) {
+            let Some(queue) = catalog.queues.get(&source) else {
                 continue;
             };
             let mut config = queue.settings.config.clone();
@@ -82,7 +82,7 @@ impl Service {
     async fn may_detach(
         &self,
         principal: Principal,
-        topology: &Topology,
+        catalog: &Catalog,
         name: &Name,
         subscriptions: &[(Name, Name, Revision)],
     ) -> Result<(), Denied> {
@@ -90,10 +90,10 @@ impl Service {
             let resource = Resource::Subscription(topic.as_str(), subscription.as_str());
             self.authorize(principal, Action::Delete, resource).await?;
         }
-        for source in sources(topology, name) {
+        for source in sources(catalog, name) {
             self.authorize(principal, Action::Put, Resource::Queue(source.as_str()))
                 .await?;
-            let queue = catalog::queue(topology, source.as_str())?;
+            let queue = catalog::queue(catalog, source.as_str())?;
             if queue.settings.config.push.is_some() {
                 self.authorize(principal, Action::Receive, Resource::Queue(source.as_str()))
                     .await?;
@@ -104,11 +104,11 @@ impl Service {
 }
 
 /// The queues whose dead letters come to a queue, by name.
-pub(crate) fn sources(topology: &Topology, queue: &Name) -> Vec<Name> {
-    if !topology.is_used(queue) {
+pub(crate) fn sources(catalog: &Catalog, queue: &Name) -> Vec<Name> {
+    if !catalog.is_used(queue) {
         return Vec::new();
     }
-    let all = topology.queues.values().filter(|other| {
+    let all = catalog.queues.values().filter(|other| {
         let dead_letter = other.settings.config.dead_letter.as_ref();
         dead_letter.is_some_and(|it| it.queue == *queue)
     });
@@ -126,13 +126,13 @@ pub(crate) fn unchanged(version: Revision) -> Precondition {
 /// Topics, names and versions of the subscriptions that keep a queue, if all of them lead to it
 /// alone and no schedule or notifier needs the queue.
 pub(crate) fn leading_only_to(
-    topology: &Topology,
+    catalog: &Catalog,
     queue: &Name,
 ) -> Option<Vec<(Name, Name, Revision)>> {
     let is_it = |to: DestinationRef<'_>| to == DestinationRef::Queue(queue);
-    let mut schedules = topology.schedules.values();
+    let mut schedules = catalog.schedules.values();
     let has_schedule = schedules.any(|it| is_it(it.settings.config.to.as_ref()));
-    let notifiers = topology.notifiers.values();
+    let notifiers = catalog.notifiers.values();
     let mut notified = notifiers.filter_map(|it| it.settings.config.inside());
     if has_schedule || notified.any(|to| is_it(to.as_ref())) {
         return None;
@@ -140,7 +140,7 @@ pub(crate) fn leading_only_to(
     let mut found = Vec::new();
     // Subscriptions of other accounts do not hold the queue, and this account may not delete them.
     let is_own = |route: &&Arc<TopicRoute>| route.topic.name.account() == queue.account();
-    for route in topology.topics.values().filter(is_own) {
+    for route in catalog.topics.values().filter(is_own) {
         for subscription in route.subscriptions.values() {
             let config = &subscription.settings.config;
             let to = &config.to;

@@ -12,7 +12,7 @@ use millrace_model::catalog::Queue;
 use millrace_model::finding::Finding;
 use millrace_model::query::States;
 use millrace_model::subscription::DestinationRef;
-use millrace_model::{Answer, Query, TopicId, Topology};
+use millrace_model::{Answer, Catalog, Query, TopicId};
 
 use crate::access::{Action, Resource};
 use crate::queues::counters;
@@ -41,7 +41,7 @@ impl Service {
 
     /// The findings of a queue, with the names that `reader` may see.
     async fn findings_for(&self, reader: Option<Principal>, queue: &Queue) -> Vec<Finding> {
-        let topology = self.ledger().topology();
+        let catalog = self.ledger().catalog();
         let now = self.clock().now().0 / 1_000;
         let flow = Flow::read(self.watch(), Thing::Queue(queue.id), now);
         let Ok(Ok(counters)) = self
@@ -50,11 +50,11 @@ impl Service {
         else {
             return vec![findings::no_leader(queue)];
         };
-        let sources = letters_of(&topology, queue);
+        let sources = letters_of(&catalog, queue);
         let has_letters = !sources.is_empty();
         let (feeds, letters_of) = match reader {
             Some(reader) => (
-                self.feeds(reader, &topology, queue).await,
+                self.feeds(reader, &catalog, queue).await,
                 self.seen(reader, sources).await,
             ),
             None => (Vec::new(), Vec::new()),
@@ -110,9 +110,9 @@ impl Service {
     }
 
     /// The topics that bring events here; only those that the caller may see.
-    async fn feeds(&self, principal: Principal, topology: &Topology, queue: &Queue) -> Vec<Feed> {
+    async fn feeds(&self, principal: Principal, catalog: &Catalog, queue: &Queue) -> Vec<Feed> {
         let mut feeds = Vec::new();
-        for (topic, route) in &topology.topics {
+        for (topic, route) in &catalog.topics {
             let own = route.subscriptions.values().filter(|subscription| {
                 let mut to = subscription.settings.config.to.iter();
                 to.any(|(_, to)| matches!(to, DestinationRef::Queue(name) if *name == queue.name))
@@ -146,11 +146,11 @@ struct Feed {
 }
 
 /// The queues whose dead letters come here.
-fn letters_of(topology: &Topology, queue: &Queue) -> Vec<String> {
+fn letters_of(catalog: &Catalog, queue: &Queue) -> Vec<String> {
     let sends = |other: &&Arc<Queue>| {
         let rule = other.settings.config.dead_letter.as_ref();
         rule.is_some_and(|rule| rule.queue == queue.name)
     };
-    let sources = topology.queues.values().filter(sends);
+    let sources = catalog.queues.values().filter(sends);
     sources.map(|source| source.name.to_string()).collect()
 }

@@ -8,7 +8,7 @@ use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::cursor::Start;
 use millrace_model::queue::Overflow;
 use millrace_model::subscription::DestinationRef;
-use millrace_model::{Name, QueueConfig, SubscriptionConfig, Topology};
+use millrace_model::{Catalog, Name, QueueConfig, SubscriptionConfig};
 
 use crate::access::{Action, Resource};
 use crate::detach::leading_only_to;
@@ -19,15 +19,15 @@ impl Service {
     pub(crate) async fn authorize_queue_effects(
         &self,
         principal: Principal,
-        topology: &Topology,
+        catalog: &Catalog,
         name: &Name,
         after: &QueueConfig,
     ) -> Result<(), Denied> {
         let queue = Resource::Queue(name.as_str());
-        let before = topology.queues.get(name).map(|it| &it.settings.config);
+        let before = catalog.queues.get(name).map(|it| &it.settings.config);
         if expires_queue(before, after) {
             self.authorize(principal, Action::Delete, queue).await?;
-            for (topic, own, _) in leading_only_to(topology, name).unwrap_or_default() {
+            for (topic, own, _) in leading_only_to(catalog, name).unwrap_or_default() {
                 let resource = Resource::Subscription(topic.as_str(), own.as_str());
                 self.authorize(principal, Action::Delete, resource).await?;
             }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use millrace_model::catalog::{Subscription, TopicRoute, Topology};
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::decision::Verdict;
 use millrace_model::plugin_log::{LogPosition, LogQuery};
 use millrace_model::query::{KeptEvent, States};
@@ -41,8 +41,8 @@ impl Service {
         sequence: u64,
     ) -> Result<Explanation, Denied> {
         let event = self.topic_event(principal, name, sequence).await?;
-        let topology = self.ledger().topology();
-        let route = catalog::topic(&topology, name)?;
+        let catalog = self.ledger().catalog();
+        let route = catalog::topic(&catalog, name)?;
         let topic = route.topic.id;
         let question = Query::Decisions { topic, sequence };
         let decisions = self.ask(route.topic.group, question, |answer| match answer {
@@ -57,7 +57,7 @@ impl Service {
         let to_come = self.still_to_come(route, sequence).await?;
         let mut teller = Teller {
             service: self,
-            topology: &topology,
+            catalog: &catalog,
             route,
             event: published.and_then(|stored| Event::from_json(stored).ok()),
             bytes_left: FILTERED_BYTES_MAX,
@@ -92,7 +92,7 @@ impl Service {
 /// Puts decisions into words.
 struct Teller<'a> {
     service: &'a Service,
-    topology: &'a Topology,
+    catalog: &'a Catalog,
     /// The topic that the event was published to.
     route: &'a TopicRoute,
     /// The event as it was published.
@@ -187,12 +187,9 @@ impl Teller<'_> {
         let mut at = 0;
         while let Some(stop) = self.stops.get(at).cloned() {
             at += 1;
-            let topology = self.topology;
-            let route = stop
-                .name
-                .as_ref()
-                .and_then(|name| topology.topics.get(name));
-            let present = topology.subscriptions_at(stop.id, route.map(|it| &**it), revision);
+            let catalog = self.catalog;
+            let route = stop.name.as_ref().and_then(|name| catalog.topics.get(name));
+            let present = catalog.subscriptions_at(stop.id, route.map(|it| &**it), revision);
             for subscription in present.into_values() {
                 // A filter may have to read a megabyte of data.
                 tokio::task::yield_now().await;
@@ -203,7 +200,7 @@ impl Teller<'_> {
                 }
                 for one in decided {
                     for topic in &one.0.topics {
-                        let next = onward(topology, subscription, *topic);
+                        let next = onward(catalog, subscription, *topic);
                         if !self.stops.contains(&next) {
                             self.stops.push(next);
                         }
@@ -267,7 +264,7 @@ impl Teller<'_> {
             to.push(self.entry(subscription, entry).await?);
         }
         to.extend(made.topics.iter().map(|topic| Place {
-            topic: subscription.and_then(|one| onward(self.topology, one, *topic).name),
+            topic: subscription.and_then(|one| onward(self.catalog, one, *topic).name),
             ..Place::default()
         }));
         if let Some(sequence) = parked {
@@ -304,13 +301,8 @@ impl Teller<'_> {
         subscription: Option<&Subscription>,
         (id, sequence): (QueueId, u64),
     ) -> Result<Place, Denied> {
-        let queue = subscription.and_then(|one| queue(self.topology, one, id));
-        let is_there = |name: &&Name| {
-            self.topology
-                .queues
-                .get(*name)
-                .is_some_and(|it| it.id == id)
-        };
+        let queue = subscription.and_then(|one| queue(self.catalog, one, id));
+        let is_there = |name: &&Name| self.catalog.queues.get(*name).is_some_and(|it| it.id == id);
         if queue.as_ref().is_some_and(|name| name.account().is_some()) {
             // What becomes of the event there is the business of the other account.
             return Ok(Place {
@@ -390,14 +382,14 @@ fn by_subscription(decisions: &Decisions) -> BTreeMap<SubscriptionId, Made> {
 }
 
 /// The topic `id` that a subscription leads to.
-fn onward(topology: &Topology, subscription: &Subscription, id: TopicId) -> Stop {
+fn onward(catalog: &Catalog, subscription: &Subscription, id: TopicId) -> Stop {
     let to = subscription.settings.config.to.iter();
     let mut names = to.filter_map(|(_, to)| match to {
         DestinationRef::Topic(name) => Some(name),
         DestinationRef::Queue(_) => None,
     });
     let is_it = |name: &&Name| {
-        topology
+        catalog
             .topics
             .get(*name)
             .is_some_and(|it| it.topic.id == id)
@@ -408,14 +400,14 @@ fn onward(topology: &Topology, subscription: &Subscription, id: TopicId) -> Stop
 
 /// The name of the queue `id` that a subscription leads to. One that was deleted since is known if
 /// the subscription had no other.
-fn queue(topology: &Topology, subscription: &Subscription, id: QueueId) -> Option<Name> {
+fn queue(catalog: &Catalog, subscription: &Subscription, id: QueueId) -> Option<Name> {
     let to = subscription.settings.config.to.iter();
     let names = to.filter_map(|(_, to)| match to {
         DestinationRef::Queue(name) => Some(name),
         DestinationRef::Topic(_) => None,
     });
     let names: Vec<&Name> = names.collect();
-    let is_it = |name: &&&Name| topology.queues.get(**name).is_some_and(|it| it.id == id);
+    let is_it = |name: &&&Name| catalog.queues.get(**name).is_some_and(|it| it.id == id);
     match (names.iter().find(is_it), &names[..]) {
         (Some(name), _) | (None, [name]) => Some((*name).clone()),
         _ => None,

@@ -11,7 +11,7 @@ use millrace_model::catalog::{Queue, Topic};
 use millrace_model::command::{Delivery, Elsewhere, RedriveStep};
 use millrace_model::ledger::Relay;
 use millrace_model::subscription::DestinationRef;
-use millrace_model::{Command, GroupId, Name, QueueId, QueueKind, Topology};
+use millrace_model::{Catalog, Command, GroupId, Name, QueueId, QueueKind};
 
 use crate::{Denied, Service};
 
@@ -19,13 +19,13 @@ impl Service {
     /// What the response to `command` in group `home` must wait for. Call it before the commit.
     pub(crate) fn fifo_relay(&self, home: GroupId, command: &Command) -> Option<Relay> {
         let find = |deliveries: &mut dyn Iterator<Item = &Vec<Delivery>>, elsewhere: &Elsewhere| {
-            let topology = self.whole();
-            if elsewhere.is_empty() && topology.placement.groups().all(|group| group == home) {
+            let catalog = self.whole();
+            if elsewhere.is_empty() && catalog.placement.groups().all(|group| group == home) {
                 return None;
             }
             let queues = deliveries.flatten().map(|delivery| delivery.queue);
             let addressed = queues.map(|id| (id, elsewhere.queue(id).unwrap_or(home)));
-            addressed_to(&topology, home, addressed)
+            addressed_to(&catalog, home, addressed)
         };
         macro_rules! planned {
             ($command:expr, $event:ident => $plan:expr) => {
@@ -57,8 +57,8 @@ impl Service {
             return Ok(());
         }
         let relay = {
-            let (topology, home) = (self.whole(), topic.group);
-            let queues = reachable(&topology, &topic.name.full(self.account()));
+            let (catalog, home) = (self.whole(), topic.group);
+            let queues = reachable(&catalog, &topic.name.full(self.account()));
             let has_stayed = |queue: &Queue| queue.moving.is_none() && queue.left.is_empty();
             relay(home, queues.into_iter().map(|it| (it, has_stayed(it))))
         };
@@ -71,13 +71,13 @@ impl Service {
 
 /// The relay for deliveries, given as queues with the groups that they are addressed to.
 fn addressed_to(
-    topology: &Topology,
+    catalog: &Catalog,
     home: GroupId,
     deliveries: impl Iterator<Item = (QueueId, GroupId)>,
 ) -> Option<Relay> {
     let addressed: BTreeMap<_, _> = deliveries.collect();
     let queues = addressed.into_iter().filter_map(|(id, group)| {
-        let queue = topology.queue(id)?;
+        let queue = catalog.queue(id)?;
         Some((queue, queue.moving.is_none() && queue.group == group))
     });
     relay(home, queues)
@@ -100,16 +100,16 @@ fn relay<'t>(home: GroupId, queues: impl Iterator<Item = (&'t Arc<Queue>, bool)>
 }
 
 /// The queues that the subscriptions of a topic lead to, also through other topics.
-pub(crate) fn reachable<'t>(topology: &'t Topology, topic: &Name) -> Vec<&'t Arc<Queue>> {
+pub(crate) fn reachable<'t>(catalog: &'t Catalog, topic: &Name) -> Vec<&'t Arc<Queue>> {
     let (mut queues, mut seen) = (Vec::new(), BTreeSet::new());
-    let mut next: Vec<_> = topology.topics.get(topic).into_iter().collect();
+    let mut next: Vec<_> = catalog.topics.get(topic).into_iter().collect();
     while let Some(route) = next.pop() {
         let subscriptions = route.subscriptions.values();
         for (_, to) in subscriptions.flat_map(|it| it.settings.config.to.iter()) {
             match to {
-                DestinationRef::Queue(name) => queues.extend(topology.queues.get(name)),
+                DestinationRef::Queue(name) => queues.extend(catalog.queues.get(name)),
                 DestinationRef::Topic(name) if seen.insert(name) => {
-                    next.extend(topology.topics.get(name));
+                    next.extend(catalog.topics.get(name));
                 }
                 DestinationRef::Topic(_) => {}
             }

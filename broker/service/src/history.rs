@@ -12,7 +12,7 @@ use millrace_model::metric::{
 };
 use millrace_model::name::fits;
 use millrace_model::watch::{Past, Range};
-use millrace_model::{Account, GroupId, Name, Refusal, Timestamp, Topology, limit, with_figures};
+use millrace_model::{Account, Catalog, GroupId, Name, Refusal, Timestamp, limit, with_figures};
 
 use crate::access::{Action, Resource};
 use crate::{Denied, Principal, Service, catalog};
@@ -150,9 +150,9 @@ impl Service {
             groups.any(|it| it.id == group && it.leader == Some(status.node))
         };
         let service = self.overseen_by(principal);
-        let topology = service.ledger().topology();
+        let catalog = service.ledger().catalog();
         let is_wanted = |name: &str| fits(matches, name) || fits(matches, Account::split(name).1);
-        let named = F::named(&service, &topology);
+        let named = F::named(&service, &catalog);
         let led = named.filter(|(name, group, _)| is_wanted(name) && leads(*group));
         let led: Vec<_> = led.collect();
         let omitted = led.len().saturating_sub(most);
@@ -176,9 +176,9 @@ impl Service {
         if !matches!(thing, Thing::Queues | Thing::Topics) || sees_all() {
             return Ok(Subject::one(thing));
         }
-        let topology = self.ledger().topology();
-        let queues = topology.queues.values().map(|it| Thing::Queue(it.id));
-        let topics = topology.topics.values().map(|it| Thing::Topic(it.topic.id));
+        let catalog = self.ledger().catalog();
+        let queues = catalog.queues.values().map(|it| Thing::Queue(it.id));
+        let topics = catalog.topics.values().map(|it| Thing::Topic(it.topic.id));
         let most = limit::ACCOUNT_SUMS_MAX;
         let parts: Vec<_> = match thing {
             Thing::Queues => queues.take(most + 1).collect(),
@@ -207,14 +207,14 @@ impl Service {
             ("queue", name) => {
                 self.authorize(principal, Action::Get, Resource::Queue(name))
                     .await?;
-                let topology = self.catalog_with(|it| it.queues.contains_key(name)).await?;
-                Ok(Thing::Queue(catalog::queue(&topology, name)?.id))
+                let catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
+                Ok(Thing::Queue(catalog::queue(&catalog, name)?.id))
             }
             ("topic", name) => {
                 self.authorize(principal, Action::Get, Resource::Topic(name))
                     .await?;
-                let topology = self.catalog_with(|it| it.topics.contains_key(name)).await?;
-                Ok(Thing::Topic(catalog::topic(&topology, name)?.topic.id))
+                let catalog = self.catalog_with(|it| it.topics.contains_key(name)).await?;
+                Ok(Thing::Topic(catalog::topic(&catalog, name)?.topic.id))
             }
             (word, name) => match Object::of(word).filter(|_| !name.is_empty()) {
                 Some(Object::Subscription) => self.subscription_thing(principal, name).await,
@@ -229,12 +229,12 @@ impl Service {
         let (topic, name) = path.split_once('/').unwrap_or((path, ""));
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Get, resource).await?;
-        let is_known = |topology: &Topology| {
-            let route = topology.topics.get(topic);
+        let is_known = |catalog: &Catalog| {
+            let route = catalog.topics.get(topic);
             route.is_some_and(|route| route.subscriptions.contains_key(name))
         };
-        let topology = self.catalog_with(is_known).await?;
-        let route = catalog::topic(&topology, topic)?;
+        let catalog = self.catalog_with(is_known).await?;
+        let route = catalog::topic(&catalog, topic)?;
         let id = catalog::subscription(route, name)?.id;
         Ok(Thing::Subscription(id))
     }
@@ -243,9 +243,9 @@ impl Service {
         let (name, version) = path.split_once('@').unwrap_or((path, ""));
         let resource = Resource::Plugin(name);
         self.authorize(principal, Action::Get, resource).await?;
-        let is_known = |topology: &Topology| {
+        let is_known = |catalog: &Catalog| {
             let plugin = Name::new(name).ok();
-            plugin.is_some_and(|name| topology.plugin(&name, version).is_some())
+            plugin.is_some_and(|name| catalog.plugin(&name, version).is_some())
         };
         match is_known(&*self.catalog_with(is_known).await?) {
             true => Ok(Thing::plugin(&self.account().full(path))),
@@ -314,7 +314,7 @@ pub trait Named: Figures {
     /// All of them by name, each with the group whose leader tells of it.
     fn named<'t>(
         service: &Service,
-        topology: &'t Arc<Topology>,
+        catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)>;
 }
 
@@ -325,9 +325,9 @@ impl Named for QueueFigures {
 
     fn named<'t>(
         _service: &Service,
-        topology: &'t Arc<Topology>,
+        catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        let queues = topology.queues.iter();
+        let queues = catalog.queues.iter();
         queues.map(|(name, queue)| (name.as_str().into(), queue.group, Thing::Queue(queue.id)))
     }
 }
@@ -339,9 +339,9 @@ impl Named for TopicFigures {
 
     fn named<'t>(
         _service: &Service,
-        topology: &'t Arc<Topology>,
+        catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        let topics = topology.topics.iter();
+        let topics = catalog.topics.iter();
         let topics = topics.map(|(name, route)| (name.as_str().into(), &route.topic));
         topics.map(|(name, topic)| (name, topic.group, Thing::Topic(topic.id)))
     }
@@ -354,9 +354,9 @@ impl Named for SubscriptionFigures {
 
     fn named<'t>(
         _service: &Service,
-        topology: &'t Arc<Topology>,
+        catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        topology.topics.iter().flat_map(|(topic, route)| {
+        catalog.topics.iter().flat_map(|(topic, route)| {
             let all = route.subscriptions.iter();
             all.map(move |(name, it)| {
                 let name = format!("{topic}/{name}").into();
@@ -373,10 +373,10 @@ impl Named for PluginFigures {
 
     fn named<'t>(
         service: &Service,
-        topology: &'t Arc<Topology>,
+        catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
         let account = service.account();
-        topology.plugins.keys().map(move |(name, version)| {
+        catalog.plugins.keys().map(move |(name, version)| {
             let name = format!("{name}@{version}");
             let thing = Thing::plugin(&account.full(&name));
             (name.into(), GroupId::CATALOG, thing)
@@ -391,7 +391,7 @@ impl Named for GroupFigures {
 
     fn named<'t>(
         service: &Service,
-        _topology: &'t Arc<Topology>,
+        _catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
         let groups = service.groups();
         groups.map(|id| (id.to_string().into(), GroupId::CATALOG, Thing::Group(id)))
@@ -405,7 +405,7 @@ impl Named for NodeFigures {
 
     fn named<'t>(
         service: &Service,
-        _topology: &'t Arc<Topology>,
+        _catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
         let nodes = service.nodes().into_iter();
         nodes.map(|id| (id.to_string().into(), GroupId::CATALOG, Thing::Node(id)))

@@ -63,17 +63,17 @@ impl Service {
             return Ok(until);
         }
         // Checked before any subscription is deleted: a queue that stays must keep getting events.
-        let topology = self.fresh().await?;
-        let known = topology.queues.get(&queue.name);
+        let catalog = self.fresh().await?;
+        let known = catalog.queues.get(&queue.name);
         let expect =
             unchanged(queue.settings.version).expect(known.map(|it| it.settings.version))?;
-        let sources = sources(&topology, &queue.name);
-        let subscriptions = leading_only_to(&topology, &queue.name);
+        let sources = sources(&catalog, &queue.name);
+        let subscriptions = leading_only_to(&catalog, &queue.name);
         let Some(subscriptions) = subscriptions.filter(|_| sources.is_empty()) else {
             return Ok(now.plus_ms(TRY_AGAIN_MS));
         };
         let idle = CloseIf::IdleFor(idle_ms(queue));
-        let Some(closed) = self.close(&topology, queue, idle).await?? else {
+        let Some(closed) = self.close(&catalog, queue, idle).await?? else {
             // A consumer came back. The next round reads when.
             return Ok(now);
         };

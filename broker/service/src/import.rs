@@ -9,7 +9,7 @@ use millrace_model::catalog::Queue;
 use millrace_model::command::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, Park};
 use millrace_model::letter::Letter;
 use millrace_model::outcome::Imported;
-use millrace_model::{Event, Feature, Name, Proposal, QueueId, Stamp, Timestamp, Topology, limit};
+use millrace_model::{Catalog, Event, Feature, Name, Proposal, QueueId, Stamp, Timestamp, limit};
 
 use crate::access::{Action, Resource};
 use crate::event::{key_of, outlives, too_large};
@@ -165,13 +165,13 @@ impl Service {
                 .await?;
         }
         let origin = key_of("import", origin.as_bytes()).key;
-        let imported = self.located(queue, |topology, queue| async move {
+        let imported = self.located(queue, |catalog, queue| async move {
             if queue.settings.config.transactions.is_some() {
                 let detail = "a queue with `transactions` takes no imported messages";
                 return Err(Denied::problem("", "conflicting_settings", detail));
             }
             let draft = Draft::new(messages, |event, state, payload| {
-                self.copy_message(&topology, &queue, (event, payload), state)
+                self.copy_message(&catalog, &queue, (event, payload), state)
             });
             let target = ImportTarget::Queue(queue.id, draft.items);
             let (command, payloads) = (Import { origin, target }, draft.payloads);
@@ -196,8 +196,8 @@ impl Service {
         events: &[ImportEntry<ParkedState>],
     ) -> Result<ImportResult, Denied> {
         self.may_import_parked(principal, list).await?;
-        let topology = self.check_import(origin, events).await?;
-        let route = catalog::topic(&topology, list.topic)?;
+        let catalog = self.check_import(origin, events).await?;
+        let route = catalog::topic(&catalog, list.topic)?;
         let id = catalog::subscription(route, list.subscription)?.id;
         let draft = Draft::new(events, |_, state, payload| {
             let (code, reason) = (state.code.clone(), state.reason.clone());
@@ -224,7 +224,7 @@ impl Service {
         &self,
         origin: &str,
         entries: &[ImportEntry<S>],
-    ) -> Result<Arc<Topology>, Denied> {
+    ) -> Result<Arc<Catalog>, Denied> {
         Denied::check_range("/origin", origin.len() as u64, 1, ORIGIN_BYTES_MAX)?;
         let max = limit::REQUEST_EVENTS_MAX as u64;
         Denied::check_range("/items", entries.len() as u64, 0, max)?;
@@ -234,12 +234,12 @@ impl Service {
             Denied::check_range(&pointer, entry.sequence, last + 1, (1 << 53) - 1)?;
             last = entry.sequence;
         }
-        let topology = self.fresh().await?;
-        if !topology.has(Feature::Import) {
+        let catalog = self.fresh().await?;
+        if !catalog.has(Feature::Import) {
             let detail = format!(
                 "an import needs format {}, and the cluster is at format {}: finish its upgrade",
                 Feature::Import.since(),
-                topology.version
+                catalog.version
             );
             return Err(Denied::problem("", "upgrade_first", detail));
         }
@@ -248,12 +248,12 @@ impl Service {
             let events = entries.iter().filter_map(|it| it.event.clone().ok());
             self.take_bytes(events.map(Incoming::new).collect::<Vec<_>>().iter())?;
         }
-        Ok(topology)
+        Ok(catalog)
     }
 
     fn copy_message(
         &self,
-        topology: &Topology,
+        catalog: &Catalog,
         queue: &Queue,
         (event, payload): (&Event, u32),
         state: &MessageState,
@@ -263,7 +263,7 @@ impl Service {
             return Err(denied);
         }
         let letter = state.letter.as_ref().map(|letter| Letter {
-            queue: (topology.queues.get(&*letter.name)).map_or(NO_QUEUE, |it| it.id),
+            queue: (catalog.queues.get(&*letter.name)).map_or(NO_QUEUE, |it| it.id),
             name: self.account().full(&letter.name).into_owned(),
             reason: (letter.reason.as_deref()).map(|it| cut(it, limit::REJECT_REASON_BYTES_MAX)),
             ..*letter

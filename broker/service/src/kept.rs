@@ -55,8 +55,8 @@ impl Service {
     ) -> Result<Listed<KeptEvent>, Denied> {
         self.authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
-        let topology = self.fresh().await?;
-        let topic = &catalog::topic(&topology, topic)?.topic;
+        let catalog = self.fresh().await?;
+        let topic = &catalog::topic(&catalog, topic)?.topic;
         match wanted {
             Wanted::From(sequence) => {
                 let wanted = EventsWanted::From(sequence);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
-use millrace_model::{QueueId, Refusal, Topology, WhichQueue};
+use millrace_model::{Catalog, QueueId, Refusal, WhichQueue};
 use tokio::time::Instant;
 
 use crate::ask::Answered;
@@ -42,7 +42,7 @@ impl Service {
     pub(crate) fn located<T, F>(
         &self,
         name: &str,
-        work: impl Fn(Arc<Topology>, Arc<Queue>) -> F,
+        work: impl Fn(Arc<Catalog>, Arc<Queue>) -> F,
     ) -> impl Future<Output = Result<T, Denied>>
     where
         F: Future<Output = Answered<T>>,
@@ -55,17 +55,17 @@ impl Service {
         &self,
         name: &str,
         mut binding: Binding,
-        work: impl Fn(Arc<Topology>, Arc<Queue>) -> F,
+        work: impl Fn(Arc<Catalog>, Arc<Queue>) -> F,
     ) -> Result<T, Denied>
     where
         F: Future<Output = Answered<T>>,
     {
-        let mut topology = self.catalog_with(|it| it.queues.contains_key(name)).await?;
+        let mut catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
         let mut until = None;
         let mut attempt = 0;
         loop {
             let begun = Instant::now();
-            let queue = Arc::clone(catalog::queue(&topology, name)?);
+            let queue = Arc::clone(catalog::queue(&catalog, name)?);
             let id = queue.id;
             match binding {
                 Binding::Id(bound) if bound != id => {
@@ -75,7 +75,7 @@ impl Service {
                 _ => {}
             }
             // Handed on whole: a long poll must not keep an old catalog alive.
-            let refusal = match work(topology, queue).await? {
+            let refusal = match work(catalog, queue).await? {
                 Ok(done) => return Ok(done),
                 Err(Refusal::QueueMoving(_)) => {
                     if matches!(binding, Binding::First) {
@@ -102,7 +102,7 @@ impl Service {
             }
             attempt += 1;
             wait(attempt).await;
-            topology = self.fresh().await?;
+            catalog = self.fresh().await?;
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
 use millrace_model::access::{Asker, Deed};
-use millrace_model::{Name, Timestamp, Topology};
+use millrace_model::{Catalog, Name, Timestamp};
 use tokio::sync::watch;
 
 use crate::access::{There, enabled, may_by, may_user};
@@ -156,12 +156,12 @@ impl Service {
         self.logins().get(id)
     }
 
-    fn is_good_login(&self, topology: &Topology, id: LoginId) -> bool {
+    fn is_good_login(&self, catalog: &Catalog, id: LoginId) -> bool {
         let Some(login) = self.login(id) else {
             return false;
         };
         let is_there = match &login.identity {
-            Identity::User(name) => enabled(topology, name).is_some(),
+            Identity::User(name) => enabled(catalog, name).is_some(),
             Identity::Subject(_) => true,
         };
         is_there && login.ends_at > self.clock().now()
@@ -170,7 +170,7 @@ impl Service {
     /// Whether somebody who has logged in may do something.
     pub(crate) fn may_login(
         &self,
-        topology: &Topology,
+        catalog: &Catalog,
         id: LoginId,
         deed: &Deed<'_>,
         there: There,
@@ -179,10 +179,10 @@ impl Service {
         match login.as_ref().map(|login| &login.identity) {
             None => false,
             Some(Identity::User(name)) => {
-                enabled(topology, name).is_some_and(|user| may_user(topology, user, deed, there))
+                enabled(catalog, name).is_some_and(|user| may_user(catalog, user, deed, there))
             }
             Some(Identity::Subject(subject)) => may_by(
-                topology,
+                catalog,
                 Asker::Subject,
                 subject.policies.iter(),
                 deed,

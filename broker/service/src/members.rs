@@ -19,7 +19,7 @@ impl Service {
         reasons.extend(self.unready_reason().map(str::to_owned));
         if reasons.is_empty() {
             // The catalog is whole now.
-            return self.router().loading(&self.ledger().topology());
+            return self.router().loading(&self.ledger().catalog());
         }
         reasons
     }

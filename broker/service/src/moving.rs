@@ -53,19 +53,19 @@ impl Service {
         name: Name,
         to: GroupId,
     ) -> Result<Placed, Denied> {
-        let mut topology = self.fresh().await?;
-        let before = catalog::queue(&topology, name.as_str())?;
+        let mut catalog = self.fresh().await?;
+        let before = catalog::queue(&catalog, name.as_str())?;
         if before.target() != to {
             self.check_target(to)?;
-            match transaction_queue(&topology, before) {
+            match transaction_queue(&catalog, before) {
                 Some(open) => self.move_with(principal, &name, to, open).await?,
                 None => self.begin_move(principal, &name, to).await?,
             }
-            topology = self.fresh().await?;
+            catalog = self.fresh().await?;
         }
-        let queue = Arc::clone(catalog::queue(&topology, name.as_str())?);
+        let queue = Arc::clone(catalog::queue(&catalog, name.as_str())?);
         let moves_along = |it: &&Arc<Queue>| it.moving.is_some() && it.moving == queue.moving;
-        let together = topology.queues.values().filter(moves_along);
+        let together = catalog.queues.values().filter(moves_along);
         let together: Vec<_> = together.cloned().collect();
         let mut entries_left = Some(0_u64);
         for queue in &together {
@@ -122,8 +122,8 @@ impl Service {
         let until = Instant::now() + ARRIVAL_MAX;
         let mut attempt = 0;
         while Instant::now() < until {
-            if let Ok(topology) = self.fresh().await {
-                let queue = topology.queues.get(name);
+            if let Ok(catalog) = self.fresh().await {
+                let queue = catalog.queues.get(name);
                 if queue.is_none_or(|queue| queue.moving.is_none()) {
                     return true;
                 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use millrace_model::catalog::{Subscription, TopicRoute, Topology};
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::command::{Discard, Elsewhere, RedriveParked};
 use millrace_model::plugin_log::{LogLine, LogQuery};
 use millrace_model::query::ParkedEvent;
@@ -122,8 +122,8 @@ impl ParkedList<'_> {
         Resource::Subscription(self.topic, self.subscription)
     }
 
-    fn find(self, topology: &Topology) -> Result<(&Arc<TopicRoute>, &Arc<Subscription>), Denied> {
-        let route = catalog::topic(topology, self.topic)?;
+    fn find(self, catalog: &Catalog) -> Result<(&Arc<TopicRoute>, &Arc<Subscription>), Denied> {
+        let route = catalog::topic(catalog, self.topic)?;
         Ok((route, catalog::subscription(route, self.subscription)?))
     }
 }
@@ -145,8 +145,8 @@ impl Service {
             .await?;
         self.note(principal, Action::Discard, list.resource())
             .await?;
-        let topology = self.fresh().await?;
-        let (route, subscription) = list.find(&topology)?;
+        let catalog = self.fresh().await?;
+        let (route, subscription) = list.find(&catalog)?;
         let (group, id) = (route.topic.group, subscription.id);
         let found = self.find_parked(group, id, wanted, limit::REDRIVE_MESSAGES_MAX);
         let (mut found, next) = found.await?;
@@ -196,8 +196,8 @@ impl Service {
             .await?;
         self.note(principal, Action::Discard, list.resource())
             .await?;
-        let topology = self.fresh().await?;
-        let (route, subscription) = list.find(&topology)?;
+        let catalog = self.fresh().await?;
+        let (route, subscription) = list.find(&catalog)?;
         let discard = Discard {
             subscription: subscription.id,
             sequence,
@@ -230,8 +230,8 @@ impl Service {
     ) -> Result<Listed<ParkedEvent>, Denied> {
         self.authorize(principal, Action::Peek, list.resource())
             .await?;
-        let topology = self.fresh().await?;
-        let (route, subscription) = list.find(&topology)?;
+        let catalog = self.fresh().await?;
+        let (route, subscription) = list.find(&catalog)?;
         self.read_parked(route.topic.group, subscription.id, wanted, limit)
             .await
     }
@@ -362,13 +362,13 @@ impl Service {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let topology = self.fresh().await?;
-            let (route, subscription) = list.find(&topology)?;
+            let catalog = self.fresh().await?;
+            let (route, subscription) = list.find(&catalog)?;
             let target = self.topic_target(&route.topic, key);
             if let Some(record) = self.earlier_record(target).await? {
                 return ParkedRedrive::recorded(&record);
             }
-            let drive = self.plan_parked(&topology, route, subscription, (wanted, max));
+            let drive = self.plan_parked(&catalog, route, subscription, (wanted, max));
             let Drive {
                 proposal,
                 passed_over,
@@ -402,7 +402,7 @@ impl Service {
     /// Makes new plans for parked events, and the command that follows them.
     async fn plan_parked(
         &self,
-        topology: &Arc<Topology>,
+        catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
         subscription: &Arc<Subscription>,
         (wanted, max): (&ParkedWanted, u32),
@@ -411,7 +411,7 @@ impl Service {
         let found = self
             .read_parked(group, subscription.id, wanted, max)
             .await?;
-        let memory = self.memory(topology, (route, subscription), None).await?;
+        let memory = self.memory(catalog, (route, subscription), None).await?;
         if memory.is_some() {
             check_rest(&subscription.settings.config)?;
         }
@@ -423,7 +423,7 @@ impl Service {
         let scope = Scope::Redrive(Arc::clone(subscription));
         let events = (events.into(), now);
         let lent = memory.as_ref().map(StepMemory::lend);
-        let plans = self.plan_anew((topology, route), scope, events, lent);
+        let plans = self.plan_anew((catalog, route), scope, events, lent);
         let plans = plans.await?;
         let since = plans.iter().map(|plan| plan.since).max();
         let (mut payloads, mut full_at) = (Vec::new(), None);
@@ -434,7 +434,7 @@ impl Service {
                 next = Some(sequence - 1);
                 break;
             }
-            delay_until((&**topology, subscription.id), &mut plan, due, now);
+            delay_until((&**catalog, subscription.id), &mut plan, due, now);
             is_last = memory.is_some() && failed(&plan);
             let Some((event, bodies)) = replanned(sequence, plan, subscription.id) else {
                 full_at = Some(sequence);
@@ -453,14 +453,14 @@ impl Service {
         };
         let redrive = RedriveParked {
             subscription: subscription.id,
-            revision: topology.revision,
+            revision: catalog.revision,
             since: since.unwrap_or_default(),
             elsewhere: Elsewhere::default(),
             events: redriven,
             step: memory.map(|memory| memory.step()),
         };
         let is_empty = redrive.events.is_empty();
-        let command = across::redrive_parked(topology, group, redrive);
+        let command = across::redrive_parked(catalog, group, redrive);
         let proposal = Proposal { command, payloads };
         Ok(Drive {
             proposal: (!is_empty).then_some(proposal),

@@ -64,7 +64,7 @@ impl Service {
         let plugin = Resource::Plugin(name.as_str());
         self.authorize(principal, Action::Get, plugin).await?;
         // While the catalog has no leader, logs are wanted more than ever.
-        if self.ledger().topology().plugin(name, version).is_none() {
+        if self.ledger().catalog().plugin(name, version).is_none() {
             self.plugin_version(principal, name, version).await?;
         }
         // Lines may tell of events of any subscription that uses the plugin.

@@ -9,8 +9,8 @@ use millrace_model::document::JsonDocument;
 use millrace_model::plugin::is_version;
 use millrace_model::router::{Inspection, InvalidComponent};
 use millrace_model::{
-    Answer, Command, GroupId, Name, Outcome, PluginVersion, Problem, Proposal, Query, Refusal,
-    Topology, limit,
+    Answer, Catalog, Command, GroupId, Name, Outcome, PluginVersion, Problem, Proposal, Query,
+    Refusal, limit,
 };
 
 use crate::access::{Action, Resource};
@@ -47,9 +47,9 @@ impl Service {
     ) -> Result<Vec<PluginVersions>, Denied> {
         self.authorize(principal, Action::List, Resource::Plugin(span.prefix))
             .await?;
-        let topology = self.fresh().await?;
+        let catalog = self.fresh().await?;
         let mut plugins = SharedMap::<Name, PluginVersions>::new();
-        for version in topology.plugins.values() {
+        for version in catalog.plugins.values() {
             let name = &version.name;
             let plugin = plugins.entry(name.clone());
             let plugin = plugin.or_insert_with(|| PluginVersions {
@@ -68,8 +68,8 @@ impl Service {
     pub async fn plugin(&self, principal: Principal, name: Name) -> Result<PluginVersions, Denied> {
         self.authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
             .await?;
-        let topology = self.fresh().await?;
-        let from = topology.plugins.range((name.clone(), String::new())..);
+        let catalog = self.fresh().await?;
+        let from = catalog.plugins.range((name.clone(), String::new())..);
         let own = from.take_while(|((other, _), _)| *other == name);
         let versions: Vec<_> = own.map(|(_, version)| Arc::clone(version)).collect();
         if versions.is_empty() {
@@ -238,7 +238,7 @@ pub fn check_version(version: &str) -> Result<(), Denied> {
     Err(Denied::problem("version", "invalid_version", detail))
 }
 
-fn find(topology: &Topology, name: &Name, version: &str) -> Result<Arc<PluginVersion>, Denied> {
-    let found = topology.plugin(name, version).cloned();
+fn find(catalog: &Catalog, name: &Name, version: &str) -> Result<Arc<PluginVersion>, Denied> {
+    let found = catalog.plugin(name, version).cloned();
     found.ok_or_else(|| Refusal::PluginNotFound(format!("{name}@{version}")).into())
 }

@@ -139,8 +139,8 @@ impl Service {
         self.authorize(principal, Action::Publish, Resource::Topic(name))
             .await?;
         self.check_stored()?;
-        let topology = self.catalog_with(|it| it.topics.contains_key(name)).await?;
-        Ok(Arc::clone(&catalog::topic(&topology, name)?.topic))
+        let catalog = self.catalog_with(|it| it.topics.contains_key(name)).await?;
+        Ok(Arc::clone(&catalog::topic(&catalog, name)?.topic))
     }
 
     /// Publishes events to a topic. `explain` asks what each subscription did. The memory that the
@@ -189,8 +189,8 @@ impl Service {
             config.max_published_per_second,
         );
         self.rates().take(limited, rate, events.len())?;
-        let topology = self.ledger().topology();
-        if is_judged && let Some(schema) = self.schemas().of(&topology, topic).await? {
+        let catalog = self.ledger().catalog();
+        if is_judged && let Some(schema) = self.schemas().of(&catalog, topic).await? {
             events = self.checked(topic, schema, events).await?;
         }
         let request = Request::sort(events);

@@ -31,7 +31,7 @@ impl Service {
         let node = Some(status.node);
         let led = status.groups.into_iter().filter(|it| it.leader == node);
         PushScope {
-            revision: self.ledger().topology().revision,
+            revision: self.ledger().catalog().revision,
             led: led.map(|group| group.id).collect(),
         }
     }
@@ -51,8 +51,8 @@ impl Service {
         scope: &PushScope,
         wanted: impl Fn(&QueueConfig) -> bool,
     ) -> Vec<Arc<Queue>> {
-        let topology = self.whole();
-        let queues = topology.tended_queues();
+        let catalog = self.whole();
+        let queues = catalog.tended_queues();
         let led = queues.filter(|queue| wanted(&queue.settings.config) && scope.leads(queue.group));
         led.cloned().collect()
     }

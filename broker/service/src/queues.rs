@@ -6,9 +6,7 @@ use millrace_model::catalog::Queue;
 use millrace_model::command::CatalogCommand;
 use millrace_model::query::States;
 use millrace_model::queue::QueueCounters;
-use millrace_model::{
-    Answer, Feature, GroupId, Name, Push, Query, QueueConfig, Revision, Topology,
-};
+use millrace_model::{Answer, Catalog, Feature, GroupId, Name, Push, Query, QueueConfig, Revision};
 
 use crate::access::{Action, Resource};
 use crate::ask::Answered;
@@ -54,7 +52,7 @@ impl Service {
     /// A queue as this node knows it, for whoever has got something from it already.
     #[must_use]
     pub fn known_queue(&self, name: &str) -> Option<Arc<Queue>> {
-        self.ledger().topology().queues.get(name).cloned()
+        self.ledger().catalog().queues.get(name).cloned()
     }
 
     /// Shows a queue with its counters.
@@ -132,12 +130,12 @@ impl Service {
             self.authorize(principal, Action::Receive, queue).await?;
         }
         Denied::check(config.problems())?;
-        let topology = self.fresh().await?;
-        self.authorize_queue_effects(principal, &topology, &name, &config)
+        let catalog = self.fresh().await?;
+        self.authorize_queue_effects(principal, &catalog, &name, &config)
             .await?;
-        let expect = precondition.expect(version(&topology, &name))?;
+        let expect = precondition.expect(version(&catalog, &name))?;
         if let Some(push) = &mut config.push {
-            check_push(&topology, &name, push)?;
+            check_push(&catalog, &name, push)?;
         }
         let command = CatalogCommand::PutQueue {
             group: GroupId::DATA,
@@ -173,8 +171,8 @@ impl Service {
 }
 
 /// Refuses a push whose headers would lack a value, or that the cluster's format cannot store.
-fn check_push(topology: &Topology, name: &Name, push: &mut Push) -> Result<(), Denied> {
-    if !topology.has(Feature::PushCredentials) {
+fn check_push(catalog: &Catalog, name: &Name, push: &mut Push) -> Result<(), Denied> {
+    if !catalog.has(Feature::PushCredentials) {
         // There are none to remove, and older nodes do not know the field.
         push.headers.take_if(|headers| headers.is_empty());
         if push.headers.is_some() || push.ca.is_some() {
@@ -182,12 +180,12 @@ fn check_push(topology: &Topology, name: &Name, push: &mut Push) -> Result<(), D
                 "`headers` and `ca` of a push need format {}, and the cluster is at format {}: \
                  finish its upgrade",
                 Feature::PushCredentials.since(),
-                topology.version
+                catalog.version
             );
             return Err(Denied::problem("/push", "upgrade_first", detail));
         }
     }
-    let before = topology.queues.get(name);
+    let before = catalog.queues.get(name);
     let before = before.and_then(|queue| queue.settings.config.push.as_deref());
     Denied::check(push.missing_header_values(before))
 }
@@ -200,6 +198,6 @@ pub(crate) fn counters(answer: Answer) -> Option<QueueCounters> {
     }
 }
 
-fn version(topology: &Topology, name: &Name) -> Option<Revision> {
-    Some(topology.queues.get(name)?.settings.version)
+fn version(catalog: &Catalog, name: &Name) -> Option<Revision> {
+    Some(catalog.queues.get(name)?.settings.version)
 }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_model::user::{CollaboratorConfig, RequestLimits};
-use millrace_model::{Account, Name, Problem, Topology};
+use millrace_model::{Account, Catalog, Name, Problem};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -42,7 +42,7 @@ impl fmt::Display for Holder {
 pub(crate) type Limited = Vec<(Holder, RequestLimits)>;
 
 /// The limits of a user who asks in the account `there`. Allocates nothing if there are none.
-pub(crate) fn of(catalog: &Topology, user: &Name, there: Account) -> Limited {
+pub(crate) fn of(catalog: &Catalog, user: &Name, there: Account) -> Limited {
     let home = user.account().unwrap_or_default();
     let own = catalog.users.get(user).map(|it| it.settings.config.limits);
     let shared = catalog.account(home).map(|it| it.limits.of_requests());

@@ -163,9 +163,9 @@ impl Service {
         request.check()?;
         self.answers().check()?;
         let begun = Instant::now();
-        let leased = self.located_as(queue, binding, |topology, queue| {
+        let leased = self.located_as(queue, binding, |catalog, queue| {
             // A long poll must not keep an old catalog alive.
-            drop(topology);
+            drop(catalog);
             let (receive, wait) = request.of(&queue, nonce);
             let wait = wait.saturating_sub(begun.elapsed());
             self.lease(queue, receive, wait, &left)

@@ -57,9 +57,9 @@ impl Service {
         self.note(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         self.fresh().await?;
-        let started = self.located(queue, |topology, queue| async move {
+        let started = self.located(queue, |catalog, queue| async move {
             let to = order.to.as_ref();
-            let to = to.map(|name| catalog::queue(&topology, name.as_str()));
+            let to = to.map(|name| catalog::queue(&catalog, name.as_str()));
             let to = to.transpose()?;
             if let Some(to) = to {
                 to_same_kind(&queue, to)?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::{TopicRoute, Topology};
+use millrace_model::catalog::{Catalog, TopicRoute};
 use millrace_model::command::{Park, Replanned};
 use millrace_model::memory::Memory;
 use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
@@ -19,7 +19,7 @@ impl Service {
     /// What keeps plans from being made.
     pub(crate) async fn plan_anew(
         &self,
-        (topology, route): (&Arc<Topology>, &Arc<TopicRoute>),
+        (catalog, route): (&Arc<Catalog>, &Arc<TopicRoute>),
         scope: Scope,
         (events, accepted_at): (Arc<[Event]>, Timestamp),
         memory: Option<Arc<dyn Memory>>,
@@ -29,7 +29,7 @@ impl Service {
             return Ok(Vec::new());
         }
         let request = PlanRequest {
-            topology: Arc::clone(topology),
+            catalog: Arc::clone(catalog),
             route: Arc::clone(route),
             scope,
             events,
@@ -74,7 +74,7 @@ pub(crate) fn readable(
 /// queue would drop the event before its time, the plan fails and the subscription parks the event:
 /// there is no publisher to tell.
 pub(crate) fn delay_until(
-    (topology, subscription): (&Topology, SubscriptionId),
+    (catalog, subscription): (&Catalog, SubscriptionId),
     plan: &mut Plan,
     due: Option<Timestamp>,
     now: Timestamp,
@@ -83,7 +83,7 @@ pub(crate) fn delay_until(
     for delivery in &mut plan.deliveries {
         delivery.delay_ms = delivery.delay_ms.or(delay_ms);
     }
-    if let Some(denied) = late(topology, plan, None).filter(|_| plan.rejection.is_none()) {
+    if let Some(denied) = late(catalog, plan, None).filter(|_| plan.rejection.is_none()) {
         let (code, detail) = (denied.code().to_owned(), denied.to_string());
         *plan = Plan {
             parked: vec![Park::new(subscription, 0, code, detail, None)],

@@ -16,7 +16,7 @@ use millrace_model::metric::{
     Figures, GroupFigures, NodeFigures, PluginFigures, SubscriptionFigures,
 };
 use millrace_model::report::Report;
-use millrace_model::{GroupId, Revision, SubscriptionId, Topology, Watch, limit};
+use millrace_model::{Catalog, GroupId, Revision, SubscriptionId, Watch, limit};
 
 use crate::Service;
 use crate::alarms::Shares;
@@ -35,7 +35,7 @@ impl Service {
             let groups: Vec<_> = self.groups().collect();
             let at = self.clock().now().0 / 1_000;
             let reports = (at, reports);
-            gathered.add(reports, &groups, (&self.ledger().topology(), self.watch()));
+            gathered.add(reports, &groups, (&self.ledger().catalog(), self.watch()));
             tokio::time::sleep(EVERY).await;
         }
     }
@@ -92,25 +92,25 @@ impl Gathered {
         &mut self,
         (at, reports): (u64, BTreeMap<u64, Option<Report>>),
         groups: &[GroupId],
-        (topology, watch): (&Topology, &dyn Watch),
+        (catalog, watch): (&Catalog, &dyn Watch),
     ) {
         if self.revision.is_none() {
-            self.recall(topology, watch);
+            self.recall(catalog, watch);
         }
         self.write_nodes(&reports, watch);
         let reports: Vec<_> = reports
             .into_iter()
             .filter_map(|(node, report)| Some((node, report?)))
             .collect();
-        if self.revision != Some(topology.revision) {
-            self.alarm_fill = Shares::new(topology).fill();
+        if self.revision != Some(catalog.revision) {
+            self.alarm_fill = Shares::new(catalog).fill();
         }
         self.write_groups(&reports, groups, watch);
-        self.note_parked(&reports, topology);
+        self.note_parked(&reports, catalog);
         self.count(reports, at);
-        if self.revision != Some(topology.revision) {
-            self.revision = Some(topology.revision);
-            self.forget(topology);
+        if self.revision != Some(catalog.revision) {
+            self.revision = Some(catalog.revision);
+            self.forget(catalog);
         }
         for (id, figures) in &self.subscriptions {
             self.writer.write(Thing::Subscription(*id), Some(figures));
@@ -123,19 +123,19 @@ impl Gathered {
     }
 
     /// Goes on from what this node knew before it started.
-    fn recall(&mut self, topology: &Topology, watch: &dyn Watch) {
-        for id in subscriptions(topology) {
+    fn recall(&mut self, catalog: &Catalog, watch: &dyn Watch) {
+        for id in subscriptions(catalog) {
             if let Some(known) = last(watch, Thing::Subscription(id)) {
                 self.subscriptions.insert(id, known);
             }
         }
-        for name in plugins(topology) {
+        for name in plugins(catalog) {
             if let Some(known) = last(watch, Thing::plugin(&name)) {
                 self.plugins.insert(name, known);
             }
         }
-        self.receivers.recall(topology, watch);
-        self.topics.recall(topology, watch);
+        self.receivers.recall(catalog, watch);
+        self.topics.recall(catalog, watch);
     }
 
     /// A silent node is down, and otherwise as it was.
@@ -185,11 +185,11 @@ impl Gathered {
     }
 
     /// The parked lists and cursors of groups that have no leader stay as they were.
-    fn note_parked(&mut self, reports: &[(u64, Report)], topology: &Topology) {
+    fn note_parked(&mut self, reports: &[(u64, Report)], catalog: &Catalog) {
         let led = reports.iter().flat_map(|(_, report)| &report.groups);
         let led: BTreeSet<_> = led.map(|(group, _)| *group).collect();
         for (id, figures) in &mut self.subscriptions {
-            if led.contains(&topology.placement.subscription(*id)) {
+            if led.contains(&catalog.placement.subscription(*id)) {
                 (figures.parked_events, figures.lag) = (0, 0);
             }
         }
@@ -245,8 +245,8 @@ impl Gathered {
     }
 
     /// Forgets what is not in the catalog any more.
-    fn forget(&mut self, topology: &Topology) {
-        let live: BTreeSet<_> = subscriptions(topology).collect();
+    fn forget(&mut self, catalog: &Catalog) {
+        let live: BTreeSet<_> = subscriptions(catalog).collect();
         let writer = &mut self.writer;
         self.subscriptions.retain(|id, _| {
             let is_live = live.contains(id);
@@ -255,7 +255,7 @@ impl Gathered {
             }
             is_live
         });
-        let live: BTreeSet<_> = plugins(topology).collect();
+        let live: BTreeSet<_> = plugins(catalog).collect();
         self.plugins.retain(|name, _| {
             let is_live = live.contains(name);
             if !is_live {
@@ -263,18 +263,18 @@ impl Gathered {
             }
             is_live
         });
-        self.receivers.forget(topology, writer);
-        self.topics.forget(topology, writer);
+        self.receivers.forget(catalog, writer);
+        self.topics.forget(catalog, writer);
     }
 }
 
-fn subscriptions(topology: &Topology) -> impl Iterator<Item = SubscriptionId> {
-    let routes = topology.topics.values();
+fn subscriptions(catalog: &Catalog) -> impl Iterator<Item = SubscriptionId> {
+    let routes = catalog.topics.values();
     routes.flat_map(|route| route.subscriptions.values().map(|it| it.id))
 }
 
-fn plugins(topology: &Topology) -> impl Iterator<Item = String> {
-    let versions = topology.plugins.keys();
+fn plugins(catalog: &Catalog) -> impl Iterator<Item = String> {
+    let versions = catalog.plugins.keys();
     versions.map(|(name, version)| format!("{name}@{version}"))
 }
 
@@ -400,7 +400,7 @@ mod tests {
             let reports = BTreeMap::from_iter((1..).zip(reports));
             // The revision stays, so that nothing is sought that is gone.
             gathered.revision = Some(Revision(0));
-            let known = (&Topology::default(), &watch as &dyn Watch);
+            let known = (&Catalog::default(), &watch as &dyn Watch);
             gathered.add((0, reports), &[GroupId::DATA], known);
             let read = |thing| board.get(thing);
             let plugin = read(Thing::plugin("router@1")).and_then(|it| PluginFigures::read(&it));
@@ -467,7 +467,7 @@ mod tests {
         let mut look = |at, reports: [Option<Report>; 2]| {
             let reports = BTreeMap::from_iter((1..).zip(reports));
             gathered.revision = Some(Revision(0));
-            let known = (&Topology::default(), &watch as &dyn Watch);
+            let known = (&Catalog::default(), &watch as &dyn Watch);
             gathered.add((at, reports), &[], known);
             let figures = board.get(Thing::Queue(QueueId(7))).expect("a queue");
             let receivers = QueueFigures::read(&figures).expect("figures").receivers;

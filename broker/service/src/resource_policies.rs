@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_model::access::{PolicyOwner, ResourcePolicyConfig};
 use millrace_model::catalog::ResourcePolicy;
 use millrace_model::command::CatalogCommand;
-use millrace_model::{Feature, Refusal, Topology};
+use millrace_model::{Catalog, Feature, Refusal};
 
 use crate::access::Action;
 use crate::{Denied, Precondition, Principal, Put, Service, catalog};
@@ -114,11 +114,11 @@ impl Service {
     }
 }
 
-fn policy(topology: &Topology, of: &PolicyOwner) -> Result<Option<Arc<ResourcePolicy>>, Denied> {
+fn policy(catalog: &Catalog, of: &PolicyOwner) -> Result<Option<Arc<ResourcePolicy>>, Denied> {
     Ok(match of {
-        PolicyOwner::Queue(name) => catalog::queue(topology, name.as_str())?.policy.clone(),
+        PolicyOwner::Queue(name) => catalog::queue(catalog, name.as_str())?.policy.clone(),
         PolicyOwner::Topic(name) => {
-            let route = catalog::topic(topology, name.as_str())?;
+            let route = catalog::topic(catalog, name.as_str())?;
             route.topic.policy.clone()
         }
     })

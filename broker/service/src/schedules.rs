@@ -10,7 +10,7 @@ use std::sync::Arc;
 use millrace_model::catalog::Schedule;
 use millrace_model::command::CatalogCommand;
 use millrace_model::schedule::ScheduleConfig;
-use millrace_model::{Feature, Name, Refusal, Revision, Timestamp, Topology};
+use millrace_model::{Catalog, Feature, Name, Refusal, Revision, Timestamp};
 
 use crate::access::{Action, Resource};
 use crate::transactions::checked;
@@ -47,8 +47,8 @@ impl Service {
     pub async fn schedule(&self, principal: Principal, name: &str) -> Result<Scheduled, Denied> {
         self.authorize(principal, Action::Get, Resource::Schedule(name))
             .await?;
-        let topology = self.fresh().await?;
-        let found = topology.schedules.get(name).cloned();
+        let catalog = self.fresh().await?;
+        let found = catalog.schedules.get(name).cloned();
         let missing = || catalog::missing("schedule", name, Refusal::ScheduleNotFound);
         Ok(self.scheduled(found.ok_or_else(missing)?).await)
     }
@@ -69,9 +69,9 @@ impl Service {
             .await?;
         self.authorize_for(principal, config.to.as_ref()).await?;
         Denied::check(config.problems())?;
-        let topology = self.fresh().await?;
+        let catalog = self.fresh().await?;
         // A schedule may keep a stored expression that exceeds the limits for new ones.
-        let stored = topology.schedules.get(&name);
+        let stored = catalog.schedules.get(&name);
         if stored.is_none_or(|stored| stored.settings.config.cron != config.cron) {
             let problem = config.cron.as_deref().and_then(times::length_problem);
             Denied::check(problem.into_iter().collect())?;
@@ -93,10 +93,10 @@ impl Service {
             return Err(Denied::problem("/cron", "invalid_schedule", detail));
         }
         let event = event::at(&name, &config.event, now);
-        let event = event.and_then(|event| checked(&topology, &config.to, Incoming::new(event)));
+        let event = event.and_then(|event| checked(&catalog, &config.to, Incoming::new(event)));
         event.map_err(|denied| denied.below("/event"))?;
         let command = CatalogCommand::PutSchedule {
-            expect: precondition.expect(version(&topology, &name))?,
+            expect: precondition.expect(version(&catalog, &name))?,
             name,
             config,
         };
@@ -130,6 +130,6 @@ impl Service {
     }
 }
 
-fn version(topology: &Topology, name: &Name) -> Option<Revision> {
-    Some(topology.schedules.get(name)?.settings.version)
+fn version(catalog: &Catalog, name: &Name) -> Option<Revision> {
+    Some(catalog.schedules.get(name)?.settings.version)
 }

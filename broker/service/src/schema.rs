@@ -17,7 +17,7 @@ use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 use millrace_lane::Lane;
 use millrace_model::catalog::Topic;
 use millrace_model::{
-    Account, FormatVersion, PluginVersion, Problem, Revision, TopicId, Topology, limit,
+    Account, Catalog, FormatVersion, PluginVersion, Problem, Revision, TopicId, limit,
 };
 use serde_json::Value;
 
@@ -47,7 +47,7 @@ impl Schemas {
     /// A bug: it was checked when the topic was put.
     pub(crate) async fn of(
         &self,
-        topology: &Topology,
+        catalog: &Catalog,
         topic: &Arc<Topic>,
     ) -> Result<Option<Arc<Schema>>, Denied> {
         if topic.settings.config.schema.is_none() {
@@ -57,9 +57,9 @@ impl Schemas {
             return Ok(Some(known));
         }
         // The whole catalog has full names, and the topics of all accounts.
-        let whole = topology.whole.as_ref();
+        let whole = catalog.whole.as_ref();
         let account = owner(topic, whole.map_or(Account::DEFAULT, |whole| whole.account));
-        self.evict_deleted(whole.map_or(topology, |whole| &whole.topology));
+        self.evict_deleted(whole.map_or(catalog, |whole| &whole.catalog));
         let (own, topic) = (self.clone(), Arc::clone(topic));
         // Boxed: the first event after a change pays for it, and not every one.
         let compiled = Box::pin(COMPILATIONS.run(account, move || own.compile(&topic))).await;
@@ -89,10 +89,10 @@ impl Schemas {
         Some(schema)
     }
 
-    fn evict_deleted(&self, topology: &Topology) {
+    fn evict_deleted(&self, catalog: &Catalog) {
         let mut cache = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        if cache.compiled.len() >= topology.topics.len() {
-            let topics = topology.topics.values();
+        if cache.compiled.len() >= catalog.topics.len() {
+            let topics = catalog.topics.values();
             let live: BTreeSet<_> = topics.map(|route| route.topic.id).collect();
             cache.compiled.retain(|id, _| live.contains(id));
             cache.memory = cache.compiled.values().map(|(_, it)| it.memory).sum();

@@ -45,8 +45,8 @@ impl Service {
         self.authorize(principal, Action::Send, Resource::Queue(name))
             .await?;
         self.check_stored()?;
-        let topology = self.catalog_with(|it| it.queues.contains_key(name)).await?;
-        Ok(Arc::clone(catalog::queue(&topology, name)?))
+        let catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
+        Ok(Arc::clone(catalog::queue(&catalog, name)?))
     }
 
     /// A random number for the stamps of one command, if the cluster's format has stamps.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
-use millrace_model::{Account, FormatVersion, Ledger, Revision, Router, Topology, Watch, limit};
+use millrace_model::{Account, Catalog, FormatVersion, Ledger, Revision, Router, Watch, limit};
 use prometheus_client::registry::Registry;
 use tokio::sync::{Semaphore, watch};
 
@@ -261,8 +261,8 @@ impl Service {
     }
 
     /// The catalog of all accounts, as this node has it: who asks is looked up there.
-    pub(crate) fn whole(&self) -> Arc<Topology> {
-        self.handle.parts.ledger.topology()
+    pub(crate) fn whole(&self) -> Arc<Catalog> {
+        self.handle.parts.ledger.catalog()
     }
 
     /// The format version of the cluster, which tells the features that every node understands.

@@ -141,10 +141,10 @@ impl Service {
         let last_attempts = self.last_attempts(queue, &settling, &open);
         if open.is_empty() {
             // The queue must be there all the same.
-            let topology = self
+            let catalog = self
                 .catalog_with(|it| it.queues.contains_key(queue))
                 .await?;
-            catalog::queue(&topology, queue)?;
+            catalog::queue(&catalog, queue)?;
         } else {
             self.settle_all(queue, open, &settling, &mut settled)
                 .await?;
@@ -221,12 +221,12 @@ impl Service {
         open: &[(u32, Receipt)],
         settling: &Settling,
     ) -> Result<Settled, Denied> {
-        let settled = self.located(queue, |topology, queue| async move {
+        let settled = self.located(queue, |catalog, queue| async move {
             let receipts = open.iter().map(|(_, receipt)| *receipt);
-            let mut settle = Settle::all(queue.id, receipts, settling.verb(topology.version));
+            let mut settle = Settle::all(queue.id, receipts, settling.verb(catalog.version));
             settle.is_late = settling.is_late();
             settle.reason = settling.reason().cloned();
-            if !topology.has(Feature::UncountedReturn) {
+            if !catalog.has(Feature::UncountedReturn) {
                 // Never a reject, which deletes the message if the dead-letter queue has just been
                 // removed. A nack makes a dead letter too, though without the reason.
                 let transactions = queue.settings.config.transactions;

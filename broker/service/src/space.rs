@@ -30,8 +30,8 @@ use millrace_model::score::{DeploymentId, Score};
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trial::{TrialRequest, Tried};
 use millrace_model::{
-    Account, Answer, BoxFuture, Command, GroupId, Ledger, Outcome, PayloadRef, Plan, PlanRequest,
-    PluginVersion, Proposal, Query, Refusal, Router, TopicId, Topology, Unavailable,
+    Account, Answer, BoxFuture, Catalog, Command, GroupId, Ledger, Outcome, PayloadRef, Plan,
+    PlanRequest, PluginVersion, Proposal, Query, Refusal, Router, TopicId, Unavailable,
 };
 
 /// The ledger and the router as one account has them.
@@ -40,7 +40,7 @@ pub(crate) struct Space {
     ledger: Arc<dyn Ledger>,
     router: Arc<dyn Router>,
     /// What the account saw last.
-    seen: Mutex<Arc<Topology>>,
+    seen: Mutex<Arc<Catalog>>,
 }
 
 impl Space {
@@ -94,20 +94,20 @@ impl Space {
         version
     }
 
-    /// Replaces the account's view of the topology, route and subscriptions with those of the whole
+    /// Replaces the account's view of the catalog, route and subscriptions with those of the whole
     /// catalog. So metrics and logs have full names, and each topic is prepared only once.
     fn whole(
         &self,
-        topology: &mut Arc<Topology>,
+        catalog: &mut Arc<Catalog>,
         route: &mut Arc<TopicRoute>,
         subscriptions: &mut [Arc<Subscription>],
     ) {
-        let Some(whole) = topology.whole.clone() else {
+        let Some(whole) = catalog.whole.clone() else {
             return;
         };
         if !self.account.is_default() {
             let name = route.topic.name.full(self.account);
-            if let Some(full) = whole.topology.topics.get(&name) {
+            if let Some(full) = whole.catalog.topics.get(&name) {
                 *route = Arc::clone(full);
             }
             for one in subscriptions {
@@ -115,7 +115,7 @@ impl Space {
                 let _ = self.account.expand(Arc::make_mut(one));
             }
         }
-        *topology = whole.topology;
+        *catalog = whole.catalog;
     }
 
     fn shorten_plan(&self, plan: &mut Plan) {
@@ -213,18 +213,18 @@ impl Ledger for Space {
         self.ledger.fresh()
     }
 
-    fn topology(&self) -> Arc<Topology> {
-        let whole = self.ledger.topology();
+    fn catalog(&self) -> Arc<Catalog> {
+        let whole = self.ledger.catalog();
         if whole.accounts.is_empty() && self.account.is_default() {
             return whole;
         }
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_present = |it: &Topology| {
+        let is_present = |it: &Catalog| {
             let whole_then = it.whole.as_ref();
-            whole_then.is_some_and(|then| Arc::ptr_eq(&then.topology, &whole))
+            whole_then.is_some_and(|then| Arc::ptr_eq(&then.catalog, &whole))
         };
         if !is_present(&seen) {
-            *seen = Arc::new(Topology::seen_by(self.account, &whole, &seen));
+            *seen = Arc::new(Catalog::seen_by(self.account, &whole, &seen));
         }
         Arc::clone(&seen)
     }
@@ -293,7 +293,7 @@ impl Router for Space {
             }
             Scope::Topic => &mut [],
         };
-        self.whole(&mut request.topology, &mut request.route, only);
+        self.whole(&mut request.catalog, &mut request.route, only);
         let planned = self.router.plan(request);
         if self.account.is_default() {
             return planned;
@@ -306,7 +306,7 @@ impl Router for Space {
     }
 
     fn admit(&self, mut request: PlanRequest) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
-        self.whole(&mut request.topology, &mut request.route, &mut []);
+        self.whole(&mut request.catalog, &mut request.route, &mut []);
         self.router.admit(request)
     }
 
@@ -315,7 +315,7 @@ impl Router for Space {
         mut request: BacktestRequest,
     ) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
         let versions = &mut request.versions;
-        self.whole(&mut request.topology, &mut request.route, versions);
+        self.whole(&mut request.catalog, &mut request.route, versions);
         let compared = self.router.backtest(request);
         if self.account.is_default() {
             return compared;
@@ -355,7 +355,7 @@ impl Router for Space {
         mut request: MigrateRequest,
     ) -> BoxFuture<'_, Result<Result<Migrated, Obstacle>, PlanError>> {
         let own = std::slice::from_mut(&mut request.subscription);
-        self.whole(&mut request.topology, &mut request.route, own);
+        self.whole(&mut request.catalog, &mut request.route, own);
         self.router.migrate(request)
     }
 
@@ -363,7 +363,7 @@ impl Router for Space {
         self.router.note_refused(topic, events);
     }
 
-    fn loading(&self, topology: &Topology) -> Vec<String> {
-        self.router.loading(topology)
+    fn loading(&self, catalog: &Catalog) -> Vec<String> {
+        self.router.loading(catalog)
     }
 }

@@ -85,10 +85,10 @@ impl Service {
     }
 
     fn stored_bytes(&self) -> Usage {
-        let topology = self.ledger().topology();
-        let queues = topology.queues.values();
+        let catalog = self.ledger().catalog();
+        let queues = catalog.queues.values();
         let queues = queues.filter_map(|it| self.present::<QueueFigures>(Thing::Queue(it.id)));
-        let topics = topology.topics.values();
+        let topics = catalog.topics.values();
         let topics =
             topics.filter_map(|it| self.present::<TopicFigures>(Thing::Topic(it.topic.id)));
         let queued: u64 = queues.map(|it| it.state.bytes).sum();

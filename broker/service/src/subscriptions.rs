@@ -8,7 +8,7 @@ use millrace_model::deployment::{Cause, Permissions};
 use millrace_model::filter::FilterConfig;
 use millrace_model::plugin::World;
 use millrace_model::subscription::{DestinationRef, Destinations, PluginBinding};
-use millrace_model::{Name, Refusal, Revision, SubscriptionConfig, Topology};
+use millrace_model::{Catalog, Name, Refusal, Revision, SubscriptionConfig};
 
 use crate::access::{Action, Resource};
 use crate::cursor::check_memory;
@@ -28,8 +28,8 @@ impl Service {
     ) -> Result<Vec<Subscribed>, Denied> {
         let resource = Resource::Subscription(topic, span.prefix);
         self.authorize(principal, Action::List, resource).await?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, topic)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, topic)?;
         let found = span.of(&route.subscriptions).into_iter();
         Ok(found.map(|one| (Arc::clone(route), one)).collect())
     }
@@ -47,8 +47,8 @@ impl Service {
     ) -> Result<Arc<Subscription>, Denied> {
         self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, topic)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, topic)?;
         Ok(Arc::clone(catalog::subscription(route, name)?))
     }
 
@@ -66,12 +66,12 @@ impl Service {
     ) -> Result<Name, Denied> {
         self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let is_there = |topology: &Topology| {
-            let route = topology.topics.get(topic);
+        let is_there = |catalog: &Catalog| {
+            let route = catalog.topics.get(topic);
             route.is_some_and(|route| route.subscriptions.contains_key(name))
         };
-        let topology = self.catalog_with(is_there).await?;
-        let subscription = catalog::subscription(catalog::topic(&topology, topic)?, name)?;
+        let catalog = self.catalog_with(is_there).await?;
+        let subscription = catalog::subscription(catalog::topic(&catalog, topic)?, name)?;
         match &subscription.settings.config.to {
             Destinations::Queue(queue) => Ok(queue.clone()),
             _ => {
@@ -136,8 +136,8 @@ impl Service {
             self.authorize(principal, Action::Use, plugin).await?;
         }
         Denied::check(config.problems())?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, topic.as_str())?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, topic.as_str())?;
         self.authorize_subscription_effects(principal, route, name, config)
             .await?;
         // A subscription may keep a stored filter that exceeds the limit for new ones.
@@ -146,12 +146,12 @@ impl Service {
             let problem = config.filter.as_ref().and_then(FilterConfig::path_problem);
             Denied::check(problem.into_iter().collect())?;
         }
-        let expect = precondition.expect(version(&topology, topic, name))?;
+        let expect = precondition.expect(version(&catalog, topic, name))?;
         for (_, binding) in config.plugins() {
-            self.check_plugin(&topology, binding, Some(&config.to))
+            self.check_plugin(&catalog, binding, Some(&config.to))
                 .await?;
         }
-        check_memory(&topology, config)?;
+        check_memory(&catalog, config)?;
         Ok((route.subscriptions.get(name).cloned(), expect))
     }
 
@@ -229,12 +229,12 @@ impl Service {
     /// the plugin may do. Without destinations it is to admit events to a topic.
     pub(crate) async fn check_plugin(
         &self,
-        topology: &Topology,
+        catalog: &Catalog,
         binding: &PluginBinding,
         to: Option<&Destinations>,
     ) -> Result<Permissions, Denied> {
         let name = format!("{}@{}", binding.name, binding.version);
-        let version = topology.plugin(&binding.name, &binding.version);
+        let version = catalog.plugin(&binding.name, &binding.version);
         let version = version.ok_or_else(|| Refusal::PluginNotFound(name.clone()))?;
         let world = version.description.world;
         if (world == World::Admission) != to.is_none() {
@@ -255,8 +255,8 @@ impl Service {
     }
 }
 
-fn version(topology: &Topology, topic: &Name, name: &Name) -> Option<Revision> {
-    let route = topology.topics.get(topic)?;
+fn version(catalog: &Catalog, topic: &Name, name: &Name) -> Option<Revision> {
+    let route = catalog.topics.get(topic)?;
     let subscription = route.subscriptions.get(name)?;
     Some(subscription.settings.version)
 }

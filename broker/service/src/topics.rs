@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_model::catalog::{Topic, TopicRoute};
 use millrace_model::command::CatalogCommand;
 use millrace_model::subscription::PluginBinding;
-use millrace_model::{Name, Revision, TopicConfig, Topology, problem};
+use millrace_model::{Catalog, Name, Revision, TopicConfig, problem};
 
 use crate::access::{Action, Resource};
 use crate::{Denied, Precondition, Principal, Put, Service, Span, catalog, schema};
@@ -32,23 +32,23 @@ impl Service {
     pub async fn topic(&self, principal: Principal, name: &str) -> Result<Arc<Topic>, Denied> {
         self.authorize(principal, Action::Get, Resource::Topic(name))
             .await?;
-        let topology = self.fresh().await?;
-        Ok(Arc::clone(&catalog::topic(&topology, name)?.topic))
+        let catalog = self.fresh().await?;
+        Ok(Arc::clone(&catalog::topic(&catalog, name)?.topic))
     }
 
     /// A topic in this node's copy of the catalog. The caller must already be authorized.
     #[must_use]
     pub fn known_topic(&self, name: &str) -> Option<Arc<Topic>> {
-        let topology = self.ledger().topology();
-        topology.topics.get(name).map(|it| Arc::clone(&it.topic))
+        let catalog = self.ledger().catalog();
+        catalog.topics.get(name).map(|it| Arc::clone(&it.topic))
     }
 
     /// Whether a topic has subscriptions as far as this node knows, for whoever has published to
     /// it.
     #[must_use]
     pub fn has_subscriptions(&self, topic: &Topic) -> bool {
-        let topology = self.ledger().topology();
-        let route = topology.topics.get(&topic.name);
+        let catalog = self.ledger().catalog();
+        let route = catalog.topics.get(&topic.name);
         route.is_some_and(|route| !route.subscriptions.is_empty())
     }
 
@@ -74,12 +74,12 @@ impl Service {
         }
         Denied::check(config.problems())?;
         self.check_new_schema(&name, &config).await?;
-        let topology = self.fresh().await?;
+        let catalog = self.fresh().await?;
         if let Some(plugin) = admission {
-            let checked = self.check_admission(principal, &topology, &name, plugin);
+            let checked = self.check_admission(principal, &catalog, &name, plugin);
             checked.await.map_err(|denied| denied.below("/admission"))?;
         }
-        let expect = precondition.expect(version(&topology, &name))?;
+        let expect = precondition.expect(version(&catalog, &name))?;
         let command = CatalogCommand::PutTopic {
             name,
             config,
@@ -109,12 +109,12 @@ impl Service {
     async fn check_admission(
         &self,
         principal: Principal,
-        topology: &Topology,
+        catalog: &Catalog,
         topic: &Name,
         plugin: &PluginBinding,
     ) -> Result<(), Denied> {
-        self.check_plugin(topology, plugin, None).await?;
-        let Some(route) = topology.topics.get(topic) else {
+        self.check_plugin(catalog, plugin, None).await?;
+        let Some(route) = catalog.topics.get(topic) else {
             return Ok(());
         };
         let present = route.topic.settings.config.admission.as_ref();
@@ -139,13 +139,13 @@ impl Service {
     ) -> Result<(), Denied> {
         self.authorize(principal, Action::Delete, Resource::Topic(name.as_str()))
             .await?;
-        let topology = self.fresh().await?;
-        let route = topology.topics.get(&name).filter(|_| cascade);
+        let catalog = self.fresh().await?;
+        let route = catalog.topics.get(&name).filter(|_| cascade);
         for subscription in route.iter().flat_map(|route| route.subscriptions.keys()) {
             let resource = Resource::Subscription(name.as_str(), subscription.as_str());
             self.authorize(principal, Action::Delete, resource).await?;
         }
-        let expect = precondition.expect(version(&topology, &name))?;
+        let expect = precondition.expect(version(&catalog, &name))?;
         self.delete(
             principal,
             CatalogCommand::DeleteTopic {
@@ -158,7 +158,7 @@ impl Service {
     }
 }
 
-fn version(topology: &Topology, name: &Name) -> Option<Revision> {
-    let route = topology.topics.get(name)?;
+fn version(catalog: &Catalog, name: &Name) -> Option<Revision> {
+    let route = catalog.topics.get(name)?;
     Some(route.topic.settings.version)
 }

@@ -79,8 +79,8 @@ impl Service {
                 catalog::queue(&*known.await?, name).map(|_| ())
             }
             Resource::Subscription(topic, name) => {
-                let topology = self.fresh().await?;
-                let route = catalog::topic(&topology, topic)?;
+                let catalog = self.fresh().await?;
+                let route = catalog::topic(&catalog, topic)?;
                 catalog::subscription(route, name).map(|_| ())
             }
             _ => Ok(()),

@@ -10,7 +10,7 @@ mod prepare;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Queue, Topic, Topology};
+use millrace_model::catalog::{Catalog, Queue, Topic};
 use millrace_model::command::{Conclude, Concluded, Delivery, Elsewhere, Once, Routed};
 use millrace_model::ledger::Relay;
 use millrace_model::outcome::Accepted;
@@ -83,12 +83,12 @@ impl Service {
         };
         let held = held.filter(is_own);
         let held = held.ok_or(Refusal::TransactionNotFound(sequence))?;
-        let accepted = self.located(queue, |topology, queue| {
+        let accepted = self.located(queue, |catalog, queue| {
             let held = &held;
             async move {
                 check_same(&queue, id, sequence)?;
-                let ready = self.all_ready(principal, (&topology, &queue), held).await?;
-                let proposal = proposal(&topology, &queue, sequence, ready);
+                let ready = self.all_ready(principal, (&catalog, &queue), held).await?;
+                let proposal = proposal(&catalog, &queue, sequence, ready);
                 let answer = self.commit(queue.group, proposal).await?;
                 Ok(answer.map_err(|refusal| unless_arriving(&queue, refusal)))
             }
@@ -118,9 +118,9 @@ impl Service {
         if holder.kind != KIND {
             return Err(Refusal::TransactionNotFound(sequence).into());
         }
-        let ended = self.located(queue, |topology, queue| async move {
+        let ended = self.located(queue, |catalog, queue| async move {
             check_same(&queue, id, sequence)?;
-            let proposal = proposal(&topology, &queue, sequence, Vec::new());
+            let proposal = proposal(&catalog, &queue, sequence, Vec::new());
             let answer = self.commit(queue.group, proposal).await?;
             Ok(answer.map_err(|refusal| unless_arriving(&queue, refusal)))
         });
@@ -144,8 +144,8 @@ impl Service {
     /// What a peek that found nothing means. A peek misses the entries that are on their way to
     /// another group, so the queue must have stayed where it was `before` the peek.
     async fn absent<T>(&self, name: &str, before: &Queue) -> Answered<Option<T>> {
-        let topology = self.fresh().await?;
-        let after = catalog::queue(&topology, name)?;
+        let catalog = self.fresh().await?;
+        let after = catalog::queue(&catalog, name)?;
         if is_arriving(before) || is_arriving(after) || before.group != after.group {
             return Ok(Err(moving(name)));
         }
@@ -201,27 +201,27 @@ impl Service {
     async fn all_ready(
         &self,
         principal: Principal,
-        (topology, home): (&Arc<Topology>, &Queue),
+        (catalog, home): (&Arc<Catalog>, &Queue),
         held: &Held<'_>,
     ) -> Result<Vec<Ready>, Denied> {
         let (mut all, mut bytes) = (Vec::with_capacity(held.messages.len()), 0);
         for message in &held.messages {
             self.authorize_for(principal, message.to.as_ref()).await?;
-            let ready = self.ready(topology, home, message).await?;
+            let ready = self.ready(catalog, home, message).await?;
             bytes += memory(&ready);
             if bytes > limit::COMMAND_BYTES_MAX {
                 return Err(Rejection::PlansTooLarge.into());
             }
             all.push(ready);
         }
-        self.admit_commit(topology, held.messages.iter().map(|it| &it.to))?;
+        self.admit_commit(catalog, held.messages.iter().map(|it| &it.to))?;
         Ok(all)
     }
 
     /// Plans an event of a transaction.
     async fn ready(
         &self,
-        topology: &Arc<Topology>,
+        catalog: &Arc<Catalog>,
         home: &Queue,
         message: &HeldEvent<'_>,
     ) -> Result<Ready, Denied> {
@@ -229,40 +229,40 @@ impl Service {
         let event = Event::from_json(text).map_err(Denied::Problems)?;
         match &message.to {
             Destination::Queue(name) => {
-                let queue = catalog::queue(topology, name.as_str())?;
+                let queue = catalog::queue(catalog, name.as_str())?;
                 let incoming = Incoming::new(event).in_time(queue, (self.clock().now(), None));
                 let incoming = incoming.map_err(|refused| refused.denied)?;
-                let taken = checked(topology, &message.to, incoming)?;
+                let taken = checked(catalog, &message.to, incoming)?;
                 let stamp = self.stamp_seed().map_or(Stamp::None, Stamp::Random);
-                Ok(to_queue(topology, queue, taken, stamp))
+                Ok(to_queue(catalog, queue, taken, stamp))
             }
             Destination::Topic(name) => {
-                let topic = &catalog::topic(topology, name.as_str())?.topic;
+                let topic = &catalog::topic(catalog, name.as_str())?.topic;
                 if topic.group != home.group {
                     return Err(groups_differ(topic, home, home.group));
                 }
-                self.to_topic(topology, name, event).await
+                self.to_topic(catalog, name, event).await
             }
         }
     }
 
     async fn to_topic(
         &self,
-        topology: &Arc<Topology>,
+        catalog: &Arc<Catalog>,
         name: &Name,
         event: Event,
     ) -> Result<Ready, Denied> {
-        let route = catalog::topic(topology, name.as_str())?;
+        let route = catalog::topic(catalog, name.as_str())?;
         let topic = &route.topic;
         let config = &topic.settings.config;
         let events = vec![Ok(Incoming::new(event))];
-        let taken = self.taken_in(topology, route, events).await?.remove(0);
+        let taken = self.taken_in(catalog, route, events).await?.remove(0);
         let taken = taken.map_err(|refused| refused.denied)?;
         let known = Recognition::of_topic(config);
         let options = Options::default().of(&taken.event, known);
         let id_crc = id_crc(&taken.event.id);
         let request = PlanRequest {
-            topology: Arc::clone(topology),
+            catalog: Arc::clone(catalog),
             route: Arc::clone(route),
             scope: Scope::Topic,
             events: [taken.event].into(),
@@ -277,7 +277,7 @@ impl Service {
         if let Some(rejection) = plan.rejection {
             return Err(rejection.into());
         }
-        if let Some(denied) = late(topology, &plan, options.delay_ms_at(self.clock().now())) {
+        if let Some(denied) = late(catalog, &plan, options.delay_ms_at(self.clock().now())) {
             return Err(denied);
         }
         let (since, mut payloads) = (plan.since, vec![taken.stored]);
@@ -321,18 +321,18 @@ fn groups_differ(topic: &Topic, home: &Queue, group: GroupId) -> Denied {
 
 /// The event, if its destination is there and takes events of its form and size.
 pub(crate) fn checked(
-    topology: &Topology,
+    catalog: &Catalog,
     to: &Destination,
     incoming: Incoming,
 ) -> Result<Taken, Denied> {
     let taken = match to {
         Destination::Queue(name) => {
-            let config = &catalog::queue(topology, name.as_str())?.settings.config;
+            let config = &catalog::queue(catalog, name.as_str())?.settings.config;
             let fitting = incoming.fits(config.kind);
             fitting.and_then(|it| it.taken(config.event_bytes_max()))
         }
         Destination::Topic(name) => {
-            let config = &catalog::topic(topology, name.as_str())?
+            let config = &catalog::topic(catalog, name.as_str())?
                 .topic
                 .settings
                 .config;
@@ -355,7 +355,7 @@ fn memory((concluded, payloads, _): &Ready) -> usize {
 }
 
 /// An event that goes straight to a queue.
-fn to_queue(topology: &Topology, queue: &Queue, taken: Taken, stamp: Stamp) -> Ready {
+fn to_queue(catalog: &Catalog, queue: &Queue, taken: Taken, stamp: Stamp) -> Ready {
     let (config, event) = (&queue.settings.config, &taken.event);
     let known = Recognition::of_queue(config);
     let delivery = Delivery {
@@ -380,12 +380,12 @@ fn to_queue(topology: &Topology, queue: &Queue, taken: Taken, stamp: Stamp) -> R
         event: routed,
     };
     // Where the queue is was looked up in this very catalog.
-    (concluded, vec![taken.stored], topology.revision)
+    (concluded, vec![taken.stored], catalog.revision)
 }
 
 /// The command that ends a transaction: without events, it is rolled back.
 fn proposal(
-    topology: &Topology,
+    catalog: &Catalog,
     queue: &Queue,
     sequence: u64,
     ready: Vec<Ready>,
@@ -404,12 +404,12 @@ fn proposal(
             key: key(sequence, is_commit),
             window_ms: limit::TRANSACTION_MS,
         },
-        revision: topology.revision,
+        revision: catalog.revision,
         since,
         elsewhere: Elsewhere::default(),
         events,
     };
-    let command = across::conclude(topology, queue.group, conclude);
+    let command = across::conclude(catalog, queue.group, conclude);
     Proposal { command, payloads }
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use millrace_model::catalog::{Queue, Subscription, Topic, TopicRoute};
 use millrace_model::queue::QueueCounters;
-use millrace_model::{Answer, GroupId, Query, Topology, limit};
+use millrace_model::{Answer, Catalog, GroupId, Query, limit};
 
 use crate::access::{Action, Resource};
 use crate::ask::Answered;
@@ -140,10 +140,10 @@ impl Service {
 }
 
 /// The wanted part of the subscriptions of all topics.
-fn subscribed(topology: &Topology, span: Span<'_>) -> Vec<Subscribed> {
+fn subscribed(catalog: &Catalog, span: Span<'_>) -> Vec<Subscribed> {
     let (topic, name) = span.after.split_once('/').unwrap_or((span.after, ""));
     let from = Bound::Included(topic.max(span.prefix));
-    let topics = topology.topics.range::<_, str>((from, Bound::Unbounded));
+    let topics = catalog.topics.range::<_, str>((from, Bound::Unbounded));
     let topics = topics.take_while(|(name, _)| name.as_str().starts_with(span.prefix));
     let found = topics.flat_map(|(own, route)| {
         let after = if own.as_str() == topic { name } else { "" };

@@ -48,7 +48,7 @@ impl Service {
     pub fn me(&self, principal: Principal) -> Me {
         let account = self.home(principal);
         // As the account itself names its users.
-        let topology = self.within(account).ledger().topology();
+        let catalog = self.within(account).ledger().catalog();
         let mut me = Me {
             account,
             ..Me::default()
@@ -63,12 +63,12 @@ impl Service {
                 None => None,
             },
             Who::Key(id) => {
-                me.key = topology.keys.get(&id).cloned();
+                me.key = catalog.keys.get(&id).cloned();
                 me.key.as_ref().map(|key| key.user.clone())
             }
             Who::Anybody | Who::Operator(_) | Who::Broker | Who::Nobody => None,
         };
-        me.user = user.and_then(|name| topology.users.get(&name).cloned());
+        me.user = user.and_then(|name| catalog.users.get(&name).cloned());
         me
     }
 
@@ -181,8 +181,8 @@ impl Service {
     /// Those of [`Service::user`].
     pub async fn keys(&self, principal: Principal, user: &str) -> Result<Vec<Arc<Key>>, Denied> {
         self.user(principal, user).await?;
-        let topology = self.ledger().topology();
-        Ok(topology.keys_of(user).cloned().collect())
+        let catalog = self.ledger().catalog();
+        Ok(catalog.keys_of(user).cloned().collect())
     }
 
     /// Makes a key for a user.
@@ -264,8 +264,8 @@ impl Service {
     pub async fn policy(&self, principal: Principal, name: &str) -> Result<Arc<Policy>, Denied> {
         self.authorize(principal, Action::Get, Resource::Policy(name))
             .await?;
-        let topology = self.fresh().await?;
-        let found = own(name).or_else(|| topology.policies.get(name).cloned());
+        let catalog = self.fresh().await?;
+        let found = own(name).or_else(|| catalog.policies.get(name).cloned());
         found.ok_or_else(|| catalog::missing("policy", name, Refusal::PolicyNotFound))
     }
 
@@ -285,12 +285,12 @@ impl Service {
             .await?;
         check_own(&name)?;
         Denied::check(config.problems())?;
-        let topology = self.fresh().await?;
-        let stored = topology.policies.get(&name);
+        let catalog = self.fresh().await?;
+        let stored = catalog.policies.get(&name);
         if stored.is_none_or(|it| it.settings.config != config) {
             Denied::check(config.void_denies())?;
         }
-        let expect = precondition.expect(version(&topology.policies, &name))?;
+        let expect = precondition.expect(version(&catalog.policies, &name))?;
         let denies = config.statements.iter().any(|it| it.effect == Effect::Deny);
         let command = CatalogCommand::PutPolicy {
             name,

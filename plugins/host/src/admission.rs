@@ -23,9 +23,7 @@ pub(crate) async fn run(
     routes: &Routes,
     request: &PlanRequest,
 ) -> Result<Vec<Admitted>, PlanError> {
-    let route = routes
-        .get(shared, &request.route, &request.topology)
-        .await?;
+    let route = routes.get(shared, &request.route, &request.catalog).await?;
     let events: Vec<&Event> = request.events.iter().collect();
     let Some(binding) = &route.admission else {
         return Ok(iter::repeat_n(Ok(None), events.len()).collect());

@@ -30,7 +30,7 @@ pub(crate) async fn run(
     asked: BacktestRequest,
 ) -> Result<Vec<Compared>, PlanError> {
     let [own, other] = &asked.versions;
-    let ready = |one| ReadyRoute::in_backtest(shared, &asked.route, one, &asked.topology);
+    let ready = |one| ReadyRoute::in_backtest(shared, &asked.route, one, &asked.catalog);
     let (own, other) = (Arc::new(ready(own)?), ready(other)?);
     let names = own.subscriptions[0].targets.names();
     let request = rehearsal(&asked);
@@ -61,7 +61,7 @@ pub(crate) async fn run(
 /// The request that plans the events on which the versions disagree.
 fn rehearsal(asked: &BacktestRequest) -> PlanRequest {
     PlanRequest {
-        topology: Arc::clone(&asked.topology),
+        catalog: Arc::clone(&asked.catalog),
         route: Arc::clone(&asked.route),
         scope: Scope::Redrive(Arc::clone(&asked.versions[0])),
         events: Arc::clone(&asked.events),

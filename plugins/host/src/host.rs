@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::Topology;
+use millrace_model::catalog::Catalog;
 use millrace_model::cursor::Obstacle;
 use millrace_model::plugin::{PluginVersion, Wishes};
 use millrace_model::router::{
@@ -82,9 +82,9 @@ impl Host {
     /// `is_whole`, so that what is not in it does not exist, also whatever else was left on disk.
     ///
     /// Returns whether there is more to do. If so, call this again.
-    pub fn prepare<'h>(&'h self, topology: &'h Topology, is_whole: bool) -> BoxFuture<'h, bool> {
+    pub fn prepare<'h>(&'h self, catalog: &'h Catalog, is_whole: bool) -> BoxFuture<'h, bool> {
         let compiler = &self.shared.compiler;
-        Box::pin(self.prepared.prepare(compiler, topology, is_whole))
+        Box::pin(self.prepared.prepare(compiler, catalog, is_whole))
     }
 
     async fn inspect_component(&self, component: Bytes) -> Result<Inspection, InvalidComponent> {
@@ -194,7 +194,7 @@ impl Router for Host {
         tallies.arrivals(topic).refused(events);
     }
 
-    fn loading(&self, topology: &Topology) -> Vec<String> {
-        self.prepared.loading(&self.shared.compiler, topology)
+    fn loading(&self, catalog: &Catalog) -> Vec<String> {
+        self.prepared.loading(&self.shared.compiler, catalog)
     }
 }

@@ -18,10 +18,8 @@ pub(crate) async fn run(
     routes: &Routes,
     request: &MigrateRequest,
 ) -> Result<Result<Migrated, Obstacle>, PlanError> {
-    let route = routes
-        .get(shared, &request.route, &request.topology)
-        .await?;
-    let route = route.with_only(shared, &request.subscription, &request.topology)?;
+    let route = routes.get(shared, &request.route, &request.catalog).await?;
+    let route = route.with_only(shared, &request.subscription, &request.catalog)?;
     let binding = route.subscriptions[0].canary.as_ref();
     let nobody = || PlanError::Unavailable("no plugin is to take over".to_owned());
     let binding = binding.ok_or_else(nobody)?;

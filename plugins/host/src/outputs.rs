@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Subscription, Topology};
+use millrace_model::catalog::{Catalog, Subscription};
 use millrace_model::limit::{DURATION_SECONDS_MAX, EVENT_DELIVERIES_MAX, EVENT_FORMS_BYTES_MAX};
 use millrace_model::{Event, Name, Notification, Timestamp, decision};
 
@@ -85,7 +85,7 @@ impl<'r> Prepared<'r> {
 /// Finds out whether a subscription could carry out a decision, without planning it. The guard
 /// needs this for both versions, and only one of them is planned.
 pub(crate) struct OutputCheck {
-    pub(crate) topology: Arc<Topology>,
+    pub(crate) catalog: Arc<Catalog>,
     pub(crate) topic: Name,
     pub(crate) subscription: Arc<Subscription>,
     pub(crate) targets: Targets,
@@ -132,7 +132,7 @@ impl OutputCheck {
     /// Whether one of the queues would drop a message before this delay is over.
     fn is_late(&self, targets: &[&Target], delay_ms: u64) -> bool {
         let mut queues = targets.iter().filter_map(|target| match target {
-            Target::Queue { id, .. } => self.topology.queue(*id),
+            Target::Queue { id, .. } => self.catalog.queue(*id),
             _ => None,
         });
         queues.any(|queue| queue.drops_before(delay_ms))

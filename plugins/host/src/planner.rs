@@ -139,16 +139,16 @@ impl<'p> Planner<'p> {
 
     async fn first_stop(&mut self, travellers: Vec<Traveller>) -> Result<(), PlanError> {
         let request = self.request;
-        let (shared, topology) = (self.shared, &request.topology);
-        let route = self.routes.get(shared, &request.route, topology).await?;
+        let (shared, catalog) = (self.shared, &request.catalog);
+        let route = self.routes.get(shared, &request.route, catalog).await?;
         match &request.scope {
             Scope::Topic => self.stop(&route, &travellers).await,
             Scope::Redrive(only) | Scope::Repeat(only) => {
-                let route = route.with_only(shared, only, topology)?;
+                let route = route.with_only(shared, only, catalog)?;
                 self.stop(&Arc::new(route), &travellers).await
             }
             Scope::Follow(only) => {
-                let route = route.with_follower(shared, only, topology)?;
+                let route = route.with_follower(shared, only, catalog)?;
                 self.stop(&Arc::new(route), &travellers).await
             }
         }
@@ -167,14 +167,14 @@ impl<'p> Planner<'p> {
                 "a chain of topics is longer than {TOPIC_HOPS_MAX}"
             )));
         }
-        let Some(route) = self.request.topology.topics.get(topic) else {
+        let Some(route) = self.request.catalog.topics.get(topic) else {
             return Err(PlanError::Unavailable(format!(
                 "the topic {topic} is not in the catalog"
             )));
         };
         let route = self
             .routes
-            .get(self.shared, route, &self.request.topology)
+            .get(self.shared, route, &self.request.catalog)
             .await?;
         self.stop(&route, travellers).await
     }
@@ -388,7 +388,7 @@ pub(crate) async fn decide(
 /// What the decisions of a subscription's plugins are checked against for its score.
 fn output_check(request: &PlanRequest, route: &ReadyRoute, ready: &Ready) -> OutputCheck {
     OutputCheck {
-        topology: Arc::clone(&request.topology),
+        catalog: Arc::clone(&request.catalog),
         topic: route.topic().clone(),
         subscription: Arc::clone(&ready.subscription),
         targets: ready.targets.clone(),

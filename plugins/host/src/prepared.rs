@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use millrace_model::catalog::Topology;
+use millrace_model::catalog::Catalog;
 use millrace_model::plugin::PluginVersion;
 
 use crate::compiler::Compiler;
@@ -37,19 +37,19 @@ impl Prepared {
     pub(crate) async fn prepare(
         &self,
         compiler: &Arc<Compiler>,
-        topology: &Topology,
+        catalog: &Catalog,
         is_whole: bool,
     ) -> bool {
-        let bound = bound(topology);
+        let bound = bound(catalog);
         compiler.bind(bound.keys().copied().map(str::to_owned).collect());
         if is_whole {
-            self.forget_deleted(compiler, topology).await;
+            self.forget_deleted(compiler, catalog).await;
         }
         let mut is_left = false;
         for version in bound.values() {
             is_left |= !self.bring(compiler, version, true).await;
         }
-        let loose = topology
+        let loose = catalog
             .plugins
             .values()
             .filter(|version| !bound.contains_key(&*version.digest));
@@ -57,12 +57,12 @@ impl Prepared {
     }
 
     /// Bound versions that are still being loaded. Once the list was empty, it stays empty.
-    pub(crate) fn loading(&self, compiler: &Compiler, topology: &Topology) -> Vec<String> {
+    pub(crate) fn loading(&self, compiler: &Compiler, catalog: &Catalog) -> Vec<String> {
         if self.was_ready.load(Ordering::Relaxed) {
             return Vec::new();
         }
         let known = self.known();
-        let loading: Vec<String> = bound(topology)
+        let loading: Vec<String> = bound(catalog)
             .values()
             .filter(|version| !known.failed.contains(&version.digest))
             .filter(|version| !compiler.has(&version.digest))
@@ -145,8 +145,8 @@ impl Prepared {
         }
     }
 
-    async fn forget_deleted(&self, compiler: &Compiler, topology: &Topology) {
-        let stored: BTreeSet<String> = topology
+    async fn forget_deleted(&self, compiler: &Compiler, catalog: &Catalog) {
+        let stored: BTreeSet<String> = catalog
             .plugins
             .values()
             .map(|version| version.digest.clone())
@@ -172,8 +172,8 @@ impl Prepared {
 }
 
 /// The versions that subscriptions and topics use.
-fn bound(topology: &Topology) -> Versions<'_> {
-    let bound = topology.topics.values().flat_map(|route| {
+fn bound(catalog: &Catalog) -> Versions<'_> {
+    let bound = catalog.topics.values().flat_map(|route| {
         let subscriptions = route.subscriptions.values();
         let plugins = subscriptions.flat_map(|one| one.settings.config.plugins());
         let admission = route.topic.settings.config.admission.iter();
@@ -181,7 +181,7 @@ fn bound(topology: &Topology) -> Versions<'_> {
         plugins.chain(admission.map(|admission| &admission.plugin))
     });
     bound
-        .filter_map(|binding| topology.plugin(&binding.name, &binding.version))
+        .filter_map(|binding| catalog.plugin(&binding.name, &binding.version))
         .map(|version| (&*version.digest, version))
         .collect()
 }

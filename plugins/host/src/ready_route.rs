@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use millrace_lane::Lane;
-use millrace_model::catalog::{Subscription, TopicRoute, Topology};
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::filter::{Filter, Index, Places};
 use millrace_model::id::{Revision, TopicId};
 use millrace_model::router::PlanError;
@@ -74,7 +74,7 @@ pub(crate) struct ReadyRoute {
 pub(crate) struct Routes(Arc<Mutex<HashMap<TopicId, Arc<ReadyRoute>>>>);
 
 impl Routes {
-    /// The route of a topic of `topology`. It is made once for each change of the topic or its
+    /// The route of a topic of `catalog`. It is made once for each change of the topic or its
     /// subscriptions, and not for other changes of the catalog. That is safe: a destination either
     /// cannot be deleted while it is in use, or its change counts as a change of the topic.
     /// Subscriptions that did not change are used again: a change of one must not restart the
@@ -86,10 +86,10 @@ impl Routes {
         &self,
         shared: &Arc<Shared>,
         route: &Arc<TopicRoute>,
-        topology: &Arc<Topology>,
+        catalog: &Arc<Catalog>,
     ) -> Result<Arc<ReadyRoute>, PlanError> {
         if route.subscriptions.len() <= INLINE_SUBSCRIPTIONS_MAX {
-            return self.get_or_make(shared, route, topology);
+            return self.get_or_make(shared, route, catalog);
         }
         let known = self.known(route.topic.id);
         if let Some(known) = known.filter(|known| Arc::ptr_eq(&known.route, route)) {
@@ -97,8 +97,8 @@ impl Routes {
         }
         let (account, _) = millrace_model::Account::split(route.topic.name.as_str());
         let (own, shared) = (self.clone(), Arc::clone(shared));
-        let (route, topology) = (Arc::clone(route), Arc::clone(topology));
-        let job = move || own.get_or_make(&shared, &route, &topology);
+        let (route, catalog) = (Arc::clone(route), Arc::clone(catalog));
+        let job = move || own.get_or_make(&shared, &route, &catalog);
         // Boxed: the first event after a change pays for it, and not every one.
         let made = Box::pin(LANE.run(account.unwrap_or_default(), job)).await;
         made.map_err(|_| PlanError::Unavailable("the subscriptions are not ready".to_owned()))?
@@ -113,7 +113,7 @@ impl Routes {
         &self,
         shared: &Arc<Shared>,
         route: &Arc<TopicRoute>,
-        topology: &Topology,
+        catalog: &Catalog,
     ) -> Result<Arc<ReadyRoute>, PlanError> {
         let known = self.known(route.topic.id);
         if let Some(known) = &known
@@ -121,18 +121,18 @@ impl Routes {
         {
             return Ok(Arc::clone(known));
         }
-        let fresh = Arc::new(ReadyRoute::new(shared, route, topology, known.as_deref())?);
+        let fresh = Arc::new(ReadyRoute::new(shared, route, catalog, known.as_deref())?);
         if known.is_none_or(|known| known.revision <= fresh.revision) {
-            self.keep(route.topic.id, &fresh, topology);
+            self.keep(route.topic.id, &fresh, catalog);
         }
         Ok(fresh)
     }
 
-    fn keep(&self, topic: TopicId, fresh: &Arc<ReadyRoute>, topology: &Topology) {
+    fn keep(&self, topic: TopicId, fresh: &Arc<ReadyRoute>, catalog: &Catalog) {
         let mut routes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // Topics that are gone leave once they are the larger part.
-        if routes.len() > 2 * topology.topics.len() + 16 {
-            let live: std::collections::BTreeSet<TopicId> = topology
+        if routes.len() > 2 * catalog.topics.len() + 16 {
+            let live: std::collections::BTreeSet<TopicId> = catalog
                 .topics
                 .values()
                 .map(|route| route.topic.id)
@@ -147,7 +147,7 @@ impl ReadyRoute {
     fn new(
         shared: &Arc<Shared>,
         route: &Arc<TopicRoute>,
-        topology: &Topology,
+        catalog: &Catalog,
         before: Option<&Self>,
     ) -> Result<Self, PlanError> {
         let tallies = &shared.scores.tallies;
@@ -155,7 +155,7 @@ impl ReadyRoute {
         let subscriptions = route.subscriptions.values().map(|subscription| {
             let before = before.and_then(|before| before.find(subscription));
             let topic = &route.topic.name;
-            let ready = Ready::new((shared, topic), Some(route), subscription, topology, before)?;
+            let ready = Ready::new((shared, topic), Some(route), subscription, catalog, before)?;
             if subscription.is_follower() {
                 tallies.forget(subscription.id);
                 return Ok(ready);
@@ -168,10 +168,10 @@ impl ReadyRoute {
         let (followers, subscriptions) = all.partition(|it| it.subscription.is_follower());
         Ok(Self {
             followers,
-            admission: admission(shared, route, topology, before)?,
+            admission: admission(shared, route, catalog, before)?,
             seen,
             arrivals: tallies.arrivals(route.topic.id),
-            ..Self::of(route, topology.revision, subscriptions)
+            ..Self::of(route, catalog.revision, subscriptions)
         })
     }
 
@@ -211,12 +211,12 @@ impl ReadyRoute {
         &self,
         shared: &Arc<Shared>,
         subscription: &Arc<Subscription>,
-        topology: &Topology,
+        catalog: &Catalog,
     ) -> Result<Self, PlanError> {
         let before = self.find(subscription);
         let (place, route) = ((shared, self.topic()), Some(&*self.route));
-        let ready = Ready::new(place, route, subscription, topology, before)?;
-        Ok(Self::of(&self.route, topology.revision, vec![ready]))
+        let ready = Ready::new(place, route, subscription, catalog, before)?;
+        Ok(Self::of(&self.route, catalog.revision, vec![ready]))
     }
 
     /// As `with_only`, for a subscription that runs over the stored events. Its decisions are
@@ -228,9 +228,9 @@ impl ReadyRoute {
         &self,
         shared: &Arc<Shared>,
         subscription: &Arc<Subscription>,
-        topology: &Topology,
+        catalog: &Catalog,
     ) -> Result<Self, PlanError> {
-        let mut route = self.with_only(shared, subscription, topology)?;
+        let mut route = self.with_only(shared, subscription, catalog)?;
         let (seen, tally) = shared.scores.tallies.follower(subscription.id);
         route.seen = seen;
         route.subscriptions[0].tally = tally;
@@ -246,11 +246,11 @@ impl ReadyRoute {
         shared: &Arc<Shared>,
         route: &Arc<TopicRoute>,
         subscription: &Arc<Subscription>,
-        topology: &Topology,
+        catalog: &Catalog,
     ) -> Result<Self, PlanError> {
         let place = (shared, &route.topic.name);
-        let ready = Ready::new(place, None, subscription, topology, None)?;
-        Ok(Self::of(route, topology.revision, vec![ready]))
+        let ready = Ready::new(place, None, subscription, catalog, None)?;
+        Ok(Self::of(route, catalog.revision, vec![ready]))
     }
 
     /// The ready form of exactly this subscription, at exactly this version.
@@ -280,11 +280,11 @@ impl Ready {
         (shared, topic): (&Arc<Shared>, &Name),
         route: Option<&TopicRoute>,
         subscription: &Arc<Subscription>,
-        topology: &Topology,
+        catalog: &Catalog,
         before: Option<&Self>,
     ) -> Result<Self, PlanError> {
         let config = &subscription.settings.config;
-        let targets = Targets::new(config, topic, topology);
+        let targets = Targets::new(config, topic, catalog);
         if let Some(before) = before {
             return Ok(Self {
                 subscription: Arc::clone(subscription),
@@ -303,7 +303,7 @@ impl Ready {
                 subscription: subscription.name.to_string(),
                 account: Arc::clone(account),
             });
-            binding(shared, plugin, topology, targets.names(), owner)
+            binding(shared, plugin, catalog, targets.names(), owner)
         };
         let binding = config.plugin.as_ref().map(|plugin| bind(plugin, &account));
         let canary = config.canary.as_ref().map(|canary| {
@@ -377,11 +377,11 @@ fn filter(subscription: &Subscription) -> Result<Option<Arc<Filter>>, PlanError>
 fn binding(
     shared: &Arc<Shared>,
     binding: &PluginBinding,
-    topology: &Topology,
+    catalog: &Catalog,
     destinations: Vec<String>,
     owner: Option<Owner>,
 ) -> Result<Arc<Binding>, PlanError> {
-    let Some(version) = topology.plugin(&binding.name, &binding.version) else {
+    let Some(version) = catalog.plugin(&binding.name, &binding.version) else {
         return Err(PlanError::Unavailable(format!(
             "{}@{} is not in the catalog",
             binding.name, binding.version
@@ -401,7 +401,7 @@ fn binding(
 fn admission(
     shared: &Arc<Shared>,
     route: &TopicRoute,
-    topology: &Topology,
+    catalog: &Catalog,
     before: Option<&ReadyRoute>,
 ) -> Result<Option<Arc<Binding>>, PlanError> {
     let wanted = |route: &TopicRoute| route.topic.settings.config.admission.clone();
@@ -417,7 +417,7 @@ fn admission(
         subscription: ADMISSION.to_owned(),
         account: Arc::new(Account::new(None)),
     };
-    binding(shared, &config.plugin, topology, Vec::new(), Some(owner)).map(Some)
+    binding(shared, &config.plugin, catalog, Vec::new(), Some(owner)).map(Some)
 }
 
 /// The plugin of a subscription beside its canary, for the deployment that is open.

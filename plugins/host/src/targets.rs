@@ -1,6 +1,6 @@
 //! [`Targets`]: the destinations of a subscription, resolved to ids.
 
-use millrace_model::catalog::{Queue, Topology};
+use millrace_model::catalog::{Catalog, Queue};
 use millrace_model::id::{QueueId, TopicId};
 use millrace_model::name::Name;
 use millrace_model::subscription::{DESTINATION_DEFAULT, DestinationRef};
@@ -36,20 +36,20 @@ pub(crate) enum Target {
 pub(crate) struct Targets(Vec<(String, Target)>);
 
 impl Targets {
-    /// Resolves the destinations of a subscription of `topic` in `topology`.
-    pub(crate) fn new(config: &SubscriptionConfig, topic: &Name, topology: &Topology) -> Self {
+    /// Resolves the destinations of a subscription of `topic` in `catalog`.
+    pub(crate) fn new(config: &SubscriptionConfig, topic: &Name, catalog: &Catalog) -> Self {
         let instead = config.dead_letter();
-        let instead = instead.and_then(|name| topology.queues.get(name));
+        let instead = instead.and_then(|name| catalog.queues.get(name));
         let instead = instead.filter(|queue| queue.takes_from(topic));
         let resolve = |destination| match destination {
-            DestinationRef::Topic(name) => match topology.topics.get(name) {
+            DestinationRef::Topic(name) => match catalog.topics.get(name) {
                 Some(route) if route.topic.takes_from(topic) => {
                     Target::Topic(route.topic.id, name.clone())
                 }
                 Some(_) => Target::Closed(name.clone()),
                 None => Target::Missing(name.clone()),
             },
-            DestinationRef::Queue(name) => match topology.queues.get(name) {
+            DestinationRef::Queue(name) => match catalog.queues.get(name) {
                 Some(queue) if queue.takes_from(topic) => Target::of(queue),
                 None if config.is_loose() => {
                     instead.map_or_else(|| Target::Gone(name.clone()), |queue| Target::of(queue))
@@ -157,7 +157,7 @@ mod tests {
     fn of(config: serde_json::Value) -> Targets {
         let config: SubscriptionConfig = serde_json::from_value(config).unwrap();
         let topic = Name::new("t").unwrap();
-        Targets::new(&config, &topic, &Topology::default())
+        Targets::new(&config, &topic, &Catalog::default())
     }
 
     fn targets() -> Targets {

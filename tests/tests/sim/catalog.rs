@@ -1,6 +1,6 @@
 //! Makes the catalog, and changes it under load.
 
-use millrace_model::catalog::Topology;
+use millrace_model::catalog::Catalog;
 use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::deployment::Cause;
 use millrace_model::subscription::OnFailure;
@@ -21,15 +21,15 @@ const KEPT_BYTES: [u64; 4] = [0, 4 << 10, 64 << 10, 1 << 30];
 
 impl Client {
     /// The catalog, once it holds everything; `None` when it does not yet.
-    pub(crate) fn topology(&self) -> Option<Arc<Topology>> {
-        let topology = self.cluster.topology();
-        let route = topology.topics.get(&name(TOPIC))?;
+    pub(crate) fn catalog(&self) -> Option<Arc<Catalog>> {
+        let catalog = self.cluster.catalog();
+        let route = catalog.topics.get(&name(TOPIC))?;
         let count = QUEUES.len() + OTHERS.len();
         // The last one that is made.
-        let past = topology.topics.get(&name(PAST))?;
+        let past = catalog.topics.get(&name(PAST))?;
         past.subscriptions.get(&name(CORRECTED))?;
-        let whole = topology.queues.len() == count && !route.subscriptions.is_empty();
-        whole.then_some(topology)
+        let whole = catalog.queues.len() == count && !route.subscriptions.is_empty();
+        whole.then_some(catalog)
     }
 
     /// Makes topic, queues, subscription and schedules, again until it is done.
@@ -152,8 +152,8 @@ impl Client {
         if self.cluster.fresh().await.is_err() {
             return;
         }
-        let topology = self.cluster.topology();
-        let Some(queue) = topology.queues.get(&name(THREE)) else {
+        let catalog = self.cluster.catalog();
+        let Some(queue) = catalog.queues.get(&name(THREE)) else {
             return;
         };
         if self.scene.is_planted(Plant::Catalog) {

@@ -17,7 +17,7 @@ impl Client {
     pub(crate) async fn consume_all(self) {
         while self.phase() != Phase::Done {
             pause(100).await;
-            if self.topology().is_none() {
+            if self.catalog().is_none() {
                 continue;
             }
             let queue = QUEUES[usize::try_from(below(QUEUES.len() as u64)).unwrap()];

@@ -116,7 +116,7 @@ impl Client {
     pub(crate) async fn change_followers(self) {
         while self.phase() != Phase::Done {
             pause(PAUSE_MS).await;
-            if self.phase() != Phase::Load || self.topology().is_none() {
+            if self.phase() != Phase::Load || self.catalog().is_none() {
                 continue;
             }
             let follower = FOLLOWERS[usize::try_from(below(2)).unwrap()];

@@ -23,7 +23,7 @@ impl Client {
     pub(crate) async fn move_queues(self) {
         while self.phase() != Phase::Done && self.scene.groups > 1 {
             pause(PAUSE_MS).await;
-            if self.phase() == Phase::Load && self.topology().is_some() {
+            if self.phase() == Phase::Load && self.catalog().is_some() {
                 self.move_one().await;
             }
         }
@@ -96,7 +96,7 @@ impl Client {
             if self.cluster.fresh().await.is_err() {
                 continue;
             }
-            let found = Arc::clone(&self.cluster.topology().queues[&name(queue)]);
+            let found = Arc::clone(&self.cluster.catalog().queues[&name(queue)]);
             if found.moving == Some(moving) || found.moving.is_some_and(|it| it.leaves) {
                 continue;
             }

@@ -1,6 +1,6 @@
 //! Gives what waits its second chance: parked events and dead letters.
 
-use millrace_model::catalog::Topology;
+use millrace_model::catalog::Catalog;
 use millrace_model::{GroupId, Refusal, SubscriptionId};
 use millrace_service::{Denied, ParkedList, ParkedRedrive, ParkedWanted, RedriveRequest};
 
@@ -12,8 +12,8 @@ use crate::scene::Phase;
 const REDRIVEN_MAX: u32 = 20;
 
 /// The subscription that parks, with the group of its list.
-pub(crate) fn list(topology: &Topology) -> (GroupId, SubscriptionId) {
-    let route = &topology.topics[&name(TOPIC)];
+pub(crate) fn list(catalog: &Catalog) -> (GroupId, SubscriptionId) {
+    let route = &catalog.topics[&name(TOPIC)];
     let subscription = &route.subscriptions[&name(SUBSCRIPTION)];
     (route.topic.group, subscription.id)
 }
@@ -22,7 +22,7 @@ impl Client {
     pub(crate) async fn move_all(self) {
         while self.phase() != Phase::Done {
             pause(2_000).await;
-            if self.topology().is_none() {
+            if self.catalog().is_none() {
                 continue;
             }
             self.redrive_parked().await;

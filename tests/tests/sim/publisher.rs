@@ -27,7 +27,7 @@ impl Client {
         let mut number = 0;
         while matches!(self.phase(), Phase::Setup | Phase::Load) {
             pause(60).await;
-            if self.phase() != Phase::Load || self.topology().is_none() {
+            if self.phase() != Phase::Load || self.catalog().is_none() {
                 continue;
             }
             let id = self.unfinished().unwrap_or_else(|| {
@@ -61,9 +61,9 @@ impl Client {
 
     /// Queues that leave, as far as this node knows: their keys are handed over last.
     fn leaving(&self) -> Vec<&'static str> {
-        let topology = self.cluster.topology();
+        let catalog = self.cluster.catalog();
         let leaves = |queue: &&str| {
-            let moving = topology.queues[&name(queue)].moving;
+            let moving = catalog.queues[&name(queue)].moving;
             moving.is_some_and(|moving| moving.leaves)
         };
         QUEUES.into_iter().filter(leaves).collect()

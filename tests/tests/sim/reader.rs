@@ -16,7 +16,7 @@ impl Client {
     pub(crate) async fn read_topic(self) {
         while self.phase() != Phase::Done {
             pause(2_000).await;
-            if self.topology().is_none() {
+            if self.catalog().is_none() {
                 continue;
             }
             let read = self
@@ -40,8 +40,8 @@ impl Client {
 
     /// Each event was handled by the version of the subscription that was in force.
     async fn check_decisions(&self, events: Vec<u64>) {
-        let topology = self.cluster.topology();
-        let route = &topology.topics[&name(TOPIC)];
+        let catalog = self.cluster.catalog();
+        let route = &catalog.topics[&name(TOPIC)];
         let topic = route.topic.id;
         for sequence in events {
             let query = Query::Decisions { topic, sequence };
@@ -55,9 +55,9 @@ impl Client {
             };
             // What is newer than the catalog here cannot be judged.
             let all = all.into_iter().flatten();
-            for decisions in all.filter(|it| it.revision <= topology.revision) {
+            for decisions in all.filter(|it| it.revision <= catalog.revision) {
                 let revision = decisions.revision;
-                let known = topology.subscriptions_at(topic, Some(route), revision);
+                let known = catalog.subscriptions_at(topic, Some(route), revision);
                 let version = known.values().next().map(|it| it.settings.version.0);
                 let marks = decisions.made.iter().map(|made| Some(u64::from(made.fuel)));
                 for mark in marks.filter(|mark| *mark != version) {

@@ -83,7 +83,7 @@ impl Client {
                 Phase::Drain => self.uncorrected().await.is_some_and(|left| left > 0),
                 Phase::Setup | Phase::Done => false,
             };
-            if is_due && self.topology().is_some() {
+            if is_due && self.catalog().is_some() {
                 self.correct().await;
             }
         }
@@ -97,8 +97,8 @@ impl Client {
         let Some(Some((from, to))) = self.kept_in_past().await else {
             return;
         };
-        let topology = self.cluster.topology();
-        let route = &topology.topics[&name(PAST)];
+        let catalog = self.cluster.catalog();
+        let route = &catalog.topics[&name(PAST)];
         let start = StartRedo {
             subscription: route.subscriptions[&name(CORRECTED)].id,
             topic: route.topic.id,

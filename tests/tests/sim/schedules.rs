@@ -46,7 +46,7 @@ impl Client {
             if self.phase() != Phase::Drain || self.scene.awaited() > 0 {
                 continue;
             }
-            let names: Vec<Name> = self.cluster.topology().schedules.keys().cloned().collect();
+            let names: Vec<Name> = self.cluster.catalog().schedules.keys().cloned().collect();
             for name in names {
                 let expect = Expect::Any;
                 let command = Command::Catalog(CatalogCommand::DeleteSchedule { name, expect });

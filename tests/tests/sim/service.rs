@@ -27,9 +27,8 @@ use millrace_model::subscription::PluginBinding;
 use millrace_model::trial::{TrialRequest, Tried};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{
-    Answer, BoxFuture, Decision, Event, GroupId, Ledger, Marks, Outcome, PayloadRef, Plan,
-    PlanRequest, Proposal, Query, Refusal, Router, Timestamp, TopicId, Topology, Unavailable,
-    Watch,
+    Answer, BoxFuture, Catalog, Decision, Event, GroupId, Ledger, Marks, Outcome, PayloadRef, Plan,
+    PlanRequest, Proposal, Query, Refusal, Router, Timestamp, TopicId, Unavailable, Watch,
 };
 use millrace_service::{Clock, Entropy, Limits, Service};
 use millrace_store::simulation;
@@ -119,7 +118,7 @@ impl Router for Plugins {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    fn loading(&self, _: &Topology) -> Vec<String> {
+    fn loading(&self, _: &Catalog) -> Vec<String> {
         Vec::new()
     }
 }
@@ -159,7 +158,7 @@ fn plan(request: &PlanRequest, event: &Event) -> Plan {
         if *queue == TWO && published.parks {
             plan.parked.push(park(payload));
         } else {
-            let kind = request.topology.queues[&name(queue)].settings.config.kind;
+            let kind = request.catalog.queues[&name(queue)].settings.config.kind;
             plan.deliveries.push(Delivery {
                 marks: kind.marks(event, ""),
                 ..delivery(queue, payload)
@@ -176,7 +175,7 @@ fn plan(request: &PlanRequest, event: &Event) -> Plan {
 /// A delivery of a payload to a queue.
 pub(crate) fn delivery(request: &PlanRequest, queue: &str, payload: u32) -> Delivery {
     Delivery {
-        queue: request.topology.queues[&name(queue)].id,
+        queue: request.catalog.queues[&name(queue)].id,
         payload,
         delay_ms: None,
         marks: Marks::default(),
@@ -302,8 +301,8 @@ impl Ledger for Forgetful {
         self.0.fresh()
     }
 
-    fn topology(&self) -> Arc<Topology> {
-        self.0.topology()
+    fn catalog(&self) -> Arc<Catalog> {
+        self.0.catalog()
     }
 
     fn copy_catalog(&self) -> Box<dyn CatalogCopy> {

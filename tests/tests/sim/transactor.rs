@@ -59,7 +59,7 @@ impl Client {
     pub(crate) async fn decide_all(self) {
         while self.phase() != Phase::Done {
             pause(500).await;
-            if self.topology().is_none() {
+            if self.catalog().is_none() {
                 continue;
             }
             let request = ReceiveRequest {

@@ -125,17 +125,17 @@ impl Client {
     /// far as it matters; `None` when nobody can tell, or a queue moves.
     async fn left(&self) -> Option<u64> {
         self.cluster.fresh().await.ok()?;
-        let topology = self.topology()?;
-        let moving = topology.queues.values();
+        let catalog = self.catalog()?;
+        let moving = catalog.queues.values();
         let moving =
             moving.filter_map(|queue| Some(format!("{}: {:?}", queue.name, queue.moving?)));
         *self.scene.moving.borrow_mut() = moving.collect();
         if !self.scene.moving.borrow().is_empty() {
             return None;
         }
-        let mut left = topology.schedules.len() as u64;
+        let mut left = catalog.schedules.len() as u64;
         for queue in QUEUES.into_iter().chain(OTHERS) {
-            let queue = &topology.queues[&name(queue)];
+            let queue = &catalog.queues[&name(queue)];
             let question = Query::Counters(queue.id);
             match self.cluster.query(queue.group, question).await {
                 Ok(Answer::Counters(counters)) => {
@@ -148,7 +148,7 @@ impl Client {
             left += self.behind(follower).await?;
         }
         left += self.uncorrected().await?;
-        let (group, subscription) = list(&topology);
+        let (group, subscription) = list(&catalog);
         let (after, limit) = (None, 1);
         let question = Query::Parked {
             subscription,

@@ -38,7 +38,7 @@ pub fn restore(folder: &Path, options: &ClusterOptions) -> Result<Manifest, Back
         found(&mut tables, (options.node, &own))?;
         check_whole(&tables, &log)?;
         if tables.id() == GroupId::CATALOG {
-            version = Machine::open(GroupId::CATALOG, tables)?.topology().version;
+            version = Machine::open(GroupId::CATALOG, tables)?.catalog().version;
         }
     }
     drop(tables);

@@ -85,7 +85,7 @@ async fn publish(node: &Cluster, world: &World, text: String) -> Result<Outcome,
     };
     let publish = Publish {
         topic: world.topic,
-        revision: node.topology().revision,
+        revision: node.catalog().revision,
         since: Revision(0),
         elsewhere: Elsewhere {
             queues: vec![(world.far, GroupId(2))],

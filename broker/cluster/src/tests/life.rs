@@ -235,7 +235,7 @@ async fn a_plan_made_against_an_older_catalog_is_refused() {
             payloads: vec!["event".into()],
         }
     };
-    let old = cluster.topology().revision;
+    let old = cluster.catalog().revision;
     assert!(matches!(
         cluster.commit(GroupId::DATA, publish(old)).await.unwrap(),
         Outcome::Accepted(_)
@@ -246,7 +246,7 @@ async fn a_plan_made_against_an_older_catalog_is_refused() {
         matches!(stale, Outcome::Refused(Refusal::StalePlan(_))),
         "{stale:?}"
     );
-    let new = cluster.topology().revision;
+    let new = cluster.catalog().revision;
     assert!(matches!(
         cluster.commit(GroupId::DATA, publish(new)).await.unwrap(),
         Outcome::Accepted(_)

@@ -19,7 +19,7 @@ const AT_ONCE: usize = 100;
 
 /// Where the catalog of a node has the queue.
 fn group_of(node: &Cluster) -> GroupId {
-    node.topology().queues["work"].group
+    node.catalog().queues["work"].group
 }
 
 /// Sends one message.
@@ -89,8 +89,8 @@ async fn moved(rig: &Rig, to: GroupId) {
     rig.wait("the end of the move", || {
         let mut nodes = rig.running.values();
         nodes.all(|node| {
-            let topology = node.topology();
-            let queue = &topology.queues["work"];
+            let catalog = node.catalog();
+            let queue = &catalog.queues["work"];
             queue.group == to && queue.moving.is_none()
         })
     })

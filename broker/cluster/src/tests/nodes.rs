@@ -30,7 +30,7 @@ async fn three_nodes_form_a_cluster_in_any_order_and_any_of_them_serves() {
         let name = format!("queue-{number}");
         let queue = queue(&node, &name, QueueConfig::default()).await;
         assert!(
-            node.topology()
+            node.catalog()
                 .queues
                 .values()
                 .any(|known| known.id == queue),
@@ -41,7 +41,7 @@ async fn three_nodes_form_a_cluster_in_any_order_and_any_of_them_serves() {
             other.fresh().await.unwrap();
             assert!(
                 other
-                    .topology()
+                    .catalog()
                     .queues
                     .values()
                     .any(|known| known.id == queue)
@@ -250,7 +250,7 @@ async fn a_follower_that_hears_nothing_shows_no_old_catalog_and_disturbs_nobody(
     let node = rig.running[&deaf].clone();
     let orders = queue(&rig.running[&leader], "orders", QueueConfig::default()).await;
     assert!(
-        node.topology().queues.is_empty(),
+        node.catalog().queues.is_empty(),
         "it did not hear of the queue"
     );
     // Longer than an election: it asks the others for votes in vain, and its term does not grow.
@@ -263,7 +263,7 @@ async fn a_follower_that_hears_nothing_shows_no_old_catalog_and_disturbs_nobody(
     while node.fresh().await.is_err() {
         assert!(start.elapsed() < PATIENCE, "it hears again");
     }
-    assert_eq!(node.topology().queues.values().next().unwrap().id, orders);
+    assert_eq!(node.catalog().queues.values().next().unwrap().id, orders);
     rig.settle().await;
     assert_eq!(rig.running[&leader].status().groups[0].term, term);
     rig.assert_equal().await;

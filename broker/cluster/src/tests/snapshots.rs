@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use millrace_model::digest::Digest;
-use millrace_model::{GroupId, QueueConfig, QueueId, Topology};
+use millrace_model::{Catalog, GroupId, QueueConfig, QueueId};
 use millrace_store::log::Log;
 use millrace_store::tables::TableStore;
 use tempfile::TempDir;
@@ -30,11 +30,11 @@ struct Follower {
 impl Follower {
     fn open(options: &ClusterOptions) -> Self {
         let (log, tables) = node::open(options, true).unwrap();
-        let (waiters, topology) = (
+        let (waiters, catalog) = (
             Arc::new(WaitersByQueue::default()),
-            Arc::new(ArcSwap::from_pointee(Topology::default())),
+            Arc::new(ArcSwap::from_pointee(Catalog::default())),
         );
-        let view = Arc::new(View::new(waiters, topology, std::iter::empty()));
+        let view = Arc::new(View::new(waiters, catalog, std::iter::empty()));
         let rows = tables.group(GROUP).unwrap();
         crate::group::check_whole(&rows, &log).unwrap();
         let lane = ApplyLane::open(GROUP, rows, log.group(GROUP), view).unwrap();

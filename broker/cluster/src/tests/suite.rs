@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use millrace_model::{GroupId, Topology};
+use millrace_model::{Catalog, GroupId};
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
@@ -31,11 +31,11 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Stores {
         let mut options = ClusterOptions::new(dir.path(), 0);
         options.log.segment_bytes = 1 << 20;
         let (log, tables) = node::open(&options, true).unwrap();
-        let (waiters, topology) = (
+        let (waiters, catalog) = (
             Arc::new(WaitersByQueue::default()),
-            Arc::new(ArcSwap::from_pointee(Topology::default())),
+            Arc::new(ArcSwap::from_pointee(Catalog::default())),
         );
-        let view = Arc::new(View::new(waiters, topology, std::iter::empty()));
+        let view = Arc::new(View::new(waiters, catalog, std::iter::empty()));
         let group = GroupId::DATA;
         let applier =
             ApplyLane::open(group, tables.group(group).unwrap(), log.group(group), view).unwrap();

@@ -34,15 +34,15 @@ impl Rig {
     async fn raised(&self) {
         self.wait("the raise on all nodes", || {
             let mut nodes = self.running.values();
-            nodes.all(|node| node.topology().version == NEWEST)
+            nodes.all(|node| node.catalog().version == NEWEST)
         })
         .await;
     }
 
     fn assert_closed(&self) {
         for node in self.running.values() {
-            assert_eq!(node.topology().version, FIRST);
-            assert!(!node.topology().has(Feature::UncountedReturn));
+            assert_eq!(node.catalog().version, FIRST);
+            assert!(!node.catalog().has(Feature::UncountedReturn));
         }
     }
 }
@@ -182,6 +182,6 @@ async fn a_node_alone_is_raised_and_keeps_its_version() {
     rig.raised().await;
     rig.kill(1).await;
     rig.start(1).await;
-    assert_eq!(rig.running[&1].topology().version, NEWEST, "from its rows");
+    assert_eq!(rig.running[&1].catalog().version, NEWEST, "from its rows");
     rig.stop().await;
 }

@@ -19,9 +19,9 @@ async fn door() -> Door {
             .await
             .expect(201);
     }
-    let topology = door.ledger.topology();
-    assert_eq!(topology.queues["orders-email"].group, GroupId(1));
-    assert_eq!(topology.queues["work"].group, GroupId(2));
+    let catalog = door.ledger.catalog();
+    assert_eq!(catalog.queues["orders-email"].group, GroupId(1));
+    assert_eq!(catalog.queues["work"].group, GroupId(2));
     door
 }
 

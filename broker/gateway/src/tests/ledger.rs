@@ -21,8 +21,8 @@ use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{
-    Answer, Batch, BoxFuture, Command, Fault, FormatVersion, GroupId, Ledger, Outcome, PayloadRef,
-    Proposal, Query, Refusal, Revision, Tables, Timestamp, Topology, Unavailable, Watch, limit,
+    Answer, Batch, BoxFuture, Catalog, Command, Fault, FormatVersion, GroupId, Ledger, Outcome,
+    PayloadRef, Proposal, Query, Refusal, Revision, Tables, Timestamp, Unavailable, Watch, limit,
 };
 use millrace_service::Clock;
 use tokio::sync::Notify;
@@ -70,7 +70,7 @@ pub(super) struct MemoryLedger {
     holds: Mutex<bool>,
     /// The old catalog that this node still has, until it asks for a fresh one or learns that its
     /// own is old.
-    behind: Mutex<Option<Arc<Topology>>>,
+    behind: Mutex<Option<Arc<Catalog>>>,
     backtests: Backtests,
 }
 
@@ -105,7 +105,7 @@ impl MemoryLedger {
 
     /// Makes changes of the catalog through another node, of which this one has not heard.
     pub(super) fn change_elsewhere(&self, changes: Vec<CatalogCommand>) {
-        let behind = self.topology();
+        let behind = self.catalog();
         for change in changes {
             let proposal = Proposal::bare(Command::Catalog(change));
             let outcome = self.run(GroupId::CATALOG, &proposal).expect("no outage");
@@ -242,8 +242,8 @@ fn leave(at: Timestamp, groups: &mut [Group]) {
             group.apply(at, &Proposal::bare(Command::Tick));
         }
     }
-    let topology = groups[0].machine.topology();
-    for (_, Moving { revision, .. }) in topology.placement.bound() {
+    let catalog = groups[0].machine.catalog();
+    for (_, Moving { revision, .. }) in catalog.placement.bound() {
         let leave = CatalogCommand::Leave { revision };
         groups[0].apply(at, &Proposal::bare(Command::Catalog(leave)));
     }
@@ -447,13 +447,13 @@ impl Ledger for MemoryLedger {
         Box::pin(async { answer })
     }
 
-    fn topology(&self) -> Arc<Topology> {
+    fn catalog(&self) -> Arc<Catalog> {
         let behind = self.behind.lock().unwrap().clone();
-        behind.unwrap_or_else(|| self.groups()[0].machine.topology())
+        behind.unwrap_or_else(|| self.groups()[0].machine.catalog())
     }
 
     fn copy_catalog(&self) -> Box<dyn CatalogCopy> {
-        Machine::<dyn Tables>::copy_catalog(self.topology())
+        Machine::<dyn Tables>::copy_catalog(self.catalog())
     }
 
     fn data_groups(&self) -> Vec<GroupId> {

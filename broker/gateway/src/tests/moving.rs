@@ -13,7 +13,7 @@ use crate::GatewayConfig;
 pub(super) async fn with_groups() -> Door {
     let door = Door::on(GatewayConfig::default(), 2);
     door.put("/v1/queues/work", &json!({})).await.expect(201);
-    assert_eq!(door.ledger.topology().queues["work"].group, GroupId(1));
+    assert_eq!(door.ledger.catalog().queues["work"].group, GroupId(1));
     door
 }
 
@@ -193,9 +193,9 @@ async fn topics_of_both_groups_reach_a_queue_that_moves() {
             .await
             .expect(201);
     }
-    let topology = door.ledger.topology();
-    assert_eq!(topology.topics["work-orders"].topic.group, GroupId(1));
-    assert_eq!(topology.topics["bills"].topic.group, GroupId(2));
+    let catalog = door.ledger.catalog();
+    assert_eq!(catalog.topics["work-orders"].topic.group, GroupId(1));
+    assert_eq!(catalog.topics["bills"].topic.group, GroupId(2));
     let mut number = 0;
     let mut publish_all = async || {
         for topic in ["work-orders", "bills"] {
@@ -232,7 +232,7 @@ async fn topics_of_both_groups_reach_a_queue_that_moves() {
 async fn redriven_messages_find_a_queue_that_moves() {
     let door = with_groups().await;
     door.put("/v1/queues/other", &json!({})).await.expect(201);
-    assert_eq!(door.ledger.topology().queues["other"].group, GroupId(2));
+    assert_eq!(door.ledger.catalog().queues["other"].group, GroupId(2));
     for text in ["one", "two", "three"] {
         let path = "/v1/queues/other/messages";
         door.call("POST", path, &[], text).await.expect(200);

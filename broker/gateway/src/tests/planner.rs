@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Subscription, Topology};
+use millrace_model::catalog::{Catalog, Subscription};
 use millrace_model::command::{Delivery, Park};
 use millrace_model::decision::{Decision, Verdict};
 use millrace_model::document::JsonDocument;
@@ -150,7 +150,7 @@ impl Router for TestPlanner {
         })
     }
 
-    fn loading(&self, _: &Topology) -> Vec<String> {
+    fn loading(&self, _: &Catalog) -> Vec<String> {
         Vec::new()
     }
 }
@@ -174,7 +174,7 @@ fn follow(request: &PlanRequest, subscription: &Subscription, event: &Event, pla
     };
     let mut to = Vec::new();
     match outcome {
-        Verdict::Delivered => deliver(&request.topology, subscription, plan, &mut to),
+        Verdict::Delivered => deliver(&request.catalog, subscription, plan, &mut to),
         Verdict::Parked => plan.parked.push(Park {
             subscription: subscription.id,
             payload: 0,
@@ -218,18 +218,13 @@ fn follow(request: &PlanRequest, subscription: &Subscription, event: &Event, pla
     }
 }
 
-fn deliver(
-    topology: &Topology,
-    subscription: &Subscription,
-    plan: &mut Plan,
-    to: &mut Vec<String>,
-) {
+fn deliver(catalog: &Catalog, subscription: &Subscription, plan: &mut Plan, to: &mut Vec<String>) {
     for (_, destination) in subscription.settings.config.to.iter() {
         let DestinationRef::Queue(name) = destination else {
             continue;
         };
         plan.deliveries.push(Delivery {
-            queue: topology.queues[name].id,
+            queue: catalog.queues[name].id,
             payload: 0,
             delay_ms: None,
             marks: millrace_model::Marks::default(),

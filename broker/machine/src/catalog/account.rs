@@ -12,7 +12,7 @@ use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::user::{
     AccountConfig, AccountLimits, CollaboratorConfig, TeamConfig, UserConfig,
 };
-use millrace_model::{Name, Outcome, Refusal, Topology, limit};
+use millrace_model::{Catalog, Name, Outcome, Refusal, limit};
 
 use super::named::{ByName, Plain};
 use super::{Changed, Changing, check};
@@ -22,21 +22,21 @@ impl Plain for AccountConfig {
     const TAG: u8 = keys::ACCOUNT;
     const MOST: (&'static str, usize) = ("accounts", limit::ACCOUNTS_MAX);
 
-    fn all(topology: &mut Topology) -> &mut ByName<Self> {
-        &mut topology.accounts
+    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
+        &mut catalog.accounts
     }
 
-    fn check(&self, _topology: &Topology) -> Result<(), Refusal> {
+    fn check(&self, _catalog: &Catalog) -> Result<(), Refusal> {
         Ok(())
     }
 
     /// An account must be emptied before it is deleted, so that no event is lost as a side effect.
-    fn check_unused(name: &Name, topology: &Topology) -> Result<(), Refusal> {
+    fn check_unused(name: &Name, catalog: &Catalog) -> Result<(), Refusal> {
         let first = [
-            ("topic", first_of(&topology.topics, name)),
-            ("queue", first_of(&topology.queues, name)),
-            ("schedule", first_of(&topology.schedules, name)),
-            ("plugin", first_plugin(topology, name)),
+            ("topic", first_of(&catalog.topics, name)),
+            ("queue", first_of(&catalog.queues, name)),
+            ("schedule", first_of(&catalog.schedules, name)),
+            ("plugin", first_plugin(catalog, name)),
         ];
         let found = first.into_iter().find_map(|(kind, it)| Some((kind, it?)));
         match found {
@@ -61,12 +61,12 @@ impl Plain for CollaboratorConfig {
     const TAG: u8 = keys::COLLABORATOR;
     const MOST: (&'static str, usize) = ("collaborators", limit::USERS_MAX);
 
-    fn all(topology: &mut Topology) -> &mut ByName<Self> {
-        &mut topology.collaborators
+    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
+        &mut catalog.collaborators
     }
 
-    fn check(&self, topology: &Topology) -> Result<(), Refusal> {
-        self.0.check(topology)
+    fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
+        self.0.check(catalog)
     }
 
     fn not_found(name: String) -> Refusal {
@@ -97,8 +97,8 @@ fn first_of<V>(all: &SharedMap<Name, V>, account: &Name) -> Option<Name> {
         .map(|(name, _)| name.clone())
 }
 
-fn first_plugin(topology: &Topology, account: &Name) -> Option<Name> {
-    let mut names = topology.plugins.keys().map(|(name, _)| name);
+fn first_plugin(catalog: &Catalog, account: &Name) -> Option<Name> {
+    let mut names = catalog.plugins.keys().map(|(name, _)| name);
     let is_own = |name: &&Name| Some(account.as_str()) == account_of(name).as_deref();
     names.find(is_own).cloned()
 }
@@ -126,12 +126,12 @@ impl Limited {
     }
 
     /// Refuses one more in the account that `name` is of.
-    pub(super) fn check(self, topology: &Topology, name: &Name) -> Result<(), Refusal> {
+    pub(super) fn check(self, catalog: &Catalog, name: &Name) -> Result<(), Refusal> {
         let account = name.account().unwrap_or_default();
-        let Some(config) = topology.account(account) else {
+        let Some(config) = catalog.account(account) else {
             return Ok(());
         };
-        let (what, count, most) = self.most(topology.sizes.of(account), &config.limits);
+        let (what, count, most) = self.most(catalog.sizes.of(account), &config.limits);
         match most {
             Some(most) if count as u64 >= most => {
                 let what = format!("{what} of account {account}");
@@ -147,7 +147,7 @@ impl Changing<'_> {
     pub(super) fn check_account(&self, command: &CatalogCommand) -> Result<(), Refusal> {
         let deed = command.deed();
         let (owner, _) = account::Account::split(deed.as_ref().map_or("", |deed| &deed.name));
-        let missing = owner.filter(|owner| self.topology.account(*owner).is_none());
+        let missing = owner.filter(|owner| self.catalog.account(*owner).is_none());
         missing.map_or(Ok(()), |it| Err(Refusal::AccountNotFound(it.to_string())))
     }
 
@@ -167,12 +167,12 @@ impl Changing<'_> {
 
     /// Deletes an account with everybody in it, and with its alarms.
     pub(super) fn delete_account(&mut self, name: &Name, expect: Expect) -> Changed {
-        let present = self.topology.accounts.get(name);
+        let present = self.catalog.accounts.get(name);
         let version = present.map(|account| account.settings.version);
         let missing = || Refusal::AccountNotFound(name.to_string());
         check(expect, Some(version.ok_or_else(missing)?))?;
-        AccountConfig::check_unused(name, self.topology)?;
-        let keys = self.topology.keys.values();
+        AccountConfig::check_unused(name, self.catalog)?;
+        let keys = self.catalog.keys.values();
         let theirs = keys.filter(|key| account_of(&key.user).as_deref() == Some(name.as_str()));
         let theirs: Vec<_> = theirs.map(|key| key.id).collect();
         theirs.into_iter().for_each(|key| self.remove_key(key));
@@ -185,7 +185,7 @@ impl Changing<'_> {
     }
 
     pub(super) fn remove_all<C: Plain>(&mut self, account: &Name) {
-        let all = C::all(Arc::make_mut(self.topology));
+        let all = C::all(Arc::make_mut(self.catalog));
         let own: Vec<_> = of_account(all, account)
             .map(|(name, _)| name.clone())
             .collect();
@@ -196,16 +196,16 @@ impl Changing<'_> {
 }
 
 /// Everything is of an account that is there.
-pub(super) fn audit(topology: &Topology, violations: &mut Vec<String>) {
-    let names = topology.topics.keys().chain(topology.queues.keys());
-    let names = names.chain(topology.users.keys());
-    let names = names.chain(topology.schedules.keys());
-    let names = names.chain(topology.alarms.keys());
-    let names = names.chain(topology.notifiers.keys());
-    let names = names.chain(topology.silences.keys());
-    for name in names.chain(topology.collaborators.keys()) {
+pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
+    let names = catalog.topics.keys().chain(catalog.queues.keys());
+    let names = names.chain(catalog.users.keys());
+    let names = names.chain(catalog.schedules.keys());
+    let names = names.chain(catalog.alarms.keys());
+    let names = names.chain(catalog.notifiers.keys());
+    let names = names.chain(catalog.silences.keys());
+    for name in names.chain(catalog.collaborators.keys()) {
         let account = name.account();
-        if account.is_some_and(|account| topology.account(account).is_none()) {
+        if account.is_some_and(|account| catalog.account(account).is_none()) {
             violations.push(format!("{name} is of an account that is not there"));
         }
     }

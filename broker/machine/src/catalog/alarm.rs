@@ -12,8 +12,8 @@ use millrace_model::catalog::{self, Alarm, Notifier, SharedMap, Silence};
 use millrace_model::command::Expect;
 use millrace_model::subscription::{Destination, DestinationRef};
 use millrace_model::{
-    Account, Fault, Name, Outcome, Refusal, Revision, Tables, Timestamp, Topology, Versioned,
-    limit, row,
+    Account, Catalog, Fault, Name, Outcome, Refusal, Revision, Tables, Timestamp, Versioned, limit,
+    row,
 };
 use serde::{Deserialize, Serialize};
 
@@ -27,16 +27,16 @@ impl Plain for AlarmConfig {
     const TAG: u8 = keys::ALARM;
     const MOST: (&'static str, usize) = ("alarms", limit::ALARMS_MAX);
 
-    fn all(topology: &mut Topology) -> &mut ByName<Self> {
-        &mut topology.alarms
+    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
+        &mut catalog.alarms
     }
 
     fn check_room(name: &Name, all: &ByName<Self>) -> Result<(), Refusal> {
         room_in_account(name, all)
     }
 
-    fn check(&self, topology: &Topology) -> Result<(), Refusal> {
-        let is_there = |name: &&Name| topology.notifiers.contains_key(*name);
+    fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
+        let is_there = |name: &&Name| catalog.notifiers.contains_key(*name);
         match self.notify.iter().find(|name| !is_there(name)) {
             Some(missing) => Err(Refusal::NotifierNotFound(missing.to_string())),
             None => Ok(()),
@@ -56,8 +56,8 @@ impl Plain for NotifierConfig {
     const TAG: u8 = keys::NOTIFIER;
     const MOST: (&'static str, usize) = ("notifiers", limit::NOTIFIERS_MAX);
 
-    fn all(topology: &mut Topology) -> &mut ByName<Self> {
-        &mut topology.notifiers
+    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
+        &mut catalog.notifiers
     }
 
     fn check_room(name: &Name, all: &ByName<Self>) -> Result<(), Refusal> {
@@ -68,20 +68,20 @@ impl Plain for NotifierConfig {
         self.with_secrets_of(before)
     }
 
-    fn check(&self, topology: &Topology) -> Result<(), Refusal> {
+    fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
         match self.inside() {
-            Some(Destination::Queue(name)) if !topology.queues.contains_key(&name) => {
+            Some(Destination::Queue(name)) if !catalog.queues.contains_key(&name) => {
                 Err(Refusal::QueueNotFound((&name).into()))
             }
-            Some(Destination::Topic(name)) if !topology.topics.contains_key(&name) => {
+            Some(Destination::Topic(name)) if !catalog.topics.contains_key(&name) => {
                 Err(Refusal::TopicNotFound(name.to_string()))
             }
             _ => Ok(()),
         }
     }
 
-    fn check_unused(name: &Name, topology: &Topology) -> Result<(), Refusal> {
-        let mut alarms = topology.alarms.values();
+    fn check_unused(name: &Name, catalog: &Catalog) -> Result<(), Refusal> {
+        let mut alarms = catalog.alarms.values();
         match alarms.find(|alarm| alarm.settings.config.notify.contains(name)) {
             Some(alarm) => Err(Refusal::InUse(format!(
                 "alarm {:?} tells notifier {name:?}: change that first",
@@ -104,15 +104,15 @@ impl Plain for SilenceConfig {
     const TAG: u8 = keys::SILENCE;
     const MOST: (&'static str, usize) = ("silences", limit::SILENCES_MAX);
 
-    fn all(topology: &mut Topology) -> &mut ByName<Self> {
-        &mut topology.silences
+    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
+        &mut catalog.silences
     }
 
     fn check_room(name: &Name, all: &ByName<Self>) -> Result<(), Refusal> {
         room_in_account(name, all)
     }
 
-    fn check(&self, _topology: &Topology) -> Result<(), Refusal> {
+    fn check(&self, _catalog: &Catalog) -> Result<(), Refusal> {
         Ok(())
     }
 
@@ -151,10 +151,10 @@ impl Changing<'_> {
     /// Notes what an alarm says, unless it was changed, or has said something else, since it was
     /// looked at.
     pub(super) fn note_alarm(&mut self, note: Note) -> Changed {
-        let alarm = self.topology.alarms.get(&note.alarm).cloned();
+        let alarm = self.catalog.alarms.get(&note.alarm).cloned();
         let alarm = alarm.ok_or_else(|| AlarmConfig::not_found(note.alarm.to_string()))?;
         check(Expect::Version(note.version), Some(alarm.settings.version))?;
-        let standing = self.topology.standing.get(&note.alarm);
+        let standing = self.catalog.standing.get(&note.alarm);
         if standing.map_or(0, |it| it.last) != note.last {
             return Err(Refusal::PreconditionFailed(Some(alarm.settings.version)));
         }
@@ -170,7 +170,7 @@ impl Changing<'_> {
 
     /// Deletes an alarm, and clears it if it fires. A built-in alarm returns to its default.
     pub(super) fn delete_alarm(&mut self, name: &Name, expect: Expect) -> Changed {
-        let before = self.topology.alarms.get(name).cloned();
+        let before = self.catalog.alarms.get(name).cloned();
         let is_own = |alarm: &Arc<Alarm>| alarm.settings.version == Revision(0);
         if before.as_ref().is_some_and(is_own) {
             let detail = format!("every account has alarm {name:?}: set `enabled` to false");
@@ -182,7 +182,7 @@ impl Changing<'_> {
         }
         let account = name.account().unwrap_or_default();
         let shipped = shipped(&alarm::shipped(), account).find(|it| it.name == *name);
-        let alarms = &mut Arc::make_mut(self.topology).alarms;
+        let alarms = &mut Arc::make_mut(self.catalog).alarms;
         alarms.extend(shipped.map(|alarm| (name.clone(), alarm)));
         Ok(deleted)
     }
@@ -194,7 +194,7 @@ impl Changing<'_> {
         };
         let all = alarm::shipped();
         let shipped = shipped(&all, account).map(|alarm| (alarm.name.clone(), alarm));
-        Arc::make_mut(self.topology).alarms.extend(shipped);
+        Arc::make_mut(self.catalog).alarms.extend(shipped);
     }
 
     /// Forgets the alarms of an account, whom they tell, and all that they have said.
@@ -203,10 +203,10 @@ impl Changing<'_> {
         self.remove_all::<NotifierConfig>(account);
         self.remove_all::<SilenceConfig>(account);
         let is_own = |name: &Name| account_of(name).as_deref() == Some(account.as_str());
-        let standing = self.topology.standing.keys();
+        let standing = self.catalog.standing.keys();
         let standing: Vec<_> = standing.filter(|name| is_own(name)).cloned().collect();
         standing.iter().for_each(|alarm| self.stand(alarm, None));
-        let log = self.topology.alarm_log.values();
+        let log = self.catalog.alarm_log.values();
         let log: Vec<_> = log
             .filter(|record| is_own(&record.alarm))
             .map(|record| record.number)
@@ -218,7 +218,7 @@ impl Changing<'_> {
     /// Forgets the state of an alarm, and logs that it has cleared if notifiers were told that it
     /// fires.
     fn clear(&mut self, alarm: &Alarm) {
-        let Some(standing) = self.topology.standing.get(&alarm.name).cloned() else {
+        let Some(standing) = self.catalog.standing.get(&alarm.name).cloned() else {
             return;
         };
         let told = standing
@@ -236,7 +236,7 @@ impl Changing<'_> {
 
     /// Logs a test notification for a notifier.
     pub(super) fn test_notifier(&mut self, name: &Name) -> Changed {
-        if !self.topology.notifiers.contains_key(name) {
+        if !self.catalog.notifiers.contains_key(name) {
             return Err(NotifierConfig::not_found(name.to_string()));
         }
         let news = News::new(NewsKind::Test, false, Vec::new());
@@ -253,7 +253,7 @@ impl Changing<'_> {
         notifier: &Name,
         failure: Option<String>,
     ) -> Outcome {
-        let record = self.topology.alarm_log.get(&number);
+        let record = self.catalog.alarm_log.get(&number);
         if let Some(mut record) = record.map(|record| Record::clone(record)) {
             let mut telling = record.telling.iter_mut();
             let telling = telling.find(|it| it.notifier == *notifier && it.waits());
@@ -274,7 +274,7 @@ impl Changing<'_> {
         (at, news): (Timestamp, News),
         notify: &[Name],
     ) -> u64 {
-        let newest = self.topology.alarm_log.get_max();
+        let newest = self.catalog.alarm_log.get_max();
         let number = newest.map_or(0, |(number, _)| *number) + 1;
         let notify = notify.iter().filter(|_| !news.silenced);
         let telling = notify.map(|notifier| Telling {
@@ -290,8 +290,8 @@ impl Changing<'_> {
             telling: telling.collect(),
             news,
         });
-        if self.topology.alarm_log.len() > limit::ALARM_RECORDS_MAX {
-            let last = superfluous(&self.topology.alarm_log).unwrap_or(number);
+        if self.catalog.alarm_log.len() > limit::ALARM_RECORDS_MAX {
+            let last = superfluous(&self.catalog.alarm_log).unwrap_or(number);
             self.forget_record(last);
         }
         number
@@ -324,15 +324,15 @@ impl Changing<'_> {
         all.insert(row.alarm, Arc::new(row.standing));
     }
 
-    /// The topology, for a change that is no revision: no plan follows from it.
-    fn alarms_changed(&mut self) -> &mut Topology {
+    /// The catalog, for a change that is no revision: no plan follows from it.
+    fn alarms_changed(&mut self) -> &mut Catalog {
         self.state.alarms += 1;
-        Arc::make_mut(self.topology)
+        Arc::make_mut(self.catalog)
     }
 
     /// The notifier that tells a queue or topic, in words, if there is one.
     pub(super) fn notifier_to(&self, to: DestinationRef<'_>) -> Option<String> {
-        let mut notifiers = self.topology.notifiers.values();
+        let mut notifiers = self.catalog.notifiers.values();
         let tells = |it: &&Arc<Notifier>| {
             let inside = it.settings.config.inside();
             inside.is_some_and(|inside| inside.as_ref() == to)
@@ -415,19 +415,19 @@ pub(super) fn open_log(tables: &dyn Tables) -> Result<SharedMap<u64, Arc<Record>
 }
 
 /// What alarms and notifiers refer to is there, and so is each alarm that stands somehow.
-pub(super) fn audit(topology: &Topology, violations: &mut Vec<String>) {
-    for alarm in topology.alarms.values() {
-        if let Err(missing) = alarm.settings.config.check(topology) {
+pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
+    for alarm in catalog.alarms.values() {
+        if let Err(missing) = alarm.settings.config.check(catalog) {
             violations.push(format!("alarm {}: {missing}", alarm.name));
         }
     }
-    for notifier in topology.notifiers.values() {
-        if let Err(missing) = notifier.settings.config.check(topology) {
+    for notifier in catalog.notifiers.values() {
+        if let Err(missing) = notifier.settings.config.check(catalog) {
             violations.push(format!("notifier {}: {missing}", notifier.name));
         }
     }
-    let mut standing = topology.standing.keys();
-    if let Some(name) = standing.find(|name| !topology.alarms.contains_key(*name)) {
+    let mut standing = catalog.standing.keys();
+    if let Some(name) = standing.find(|name| !catalog.alarms.contains_key(*name)) {
         violations.push(format!("alarm {name} fires and is not there"));
     }
 }

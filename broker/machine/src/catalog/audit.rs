@@ -3,55 +3,55 @@
 use std::collections::BTreeMap;
 
 use millrace_model::subscription::{DestinationRef, PluginBinding};
-use millrace_model::{Fault, Tables, Topology, limit};
+use millrace_model::{Catalog, Fault, Tables, limit};
 
 use super::{
-    Catalog, account, alarm, component, cursor, deployment, subscription, trail, user, within,
+    CatalogState, account, alarm, component, cursor, deployment, subscription, trail, user, within,
 };
 use crate::state::State;
 
-impl Catalog {
-    /// The topology is what the rows say, and everything that it refers to exists.
+impl CatalogState {
+    /// The catalog is what the rows say, and everything that it refers to exists.
     pub(crate) fn audit(
         &self,
         tables: &dyn Tables,
         state: &State,
         violations: &mut Vec<String>,
     ) -> Result<(), Fault> {
-        let topology = &self.topology;
-        if Self::open(tables, state.revision)?.topology != *topology {
-            violations.push("the topology is not what the rows say".to_owned());
+        let catalog = &self.catalog;
+        if Self::open(tables, state.revision)?.catalog != *catalog {
+            violations.push("the catalog is not what the rows say".to_owned());
         }
-        audit_ids(topology, state.topic, state.queue, violations);
-        audit_dead_letters(topology, violations);
-        audit_moves(topology, violations);
-        audit_subscriptions(topology, violations);
-        audit_schedules(topology, violations);
-        alarm::audit(topology, violations);
-        user::audit(topology, violations);
-        account::audit(topology, violations);
+        audit_ids(catalog, state.topic, state.queue, violations);
+        audit_dead_letters(catalog, violations);
+        audit_moves(catalog, violations);
+        audit_subscriptions(catalog, violations);
+        audit_schedules(catalog, violations);
+        alarm::audit(catalog, violations);
+        user::audit(catalog, violations);
+        account::audit(catalog, violations);
         trail::audit(tables, state, violations)?;
-        audit_former(topology, state.former, violations);
-        violations.extend(subscription::audit_chains(topology));
-        violations.extend(cursor::audit(topology));
-        component::audit(topology, tables, violations)
+        audit_former(catalog, state.former, violations);
+        violations.extend(subscription::audit_chains(catalog));
+        violations.extend(cursor::audit(catalog));
+        component::audit(catalog, tables, violations)
     }
 }
 
-fn audit_ids(topology: &Topology, topic: u32, queue: u32, violations: &mut Vec<String>) {
-    let topics = topology.topics.values().map(|route| route.topic.id.0).max();
-    let queues = topology.queues.values().map(|queue| queue.id.0).max();
+fn audit_ids(catalog: &Catalog, topic: u32, queue: u32, violations: &mut Vec<String>) {
+    let topics = catalog.topics.values().map(|route| route.topic.id.0).max();
+    let queues = catalog.queues.values().map(|queue| queue.id.0).max();
     if topics.is_some_and(|last| last > topic) || queues.is_some_and(|last| last > queue) {
         violations.push("an id was given that is not counted".to_owned());
     }
 }
 
-fn audit_dead_letters(topology: &Topology, violations: &mut Vec<String>) {
-    for queue in topology.queues.values() {
+fn audit_dead_letters(catalog: &Catalog, violations: &mut Vec<String>) {
+    for queue in catalog.queues.values() {
         let Some(dead_letter) = &queue.settings.config.dead_letter else {
             continue;
         };
-        let target = topology.queues.get(&dead_letter.queue);
+        let target = catalog.queues.get(&dead_letter.queue);
         if target.is_none_or(|target| target.group != queue.group || target.id == queue.id) {
             let name = &queue.name;
             violations.push(format!("the dead-letter queue of {name} is not to be had"));
@@ -59,10 +59,10 @@ fn audit_dead_letters(topology: &Topology, violations: &mut Vec<String>) {
     }
 }
 
-fn audit_moves(topology: &Topology, violations: &mut Vec<String>) {
-    for queue in topology.queues.values() {
+fn audit_moves(catalog: &Catalog, violations: &mut Vec<String>) {
+    for queue in catalog.queues.values() {
         let name = &queue.name;
-        if queue.delivered_to() != topology.placement.queue(queue.id) {
+        if queue.delivered_to() != catalog.placement.queue(queue.id) {
             violations.push(format!("the placement of {name} is another"));
         }
         let is_placed = queue.moving.is_none_or(|moving| {
@@ -81,14 +81,14 @@ fn audit_moves(topology: &Topology, violations: &mut Vec<String>) {
 
 /// The former subscriptions are the last ones, and no topic's subscriptions changed later than it
 /// says.
-fn audit_former(topology: &Topology, last: u64, violations: &mut Vec<String>) {
+fn audit_former(catalog: &Catalog, last: u64, violations: &mut Vec<String>) {
     let first = 1 + last.saturating_sub(limit::FORMER_SUBSCRIPTIONS_MAX);
-    if !topology.former.keys().copied().eq(first..=last) {
+    if !catalog.former.keys().copied().eq(first..=last) {
         violations.push("a former subscription is missing, or one too many is there".to_owned());
     }
-    let former = topology.former.values();
+    let former = catalog.former.values();
     let changed: BTreeMap<_, _> = former.map(|former| (former.topic, former.until)).collect();
-    for (name, route) in &topology.topics {
+    for (name, route) in &catalog.topics {
         let present = route.subscriptions.values();
         let present = present.map(|subscription| subscription.settings.version);
         let former = changed.get(&route.topic.id).copied();
@@ -100,25 +100,25 @@ fn audit_former(topology: &Topology, last: u64, violations: &mut Vec<String>) {
     }
 }
 
-fn audit_schedules(topology: &Topology, violations: &mut Vec<String>) {
-    for schedule in topology.schedules.values() {
-        if !is_there(topology, schedule.settings.config.to.as_ref()) {
+fn audit_schedules(catalog: &Catalog, violations: &mut Vec<String>) {
+    for schedule in catalog.schedules.values() {
+        if !is_there(catalog, schedule.settings.config.to.as_ref()) {
             let name = &schedule.name;
             violations.push(format!("schedule {name} publishes to what is not there"));
         }
     }
 }
 
-fn is_there(topology: &Topology, to: DestinationRef<'_>) -> bool {
+fn is_there(catalog: &Catalog, to: DestinationRef<'_>) -> bool {
     match to {
-        DestinationRef::Queue(name) => topology.queues.contains_key(name),
-        DestinationRef::Topic(name) => topology.topics.contains_key(name),
+        DestinationRef::Queue(name) => catalog.queues.contains_key(name),
+        DestinationRef::Topic(name) => catalog.topics.contains_key(name),
     }
 }
 
-fn audit_subscriptions(topology: &Topology, violations: &mut Vec<String>) {
-    let is_bound = |it: &PluginBinding| topology.plugin(&it.name, &it.version).is_some();
-    for (topic, route) in &topology.topics {
+fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
+    let is_bound = |it: &PluginBinding| catalog.plugin(&it.name, &it.version).is_some();
+    for (topic, route) in &catalog.topics {
         let mut admission = route.topic.settings.config.admission.iter();
         if !admission.all(|it| is_bound(&it.plugin)) {
             violations.push(format!("topic {topic} is admitted to by what is not there"));
@@ -132,7 +132,7 @@ fn audit_subscriptions(topology: &Topology, violations: &mut Vec<String>) {
                 DestinationRef::Topic(_) => false,
             };
             let mut to = config.to.iter();
-            let reached = to.all(|(_, to)| is_elsewhere(to) || is_there(topology, to));
+            let reached = to.all(|(_, to)| is_elsewhere(to) || is_there(catalog, to));
             let mut plugins = config.plugins();
             let bound = plugins.all(|(_, it)| is_bound(it));
             let name = || within(topic, &subscription.name);

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::{Fault, Outcome, PluginVersion, Refusal, Tables, Topology, limit, row};
+use millrace_model::{Catalog, Fault, Outcome, PluginVersion, Refusal, Tables, limit, row};
 use serde::{Deserialize, Serialize};
 
-use super::{Catalog, Changed, Changing};
+use super::{CatalogState, Changed, Changing};
 use crate::keys;
 use crate::scan::{damaged, each_large_row};
 
@@ -66,14 +66,14 @@ fn rows(digest: &str) -> (Vec<u8>, Vec<u8>) {
     )
 }
 
-impl Catalog {
+impl CatalogState {
     /// The bytes of a component, by digest.
     pub(crate) fn component(
         &self,
         tables: &dyn Tables,
         digest: &str,
     ) -> Result<Option<Vec<u8>>, Fault> {
-        let mut plugins = self.topology.plugins.values();
+        let mut plugins = self.catalog.plugins.values();
         if !plugins.any(|plugin| plugin.digest == digest) {
             return Ok(None);
         }
@@ -132,7 +132,7 @@ impl Changing<'_> {
     }
 
     pub(super) fn has_component(&self, digest: &str) -> bool {
-        let mut plugins = self.topology.plugins.values();
+        let mut plugins = self.catalog.plugins.values();
         plugins.any(|plugin| plugin.digest == digest)
     }
 
@@ -150,11 +150,11 @@ impl Changing<'_> {
 
 /// Each component is there, and nothing of any other.
 pub(super) fn audit(
-    topology: &Topology,
+    catalog: &Catalog,
     tables: &dyn Tables,
     violations: &mut Vec<String>,
 ) -> Result<(), Fault> {
-    let plugins = topology.plugins.values();
+    let plugins = catalog.plugins.values();
     let mut wanted: BTreeMap<_, _> = plugins.map(|it| (it.digest.clone(), it.bytes)).collect();
     for component in arriving(tables)? {
         let (digest, bytes) = (component.digest, component.bytes);

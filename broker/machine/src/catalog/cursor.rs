@@ -5,7 +5,7 @@ use millrace_model::command::Change;
 use millrace_model::deployment::OldState;
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{
-    Name, Refusal, SubscriptionConfig, SubscriptionId, Topology, Versioned, limit,
+    Catalog, Name, Refusal, SubscriptionConfig, SubscriptionId, Versioned, limit,
 };
 
 use super::{Changing, within};
@@ -21,7 +21,7 @@ impl Changing<'_> {
         let topic = &route.topic.name;
         for (_, to) in config.to.iter() {
             if let DestinationRef::Topic(to) = to
-                && self.topology.topics[to].followers().next().is_some()
+                && self.catalog.topics[to].followers().next().is_some()
             {
                 return Err(passes(topic, to));
             }
@@ -40,7 +40,7 @@ impl Changing<'_> {
                 "topic {topic:?} keeps no events: raise its `retention_bytes` first"
             )));
         }
-        if let Some(from) = self.topology.uses.leading_to(topic).next() {
+        if let Some(from) = self.catalog.uses.leading_to(topic).next() {
             return Err(passes(from, topic));
         }
         let count = route.followers().count() - usize::from(is_before);
@@ -104,12 +104,12 @@ impl Changing<'_> {
 }
 
 /// Topics with subscriptions that run over events which are not kept.
-pub(super) fn audit(topology: &Topology) -> Vec<String> {
-    let topics = topology.topics.iter();
+pub(super) fn audit(catalog: &Catalog) -> Vec<String> {
+    let topics = catalog.topics.iter();
     let followed = topics.filter(|(_, route)| route.followers().next().is_some());
     let wrong = followed.filter(|(name, route)| {
         let keeps = route.topic.settings.config.retention_bytes > 0;
-        !keeps || topology.uses.leading_to(name).next().is_some()
+        !keeps || catalog.uses.leading_to(name).next().is_some()
     });
     wrong
         .map(|(name, _)| format!("topic {name} does not keep what its subscriptions run over"))

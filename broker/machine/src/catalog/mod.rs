@@ -30,7 +30,7 @@ use millrace_model::schedule::ScheduleConfig;
 use millrace_model::trail::Actor;
 use millrace_model::user::{CollaboratorConfig, TeamConfig, UserConfig};
 use millrace_model::{
-    Fault, GroupId, Name, Outcome, PayloadRef, Refusal, Revision, Tables, Timestamp, Topology,
+    Catalog, Fault, GroupId, Name, Outcome, PayloadRef, Refusal, Revision, Tables, Timestamp,
     Versioned, row,
 };
 
@@ -40,18 +40,18 @@ pub(crate) use trail::page as trail;
 use crate::keys;
 use crate::state::State;
 
-/// The catalog in memory: one topology that everybody shares until it changes.
+/// The catalog in memory: one catalog that everybody shares until it changes.
 ///
 /// Invariants:
-/// - The topology is what the rows say, at the revision of the state.
+/// - The catalog is what the rows say, at the revision of the state.
 /// - Everything that configuration refers to exists: destinations, dead-letter queues and plugin
 ///   versions.
 /// - Topics form no cycle, and no chain of them is longer than
 ///   [`millrace_model::limit::TOPIC_HOPS_MAX`].
 /// - Every effective change is one revision; a confirmation is none.
 #[derive(Debug)]
-pub(crate) struct Catalog {
-    topology: Arc<Topology>,
+pub(crate) struct CatalogState {
+    catalog: Arc<Catalog>,
     /// No news is older. Only a hint, which keeps scans off the tombstones of forgotten news.
     news_from: Revision,
 }
@@ -60,7 +60,7 @@ pub(crate) struct Catalog {
 struct Changing<'a> {
     tables: &'a mut dyn Tables,
     state: &'a mut State,
-    topology: &'a mut Arc<Topology>,
+    catalog: &'a mut Arc<Catalog>,
     news_from: &'a mut Revision,
     /// News of this revision so far.
     news: u32,
@@ -71,9 +71,9 @@ struct Changing<'a> {
 /// The result of a change: refused, or done.
 type Changed = Result<Outcome, Refusal>;
 
-impl Catalog {
-    pub(crate) fn topology(&self) -> Arc<Topology> {
-        self.topology.clone()
+impl CatalogState {
+    pub(crate) fn current(&self) -> Arc<Catalog> {
+        self.catalog.clone()
     }
 
     /// Applies one change.
@@ -87,15 +87,15 @@ impl Catalog {
         let mut change = Changing {
             tables,
             state,
-            topology: &mut self.topology,
+            catalog: &mut self.catalog,
             news_from: &mut self.news_from,
             news: 0,
             actor: None,
         };
         let changed = change.run(command, places, body)?;
         assert_eq!(
-            self.topology.revision, state.revision,
-            "the topology stands at the revision of the group"
+            self.catalog.revision, state.revision,
+            "the catalog stands at the revision of the group"
         );
         Ok(changed.unwrap_or_else(Outcome::Refused))
     }
@@ -251,7 +251,7 @@ impl Changing<'_> {
     fn revise(&mut self) -> Revision {
         self.state.revision.0 += 1;
         let revision = self.state.revision;
-        Arc::make_mut(self.topology).revision = revision;
+        Arc::make_mut(self.catalog).revision = revision;
         revision
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{Moving, Placement, Queue};
 use millrace_model::command::Change;
-use millrace_model::{GroupId, Name, Outcome, QueueConfig, Refusal, Revision, Topology, limit};
+use millrace_model::{Catalog, GroupId, Name, Outcome, QueueConfig, Refusal, Revision, limit};
 
 use super::{Changed, Changing};
 
@@ -31,7 +31,7 @@ impl Changing<'_> {
     }
 
     fn begin(&mut self, name: &Name, to: GroupId) -> Result<(), Refusal> {
-        let family = family(self.topology, name);
+        let family = family(self.catalog, name);
         if family.len() > limit::MOVE_QUEUES_MAX {
             let what = "queues that dead letters tie together and that move at once";
             let most = limit::MOVE_QUEUES_MAX as u64;
@@ -54,14 +54,14 @@ impl Changing<'_> {
     }
 
     fn queue(&self, name: &Name) -> Result<Arc<Queue>, Refusal> {
-        let queue = self.topology.queues.get(name).cloned();
+        let queue = self.catalog.queues.get(name).cloned();
         queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))
     }
 
     fn begin_one(&mut self, queue: &Queue, moving: Moving) {
         let config = queue.settings.config.clone();
         let dead_letter = config.dead_letter.as_ref();
-        let dead_letter = dead_letter.and_then(|it| self.topology.queues.get(&it.queue));
+        let dead_letter = dead_letter.and_then(|it| self.catalog.queues.get(&it.queue));
         let awaited = Change::QueueAwaited {
             id: queue.id,
             name: queue.name.clone(),
@@ -80,8 +80,8 @@ impl Changing<'_> {
 
     /// The queues of a move, with what is known of it.
     fn moving(&self, of: Revision) -> Vec<(Arc<Queue>, Moving)> {
-        let queues = self.topology.placement.moving(of);
-        let queues = queues.filter_map(|id| self.topology.queue(id));
+        let queues = self.catalog.placement.moving(of);
+        let queues = queues.filter_map(|id| self.catalog.queue(id));
         let moving = queues.filter_map(|queue| Some((Arc::clone(queue), queue.moving?)));
         moving.collect()
     }
@@ -148,12 +148,12 @@ impl Changing<'_> {
     }
 
     fn placement(&mut self) -> &mut Placement {
-        &mut Arc::make_mut(self.topology).placement
+        &mut Arc::make_mut(self.catalog).placement
     }
 
     pub(super) fn replace(&mut self, queue: Queue) {
         self.write_queue(&queue);
-        let queues = &mut Arc::make_mut(self.topology).queues;
+        let queues = &mut Arc::make_mut(self.catalog).queues;
         queues.insert(queue.name.clone(), Arc::new(queue));
     }
 
@@ -170,7 +170,7 @@ impl Changing<'_> {
             return Ok(());
         }
         before.map_or(Ok(()), settled)?;
-        let target = is.and_then(|name| self.topology.queues.get(name));
+        let target = is.and_then(|name| self.catalog.queues.get(name));
         target.map_or(Ok(()), |queue| settled(queue))
     }
 }
@@ -188,17 +188,17 @@ fn settled(queue: &Queue) -> Result<(), Refusal> {
 
 /// The queue and all queues that dead letters tie to it; only some of them, if they are more than
 /// may move at once.
-fn family(topology: &Topology, name: &Name) -> BTreeSet<Name> {
+fn family(catalog: &Catalog, name: &Name) -> BTreeSet<Name> {
     const ENOUGH: usize = limit::MOVE_QUEUES_MAX + 1;
     let mut family = BTreeSet::from([name.clone()]);
     let mut next = vec![name];
     while family.len() < ENOUGH
         && let Some(name) = next.pop()
     {
-        let queue = topology.queues.get(name);
+        let queue = catalog.queues.get(name);
         let target = queue.and_then(|queue| queue.settings.config.dead_letter.as_ref());
         let target = target.map(|dead_letter| &dead_letter.queue).into_iter();
-        let sources = topology.uses.sources_of(name);
+        let sources = catalog.uses.sources_of(name);
         for tied in target.chain(sources).take(ENOUGH) {
             if family.insert(tied.clone()) {
                 next.push(tied);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{Named, SharedMap};
 use millrace_model::command::Expect;
-use millrace_model::{Fault, Name, Outcome, Refusal, Tables, Topology, row};
+use millrace_model::{Catalog, Fault, Name, Outcome, Refusal, Tables, row};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -24,7 +24,7 @@ pub(super) trait Plain: Clone + PartialEq + Serialize + DeserializeOwned {
     const MOST: (&'static str, usize);
 
     /// All things of this kind.
-    fn all(topology: &mut Topology) -> &mut ByName<Self>;
+    fn all(catalog: &mut Catalog) -> &mut ByName<Self>;
 
     /// Refuses one more, called `name`, beside all that there are.
     fn check_room(_name: &Name, all: &ByName<Self>) -> Result<(), Refusal> {
@@ -38,10 +38,10 @@ pub(super) trait Plain: Clone + PartialEq + Serialize + DeserializeOwned {
     }
 
     /// Refuses what refers to something that is not there.
-    fn check(&self, topology: &Topology) -> Result<(), Refusal>;
+    fn check(&self, catalog: &Catalog) -> Result<(), Refusal>;
 
     /// Refuses to delete what something else uses.
-    fn check_unused(_name: &Name, _topology: &Topology) -> Result<(), Refusal> {
+    fn check_unused(_name: &Name, _catalog: &Catalog) -> Result<(), Refusal> {
         Ok(())
     }
 
@@ -52,7 +52,7 @@ pub(super) trait Plain: Clone + PartialEq + Serialize + DeserializeOwned {
 
 impl Changing<'_> {
     pub(super) fn put_named<C: Plain>(&mut self, name: Name, config: C, expect: Expect) -> Changed {
-        let all = C::all(Arc::make_mut(self.topology));
+        let all = C::all(Arc::make_mut(self.catalog));
         let before = all.get(&name).cloned();
         let settings = before.as_ref().map(|before| &before.settings);
         check(expect, settings.map(|settings| settings.version))?;
@@ -60,9 +60,9 @@ impl Changing<'_> {
         if let Some(thing) = before.as_ref().filter(|it| it.settings.config == config) {
             return Ok(C::outcome(Arc::clone(thing), false));
         }
-        config.check(self.topology)?;
+        config.check(self.catalog)?;
         if before.is_none() {
-            C::check_room(&name, C::all(Arc::make_mut(self.topology)))?;
+            C::check_room(&name, C::all(Arc::make_mut(self.catalog)))?;
         }
         let thing = Arc::new(Named {
             name: name.clone(),
@@ -70,16 +70,16 @@ impl Changing<'_> {
         });
         let key = keys::named(C::TAG, &name);
         self.tables.put(&key, row::encode_json(&*thing));
-        C::all(Arc::make_mut(self.topology)).insert(name, Arc::clone(&thing));
+        C::all(Arc::make_mut(self.catalog)).insert(name, Arc::clone(&thing));
         Ok(C::outcome(thing, before.is_none()))
     }
 
     pub(super) fn delete_named<C: Plain>(&mut self, name: &Name, expect: Expect) -> Changed {
-        let present = C::all(Arc::make_mut(self.topology)).get(name);
+        let present = C::all(Arc::make_mut(self.catalog)).get(name);
         let version = present.map(|thing| thing.settings.version);
         let version = version.ok_or_else(|| C::not_found(name.to_string()))?;
         check(expect, Some(version))?;
-        C::check_unused(name, self.topology)?;
+        C::check_unused(name, self.catalog)?;
         self.revise();
         self.remove_named::<C>(name);
         Ok(Outcome::Deleted)
@@ -87,7 +87,7 @@ impl Changing<'_> {
 
     pub(super) fn remove_named<C: Plain>(&mut self, name: &Name) {
         self.tables.remove(&keys::named(C::TAG, name));
-        C::all(Arc::make_mut(self.topology)).remove(name);
+        C::all(Arc::make_mut(self.catalog)).remove(name);
     }
 }
 

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use millrace_model::catalog::{
     Former, Placement, Queue, SharedMap, Sizes, Subscription, Topic, TopicRoute, Uses,
 };
-use millrace_model::{Fault, Name, PluginVersion, Revision, Tables, TopicId, Topology, row};
+use millrace_model::{Catalog, Fault, Name, PluginVersion, Revision, Tables, TopicId, row};
 
-use super::{Catalog, alarm, named, user, version};
+use super::{CatalogState, alarm, named, user, version};
 use crate::keys;
 use crate::scan::{damaged, each_row};
 
-impl Catalog {
-    /// A catalog that starts from `topology` and has no rows yet.
-    pub(crate) fn copy_of(topology: Arc<Topology>) -> Self {
+impl CatalogState {
+    /// A catalog that starts from `catalog` and has no rows yet.
+    pub(crate) fn copy_of(catalog: Arc<Catalog>) -> Self {
         Self {
-            topology,
+            catalog,
             news_from: Revision(0),
         }
     }
@@ -26,7 +26,7 @@ impl Catalog {
         let (topics, queues) = (topics(tables)?, queues(tables)?);
         let (plugins, accounts) = (plugins(tables)?, named::open(tables)?);
         let names = queues.values().map(|queue| (queue.id, queue.name.clone()));
-        let topology = Topology {
+        let catalog = Catalog {
             revision,
             version: version::open(tables)?,
             placement: placement(&topics, &queues),
@@ -52,7 +52,7 @@ impl Catalog {
             former: former(tables)?,
         };
         Ok(Self {
-            topology: Arc::new(topology),
+            catalog: Arc::new(catalog),
             news_from: Revision(0),
         })
     }

@@ -7,42 +7,42 @@
 
 use std::ops::Bound;
 
-use millrace_model::{GroupId, Name, Topology};
+use millrace_model::{Catalog, GroupId, Name};
 
 /// Characters that may separate the name of a thing from an addition.
 const SEPARATORS: [char; 3] = ['-', '.', '_'];
 
 /// The group of `among` for a new topic or queue.
-pub(super) fn place(topology: &Topology, name: &Name, among: &[GroupId]) -> Option<GroupId> {
-    let family = namesake(topology, name).or_else(|| follower(topology, name));
+pub(super) fn place(catalog: &Catalog, name: &Name, among: &[GroupId]) -> Option<GroupId> {
+    let family = namesake(catalog, name).or_else(|| follower(catalog, name));
     let least = among
         .iter()
         .copied()
-        .min_by_key(|group| (topology.placement.load(*group), *group));
+        .min_by_key(|group| (catalog.placement.load(*group), *group));
     family.filter(|group| among.contains(group)).or(least)
 }
 
 /// The group of the topic or queue that has this name already, or that this name continues; the
 /// longest such name.
-fn namesake(topology: &Topology, name: &Name) -> Option<GroupId> {
+fn namesake(catalog: &Catalog, name: &Name) -> Option<GroupId> {
     let cuts = name.as_str().rmatch_indices(SEPARATORS);
     let shorter = cuts.map(|(at, _)| &name.as_str()[..at]);
     std::iter::once(name.as_str())
         .chain(shorter)
         .find_map(|name| {
-            let topic = topology.topics.get(name).map(|route| route.topic.group);
-            topic.or_else(|| topology.queues.get(name).map(|queue| queue.group))
+            let topic = catalog.topics.get(name).map(|route| route.topic.group);
+            topic.or_else(|| catalog.queues.get(name).map(|queue| queue.group))
         })
 }
 
 /// The group of the first queue or topic that continues this name.
-fn follower(topology: &Topology, name: &Name) -> Option<GroupId> {
+fn follower(catalog: &Catalog, name: &Name) -> Option<GroupId> {
     SEPARATORS.into_iter().find_map(|separator| {
         let prefix = format!("{name}{separator}");
         let from = (Bound::Excluded(prefix.as_str()), Bound::Unbounded);
-        let queue = topology.queues.range::<_, str>(from).next();
+        let queue = catalog.queues.range::<_, str>(from).next();
         let queue = queue.map(|(name, queue)| (name, queue.group));
-        let topic = topology.topics.range::<_, str>(from).next();
+        let topic = catalog.topics.range::<_, str>(from).next();
         let topic = topic.map(|(name, route)| (name, route.topic.group));
         let mut next = [queue, topic].into_iter().flatten();
         let follower = next.find(|(name, _)| name.as_str().starts_with(&prefix));

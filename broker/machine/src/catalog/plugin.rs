@@ -18,7 +18,7 @@ impl Changing<'_> {
     ) -> Result<Changed, Fault> {
         let key = (version.name.clone(), version.version.clone());
         let called = format!("{}@{}", version.name, version.version);
-        if let Some(present) = self.topology.plugins.get(&key) {
+        if let Some(present) = self.catalog.plugins.get(&key) {
             if present.digest != version.digest {
                 let reason =
                     format!("plugin {called:?} exists with other bytes: use a new version");
@@ -30,7 +30,7 @@ impl Changing<'_> {
                 created: false,
             }));
         }
-        let count = self.topology.plugins.len();
+        let count = self.catalog.plugins.len();
         if let Err(full) = super::limit("plugin versions", count, limit::CATALOG_ITEMS_MAX) {
             return Ok(Err(full));
         }
@@ -42,9 +42,9 @@ impl Changing<'_> {
         let version = Arc::new(version);
         let row_key = keys::plugin(version.name.as_str(), &version.version);
         self.tables.insert(&row_key, row::encode_json(&*version));
-        let topology = Arc::make_mut(self.topology);
-        topology.plugins.insert(key, version.clone());
-        topology
+        let catalog = Arc::make_mut(self.catalog);
+        catalog.plugins.insert(key, version.clone());
+        catalog
             .sizes
             .change(&version.name, |size| size.plugins += 1);
         Ok(Ok(Outcome::Plugin {
@@ -56,10 +56,10 @@ impl Changing<'_> {
     pub(super) fn delete_plugin(&mut self, name: &Name, version: String) -> Result<Changed, Fault> {
         let called = format!("{name}@{version}");
         let key = (name.clone(), version);
-        let Some(plugin) = self.topology.plugins.get(&key).cloned() else {
+        let Some(plugin) = self.catalog.plugins.get(&key).cloned() else {
             return Ok(Err(Refusal::PluginNotFound(called)));
         };
-        if self.topology.uses.has_plugin(&key)
+        if self.catalog.uses.has_plugin(&key)
             && let Some(user) = self.plugin_user(&plugin)
         {
             let reason = format!("plugin {called:?} is used by {user}");
@@ -68,9 +68,9 @@ impl Changing<'_> {
         self.revise();
         self.tables
             .remove(&keys::plugin(name.as_str(), &plugin.version));
-        let topology = Arc::make_mut(self.topology);
-        topology.plugins.remove(&key);
-        topology.sizes.change(name, |size| size.plugins -= 1);
+        let catalog = Arc::make_mut(self.catalog);
+        catalog.plugins.remove(&key);
+        catalog.sizes.change(name, |size| size.plugins -= 1);
         if !self.has_component(&plugin.digest) {
             self.remove_component(&plugin.digest)?;
         }
@@ -81,7 +81,7 @@ impl Changing<'_> {
         let is_it = |binding: &PluginBinding| {
             binding.name == plugin.name && binding.version == plugin.version
         };
-        let mut topics = self.topology.topics.values().map(|route| &route.topic);
+        let mut topics = self.catalog.topics.values().map(|route| &route.topic);
         let admits = topics.find(|topic| {
             let admission = topic.settings.config.admission.as_ref();
             admission.is_some_and(|admission| is_it(&admission.plugin))

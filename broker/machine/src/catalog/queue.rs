@@ -21,7 +21,7 @@ impl Changing<'_> {
         (group, among): (GroupId, &[GroupId]),
         expect: Expect,
     ) -> Changed {
-        let before = self.topology.queues.get(&name).cloned();
+        let before = self.catalog.queues.get(&name).cloned();
         let config = with_secrets(config, before.as_deref());
         let present = match expect {
             Expect::Unlike => before.as_ref().or_else(|| self.queue_like(&name)),
@@ -58,17 +58,17 @@ impl Changing<'_> {
         });
         self.tell_queue(&queue, dead_letter);
         self.write_queue(&queue);
-        let topology = Arc::make_mut(self.topology);
-        topology.uses.add_queue(&name, &queue.settings.config);
+        let catalog = Arc::make_mut(self.catalog);
+        catalog.uses.add_queue(&name, &queue.settings.config);
         match &before {
-            Some(before) => topology.uses.remove_queue(&name, &before.settings.config),
+            Some(before) => catalog.uses.remove_queue(&name, &before.settings.config),
             None => {
-                topology.placement.add_queue(id, group);
-                topology.queue_names.insert(id, name.clone());
-                topology.sizes.change(&name, |size| size.queues += 1);
+                catalog.placement.add_queue(id, group);
+                catalog.queue_names.insert(id, name.clone());
+                catalog.sizes.change(&name, |size| size.queues += 1);
             }
         }
-        topology.queues.insert(name, queue.clone());
+        catalog.queues.insert(name, queue.clone());
         if before.is_none() {
             self.tell_visitors(&queue.name);
         }
@@ -80,17 +80,17 @@ impl Changing<'_> {
 
     /// A queue of this name, whatever the case of its letters.
     fn queue_like(&self, name: &Name) -> Option<&Arc<Queue>> {
-        let (queues, small) = (&self.topology.queues, name.in_small_letters());
-        let with_capitals = || self.topology.uses.with_capitals(&small).next();
+        let (queues, small) = (&self.catalog.queues, name.in_small_letters());
+        let with_capitals = || self.catalog.uses.with_capitals(&small).next();
         queues.get(&small).or_else(|| queues.get(with_capitals()?))
     }
 
     /// Where a new queue goes, if there is a choice: with its dead-letter queue, if it names one.
     fn place_queue(&self, name: &Name, config: &QueueConfig, among: &[GroupId]) -> Option<GroupId> {
         let dead_letter = config.dead_letter.as_ref().filter(|_| !among.is_empty());
-        let dead_letter = dead_letter.and_then(|it| self.topology.queues.get(&it.queue));
+        let dead_letter = dead_letter.and_then(|it| self.catalog.queues.get(&it.queue));
         let group = dead_letter.map(|queue| queue.group);
-        group.or_else(|| place(self.topology, name, among))
+        group.or_else(|| place(self.catalog, name, among))
     }
 
     /// The dead-letter queue that a configuration names.
@@ -105,7 +105,7 @@ impl Changing<'_> {
         };
         let target = &dead_letter.queue;
         self.check_circle(name, target)?;
-        let queue = self.topology.queues.get(target);
+        let queue = self.catalog.queues.get(target);
         let queue = queue.ok_or_else(|| Refusal::QueueNotFound(target.into()))?;
         if queue.group != group {
             return Err(apart(&format!("dead-letter queue {target:?}"), queue.group));
@@ -131,7 +131,7 @@ impl Changing<'_> {
         let Some(sources) = &config.dead_letter_sources else {
             return Ok(());
         };
-        let mut present = self.topology.uses.sources_of(name);
+        let mut present = self.catalog.uses.sources_of(name);
         match present.find(|source| !sources.contains(source)) {
             None => Ok(()),
             Some(source) => Err(Refusal::DeadLetterNotAllowed {
@@ -145,7 +145,7 @@ impl Changing<'_> {
     fn check_circle(&self, name: &Name, target: &Name) -> Result<(), Refusal> {
         let mut path = vec![name, target];
         while path.last() != Some(&name) {
-            let queue = path.last().and_then(|last| self.topology.queues.get(*last));
+            let queue = path.last().and_then(|last| self.catalog.queues.get(*last));
             let next = queue.and_then(|queue| queue.settings.config.dead_letter.as_ref());
             let Some(next) = next else {
                 return Ok(());
@@ -161,10 +161,10 @@ impl Changing<'_> {
         if let Some(before) = before {
             return Ok(before.id);
         }
-        Limited::Queues.check(self.topology, name)?;
+        Limited::Queues.check(self.catalog, name)?;
         super::limit(
             "queues",
-            self.topology.queues.len(),
+            self.catalog.queues.len(),
             limit::CATALOG_ITEMS_MAX,
         )?;
         self.state.queue += 1;
@@ -191,7 +191,7 @@ impl Changing<'_> {
     }
 
     pub(super) fn delete_queue(&mut self, name: &Name, expect: Expect) -> Changed {
-        let queue = self.topology.queues.get(name).cloned();
+        let queue = self.catalog.queues.get(name).cloned();
         let queue = queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))?;
         check(expect, Some(queue.settings.version))?;
         self.check_unused(name)?;
@@ -203,12 +203,12 @@ impl Changing<'_> {
         }
         let key = keys::numbered(keys::CATALOG_QUEUE, queue.id.0);
         self.tables.remove(&key);
-        let topology = Arc::make_mut(self.topology);
-        topology.queues.remove(name);
-        topology.queue_names.remove(&queue.id);
-        topology.uses.remove_queue(name, &queue.settings.config);
-        topology.sizes.change(name, |size| size.queues -= 1);
-        let (placement, group) = (&mut topology.placement, queue.delivered_to());
+        let catalog = Arc::make_mut(self.catalog);
+        catalog.queues.remove(name);
+        catalog.queue_names.remove(&queue.id);
+        catalog.uses.remove_queue(name, &queue.settings.config);
+        catalog.sizes.change(name, |size| size.queues -= 1);
+        let (placement, group) = (&mut catalog.placement, queue.delivered_to());
         if let Some(moving) = queue.moving {
             placement.end_move(queue.id, moving, group);
         }
@@ -237,7 +237,7 @@ impl Changing<'_> {
 
     /// Who refers to a queue, in words.
     fn queue_user(&self, name: &Name) -> Option<String> {
-        let uses = &self.topology.uses;
+        let uses = &self.catalog.uses;
         if let Some(source) = uses.sources_of(name).next() {
             return Some(format!("queue {source:?}"));
         }

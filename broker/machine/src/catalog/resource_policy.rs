@@ -50,12 +50,12 @@ impl Changing<'_> {
     fn resource_policy(&self, of: &PolicyOwner) -> Result<Option<Arc<ResourcePolicy>>, Refusal> {
         match of {
             PolicyOwner::Queue(name) => {
-                let queue = self.topology.queues.get(name);
+                let queue = self.catalog.queues.get(name);
                 let queue = queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))?;
                 Ok(queue.policy.clone())
             }
             PolicyOwner::Topic(name) => {
-                let route = self.topology.topics.get(name);
+                let route = self.catalog.topics.get(name);
                 let route = route.ok_or_else(|| Refusal::TopicNotFound(name.to_string()))?;
                 Ok(route.topic.policy.clone())
             }
@@ -65,7 +65,7 @@ impl Changing<'_> {
     /// Invalidates the plans of the topics that lead to a resource and keep it. Only a policy that
     /// denies topics affects them, and no policy of format 1 does.
     fn invalidate_sources(&mut self, of: &PolicyOwner) {
-        let uses = &self.topology.uses;
+        let uses = &self.catalog.uses;
         let topics: Vec<_> = match of {
             PolicyOwner::Queue(name) => uses.keepers_of(name).cloned().collect(),
             PolicyOwner::Topic(name) => uses.leading_to(name).cloned().collect(),
@@ -86,12 +86,12 @@ impl Changing<'_> {
         }
         match of {
             PolicyOwner::Queue(name) => {
-                let queue = Queue::clone(&self.topology.queues[name]);
+                let queue = Queue::clone(&self.catalog.queues[name]);
                 self.replace(Queue { policy, ..queue });
                 self.tell_visitors(name);
             }
             PolicyOwner::Topic(name) => {
-                let route = TopicRoute::clone(&self.topology.topics[name]);
+                let route = TopicRoute::clone(&self.catalog.topics[name]);
                 let topic = Topic {
                     policy,
                     ..(*route.topic).clone()
@@ -102,7 +102,7 @@ impl Changing<'_> {
                     topic: Arc::new(topic),
                     ..route
                 });
-                let topics = &mut Arc::make_mut(self.topology).topics;
+                let topics = &mut Arc::make_mut(self.catalog).topics;
                 topics.insert(name.clone(), route);
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_model::catalog::Schedule;
 use millrace_model::schedule::ScheduleConfig;
 use millrace_model::subscription::DestinationRef;
-use millrace_model::{Outcome, Refusal, Topology, limit};
+use millrace_model::{Catalog, Outcome, Refusal, limit};
 
 use super::Changing;
 use super::named::{ByName, Plain};
@@ -15,16 +15,16 @@ impl Plain for ScheduleConfig {
     const TAG: u8 = keys::SCHEDULE;
     const MOST: (&'static str, usize) = ("schedules", limit::SCHEDULES_MAX);
 
-    fn all(topology: &mut Topology) -> &mut ByName<Self> {
-        &mut topology.schedules
+    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
+        &mut catalog.schedules
     }
 
-    fn check(&self, topology: &Topology) -> Result<(), Refusal> {
+    fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
         match self.to.as_ref() {
-            DestinationRef::Queue(name) if !topology.queues.contains_key(name) => {
+            DestinationRef::Queue(name) if !catalog.queues.contains_key(name) => {
                 Err(Refusal::QueueNotFound(name.into()))
             }
-            DestinationRef::Topic(name) if !topology.topics.contains_key(name) => {
+            DestinationRef::Topic(name) if !catalog.topics.contains_key(name) => {
                 Err(Refusal::TopicNotFound(name.to_string()))
             }
             _ => Ok(()),
@@ -43,7 +43,7 @@ impl Plain for ScheduleConfig {
 impl Changing<'_> {
     /// The schedule that publishes to a queue or topic, in words, if there is one.
     pub(super) fn schedule_to(&self, to: DestinationRef<'_>) -> Option<String> {
-        let mut schedules = self.topology.schedules.values();
+        let mut schedules = self.catalog.schedules.values();
         let user = schedules.find(|schedule| schedule.settings.config.to.as_ref() == to);
         user.map(|schedule| format!("schedule {:?}", schedule.name))
     }

@@ -8,7 +8,7 @@ use millrace_model::command::{Change, Expect};
 use millrace_model::deployment::Cause;
 use millrace_model::subscription::{DestinationRef, PluginBinding};
 use millrace_model::{
-    GroupId, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId, Topology, limit,
+    Catalog, GroupId, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId, limit,
     row,
 };
 
@@ -67,7 +67,7 @@ impl Changing<'_> {
         if let Some(before) = &before {
             self.remember(route.topic.id, before);
         }
-        let uses = &mut Arc::make_mut(self.topology).uses;
+        let uses = &mut Arc::make_mut(self.catalog).uses;
         uses.add_subscription(topic, &subscription.settings.config);
         if let Some(before) = &before {
             uses.remove_subscription(topic, &before.settings.config);
@@ -81,10 +81,10 @@ impl Changing<'_> {
         self.change_route(topic, |subscriptions| {
             subscriptions.insert(name, put);
         });
-        let (topology, created) = (Arc::make_mut(self.topology), before.is_none());
-        topology.placement.add_subscription(id, group);
+        let (catalog, created) = (Arc::make_mut(self.catalog), before.is_none());
+        catalog.placement.add_subscription(id, group);
         if created {
-            topology.sizes.change(topic, |size| size.subscriptions += 1);
+            catalog.sizes.change(topic, |size| size.subscriptions += 1);
         }
         Ok(Outcome::Subscription {
             subscription,
@@ -105,7 +105,7 @@ impl Changing<'_> {
         check(expect, Some(subscription.settings.version))?;
         let (id, config) = (subscription.id, &subscription.settings.config);
         self.revise();
-        let uses = &mut Arc::make_mut(self.topology).uses;
+        let uses = &mut Arc::make_mut(self.catalog).uses;
         uses.remove_subscription(topic, config);
         self.tell_deleted(route.topic.group, id);
         self.remember(route.topic.id, subscription);
@@ -114,9 +114,9 @@ impl Changing<'_> {
         self.change_route(topic, |subscriptions| {
             subscriptions.remove(name);
         });
-        let topology = Arc::make_mut(self.topology);
-        topology.placement.remove_subscription(id);
-        topology.sizes.change(topic, |size| size.subscriptions -= 1);
+        let catalog = Arc::make_mut(self.catalog);
+        catalog.placement.remove_subscription(id);
+        catalog.sizes.change(topic, |size| size.subscriptions -= 1);
         Ok(Outcome::Deleted)
     }
 
@@ -126,12 +126,12 @@ impl Changing<'_> {
     }
 
     fn route(&self, topic: &Name) -> Result<Arc<TopicRoute>, Refusal> {
-        let route = self.topology.topics.get(topic).cloned();
+        let route = self.catalog.topics.get(topic).cloned();
         route.ok_or_else(|| Refusal::TopicNotFound(topic.to_string()))
     }
 
     fn new_subscription(&mut self, route: &TopicRoute) -> Result<SubscriptionId, Refusal> {
-        Limited::Subscriptions.check(self.topology, &route.topic.name)?;
+        Limited::Subscriptions.check(self.catalog, &route.topic.name)?;
         let count = route.subscriptions.len();
         super::limit(
             "subscriptions of a topic",
@@ -150,7 +150,7 @@ impl Changing<'_> {
         change: impl FnOnce(&mut SharedMap<Name, Arc<Subscription>>),
     ) {
         let since = self.state.revision;
-        let topics = &mut Arc::make_mut(self.topology).topics;
+        let topics = &mut Arc::make_mut(self.catalog).topics;
         let route = topics.get_mut(topic).expect("the topic was found");
         let route = Arc::make_mut(route);
         change(&mut route.subscriptions);
@@ -162,7 +162,7 @@ impl Changing<'_> {
     /// Invalidates the plans of the topics that lead to a queue without keeping it from being
     /// deleted. Called when the queue is created or deleted, or its policy changes.
     pub(super) fn tell_visitors(&mut self, queue: &Name) {
-        let topics: Vec<_> = self.topology.uses.visitors_of(queue).cloned().collect();
+        let topics: Vec<_> = self.catalog.uses.visitors_of(queue).cloned().collect();
         for topic in topics {
             self.change_route(&topic, |_| {});
         }
@@ -176,7 +176,7 @@ impl Changing<'_> {
         let number = self.state.former;
         self.tables
             .put(&keys::former(number), row::encode_json(&former));
-        let all = &mut Arc::make_mut(self.topology).former;
+        let all = &mut Arc::make_mut(self.catalog).former;
         all.insert(number, Arc::new(former));
         if let Some(oldest) = number.checked_sub(limit::FORMER_SUBSCRIPTIONS_MAX) {
             all.remove(&oldest);
@@ -202,7 +202,7 @@ impl Changing<'_> {
             match to {
                 DestinationRef::Queue(_) if config.is_loose() => {}
                 DestinationRef::Queue(name) => {
-                    let queue = self.topology.queues.get(name);
+                    let queue = self.catalog.queues.get(name);
                     queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))?;
                 }
                 DestinationRef::Topic(name) => {
@@ -211,7 +211,7 @@ impl Changing<'_> {
                 }
             }
         }
-        check_chain(self.topology, &route.topic.name, &topics)
+        check_chain(self.catalog, &route.topic.name, &topics)
     }
 
     /// Whether all of these plugin versions exist.
@@ -220,7 +220,7 @@ impl Changing<'_> {
         mut plugins: impl Iterator<Item = &'p PluginBinding>,
     ) -> Result<(), Refusal> {
         let is_there = |plugin: &PluginBinding| {
-            let found = self.topology.plugin(&plugin.name, &plugin.version);
+            let found = self.catalog.plugin(&plugin.name, &plugin.version);
             found.is_some()
         };
         match plugins.find(|plugin| !is_there(plugin)) {
@@ -235,19 +235,19 @@ impl Changing<'_> {
 
 /// Whether events may go from `topic` on to `targets`. Where `topic` leads already does not matter:
 /// a chain that comes back to it is a cycle.
-fn check_chain(topology: &Topology, topic: &Name, targets: &[&Name]) -> Result<(), Refusal> {
+fn check_chain(catalog: &Catalog, topic: &Name, targets: &[&Name]) -> Result<(), Refusal> {
     if targets.is_empty() {
         return Ok(());
     }
     let mut onward = 0;
     for target in targets {
-        let lengths = lengths(target, |from| next(topology, from));
+        let lengths = lengths(target, |from| next(catalog, from));
         if lengths.contains_key(topic) {
             return Err(Refusal::TopicCycle(target.to_string()));
         }
         onward = onward.max(lengths[*target]);
     }
-    let before = lengths(topic, |to| topology.uses.leading_to(to).collect())[topic];
+    let before = lengths(topic, |to| catalog.uses.leading_to(to).collect())[topic];
     if before + 1 + onward > limit::TOPIC_HOPS_MAX {
         return Err(Refusal::TooManyHops(limit::TOPIC_HOPS_MAX as u64));
     }
@@ -255,10 +255,10 @@ fn check_chain(topology: &Topology, topic: &Name, targets: &[&Name]) -> Result<(
 }
 
 /// Topics that begin a chain that is too long. A cycle would be one without an end; it is cut off.
-pub(super) fn audit_chains(topology: &Topology) -> Vec<String> {
-    let mut reached: Vec<&Name> = topology.topics.keys().collect();
+pub(super) fn audit_chains(catalog: &Catalog) -> Vec<String> {
+    let mut reached: Vec<&Name> = catalog.topics.keys().collect();
     for _ in 0..=limit::TOPIC_HOPS_MAX {
-        let onward = reached.iter().flat_map(|topic| next(topology, topic));
+        let onward = reached.iter().flat_map(|topic| next(catalog, topic));
         let mut onward: Vec<_> = onward.collect();
         onward.sort_unstable();
         onward.dedup();
@@ -269,8 +269,8 @@ pub(super) fn audit_chains(topology: &Topology) -> Vec<String> {
 }
 
 /// The topics that the subscriptions of a topic lead to.
-fn next<'t>(topology: &'t Topology, topic: &Name) -> Vec<&'t Name> {
-    let route = topology.topics.get(topic).into_iter();
+fn next<'t>(catalog: &'t Catalog, topic: &Name) -> Vec<&'t Name> {
+    let route = catalog.topics.get(topic).into_iter();
     let subscriptions = route.flat_map(|route| route.subscriptions.values());
     let destinations = subscriptions.flat_map(|one| one.settings.config.to.iter());
     let topics = destinations.filter_map(|(_, to)| match to {

@@ -21,7 +21,7 @@ impl Changing<'_> {
         among: &[GroupId],
         expect: Expect,
     ) -> Changed {
-        let before = self.topology.topics.get(&name).cloned();
+        let before = self.catalog.topics.get(&name).cloned();
         let present = before.as_ref().map(|route| &route.topic);
         check(expect, present.map(|topic| topic.settings.version))?;
         if let Some(topic) = present
@@ -42,7 +42,7 @@ impl Changing<'_> {
         let (id, group) = match present {
             Some(topic) => (topic.id, topic.group),
             None => {
-                let group = place(self.topology, &name, among).unwrap_or(GroupId::DATA);
+                let group = place(self.catalog, &name, among).unwrap_or(GroupId::DATA);
                 (self.new_topic(&name)?, group)
             }
         };
@@ -72,15 +72,15 @@ impl Changing<'_> {
                 since: Revision::default(),
             },
         });
-        let topology = Arc::make_mut(self.topology);
-        topology.uses.add_topic(&topic.settings.config);
+        let catalog = Arc::make_mut(self.catalog);
+        catalog.uses.add_topic(&topic.settings.config);
         if let Some(before) = &before {
-            topology.uses.remove_topic(&before.topic.settings.config);
+            catalog.uses.remove_topic(&before.topic.settings.config);
         } else {
-            topology.placement.add_topic(group);
-            topology.sizes.change(&name, |size| size.topics += 1);
+            catalog.placement.add_topic(group);
+            catalog.sizes.change(&name, |size| size.topics += 1);
         }
-        topology.topics.insert(name, route);
+        catalog.topics.insert(name, route);
         if admits_otherwise {
             // So that each event is admitted by one version, whichever node it came to.
             self.change_route(&topic.name, |_| {});
@@ -89,10 +89,10 @@ impl Changing<'_> {
     }
 
     fn new_topic(&mut self, name: &Name) -> Result<TopicId, Refusal> {
-        Limited::Topics.check(self.topology, name)?;
+        Limited::Topics.check(self.catalog, name)?;
         super::limit(
             "topics",
-            self.topology.topics.len(),
+            self.catalog.topics.len(),
             limit::CATALOG_ITEMS_MAX,
         )?;
         self.state.topic += 1;
@@ -100,7 +100,7 @@ impl Changing<'_> {
     }
 
     pub(super) fn delete_topic(&mut self, name: &Name, cascade: bool, expect: Expect) -> Changed {
-        let route = self.topology.topics.get(name).cloned();
+        let route = self.catalog.topics.get(name).cloned();
         let route = route.ok_or_else(|| Refusal::TopicNotFound(name.to_string()))?;
         let topic = &route.topic;
         check(expect, Some(topic.settings.version))?;
@@ -118,25 +118,25 @@ impl Changing<'_> {
             .remove(&keys::numbered(keys::ROUTED, topic.id.0));
         self.tables.remove(&keys::numbered(keys::TOPIC, topic.id.0));
         self.tell(topic.group, Change::TopicDeleted { id: topic.id });
-        let topology = Arc::make_mut(self.topology);
-        topology.topics.remove(name);
-        topology.placement.remove_topic(topic.group);
-        topology.uses.remove_topic(&topic.settings.config);
-        topology.sizes.change(name, |size| {
+        let catalog = Arc::make_mut(self.catalog);
+        catalog.topics.remove(name);
+        catalog.placement.remove_topic(topic.group);
+        catalog.uses.remove_topic(&topic.settings.config);
+        catalog.sizes.change(name, |size| {
             size.topics -= 1;
             size.subscriptions -= route.subscriptions.len();
         });
         for subscription in route.subscriptions.values() {
-            topology.placement.remove_subscription(subscription.id);
+            catalog.placement.remove_subscription(subscription.id);
             let config = &subscription.settings.config;
-            topology.uses.remove_subscription(name, config);
+            catalog.uses.remove_subscription(name, config);
         }
         Ok(Outcome::Deleted)
     }
 
     /// Why a topic cannot be deleted.
     fn topic_use(&self, name: &Name, route: &TopicRoute, cascade: bool) -> Option<String> {
-        if let Some(topic) = self.topology.uses.leading_to(name).next() {
+        if let Some(topic) = self.catalog.uses.leading_to(name).next() {
             let user = self.subscription_to(topic, DestinationRef::Topic(name));
             return Some(format!(
                 "topic {name:?} is used by subscription {user:?}: change or delete that first"
@@ -156,7 +156,7 @@ impl Changing<'_> {
 
     /// The first subscription of a topic that keeps what it leads to. There must be one.
     pub(super) fn subscription_to(&self, topic: &Name, to: DestinationRef<'_>) -> String {
-        let mut subscriptions = self.topology.topics[topic].subscriptions.values();
+        let mut subscriptions = self.catalog.topics[topic].subscriptions.values();
         let user = subscriptions.find(|subscription| {
             let config = &subscription.settings.config;
             let keeps = matches!(to, DestinationRef::Topic(_)) || !config.is_loose();
@@ -168,7 +168,7 @@ impl Changing<'_> {
 
     /// All subscriptions, with the names of their topics.
     pub(super) fn subscriptions(&self) -> impl Iterator<Item = (&Name, &Arc<Subscription>)> {
-        let topics = self.topology.topics.iter();
+        let topics = self.catalog.topics.iter();
         topics.flat_map(|(name, route)| {
             let subscriptions = route.subscriptions.values();
             subscriptions.map(move |subscription| (name, subscription))

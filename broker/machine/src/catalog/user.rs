@@ -8,7 +8,7 @@ use millrace_model::command::Expect;
 use millrace_model::digest::Digest;
 use millrace_model::id::KeyId;
 use millrace_model::user::{Key, KeyConfig, TeamConfig, UserConfig};
-use millrace_model::{Fault, Name, Outcome, Refusal, Tables, Topology, limit, row};
+use millrace_model::{Catalog, Fault, Name, Outcome, Refusal, Tables, limit, row};
 
 use super::named::{ByName, Plain};
 use super::{Changed, Changing};
@@ -19,15 +19,15 @@ impl Plain for UserConfig {
     const TAG: u8 = keys::USER;
     const MOST: (&'static str, usize) = ("users", limit::USERS_MAX);
 
-    fn all(topology: &mut Topology) -> &mut ByName<Self> {
-        &mut topology.users
+    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
+        &mut catalog.users
     }
 
-    fn check(&self, topology: &Topology) -> Result<(), Refusal> {
-        let is_there = |name: &&Name| topology.teams.contains_key(*name);
+    fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
+        let is_there = |name: &&Name| catalog.teams.contains_key(*name);
         match self.teams.iter().find(|name| !is_there(name)) {
             Some(missing) => Err(Refusal::TeamNotFound(missing.to_string())),
-            None => check_policies(&self.policies, topology),
+            None => check_policies(&self.policies, catalog),
         }
     }
 
@@ -44,16 +44,16 @@ impl Plain for TeamConfig {
     const TAG: u8 = keys::TEAM;
     const MOST: (&'static str, usize) = ("teams", limit::USERS_MAX);
 
-    fn all(topology: &mut Topology) -> &mut ByName<Self> {
-        &mut topology.teams
+    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
+        &mut catalog.teams
     }
 
-    fn check(&self, topology: &Topology) -> Result<(), Refusal> {
-        check_policies(&self.policies, topology)
+    fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
+        check_policies(&self.policies, catalog)
     }
 
-    fn check_unused(name: &Name, topology: &Topology) -> Result<(), Refusal> {
-        let mut users = everybody(topology);
+    fn check_unused(name: &Name, catalog: &Catalog) -> Result<(), Refusal> {
+        let mut users = everybody(catalog);
         match users.find(|(_, config)| config.teams.contains(name)) {
             Some((user, _)) => Err(Refusal::InUse(format!(
                 "user {user:?} belongs to team {name:?}: take the user out first"
@@ -72,16 +72,16 @@ impl Plain for TeamConfig {
 }
 
 /// Users, and those who come from other accounts.
-fn everybody(topology: &Topology) -> impl Iterator<Item = (&Name, &UserConfig)> {
-    let users = topology.users.values();
+fn everybody(catalog: &Catalog) -> impl Iterator<Item = (&Name, &UserConfig)> {
+    let users = catalog.users.values();
     let users = users.map(|user| (&user.name, &user.settings.config));
-    let others = topology.collaborators.values();
+    let others = catalog.collaborators.values();
     users.chain(others.map(|one| (&one.name, &one.settings.config.0)))
 }
 
-fn check_policies(policies: &[Name], topology: &Topology) -> Result<(), Refusal> {
+fn check_policies(policies: &[Name], catalog: &Catalog) -> Result<(), Refusal> {
     let is_there = |name: &&Name| {
-        shipped().contains_key(name.as_str()) || topology.policies.contains_key(*name)
+        shipped().contains_key(name.as_str()) || catalog.policies.contains_key(*name)
     };
     match policies.iter().find(|name| !is_there(name)) {
         Some(missing) => Err(Refusal::PolicyNotFound(missing.to_string())),
@@ -93,17 +93,17 @@ impl Plain for PolicyConfig {
     const TAG: u8 = keys::POLICY;
     const MOST: (&'static str, usize) = ("policies", limit::USERS_MAX);
 
-    fn all(topology: &mut Topology) -> &mut ByName<Self> {
-        &mut topology.policies
+    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
+        &mut catalog.policies
     }
 
-    fn check(&self, _topology: &Topology) -> Result<(), Refusal> {
+    fn check(&self, _catalog: &Catalog) -> Result<(), Refusal> {
         Ok(())
     }
 
-    fn check_unused(name: &Name, topology: &Topology) -> Result<(), Refusal> {
-        let user = everybody(topology).find(|(_, config)| config.policies.contains(name));
-        let mut teams = topology.teams.values();
+    fn check_unused(name: &Name, catalog: &Catalog) -> Result<(), Refusal> {
+        let user = everybody(catalog).find(|(_, config)| config.policies.contains(name));
+        let mut teams = catalog.teams.values();
         let team = teams.find(|team| team.settings.config.policies.contains(name));
         let owner = match (user, team) {
             (Some((user, _)), _) => format!("user {user:?}"),
@@ -127,7 +127,7 @@ impl Changing<'_> {
     pub(super) fn delete_user(&mut self, name: &Name, expect: Expect) -> Changed {
         let deleted = self.delete_named::<UserConfig>(name, expect)?;
         let keys: Vec<_> = self
-            .topology
+            .catalog
             .keys_of(name.as_str())
             .map(|key| key.id)
             .collect();
@@ -136,10 +136,10 @@ impl Changing<'_> {
     }
 
     pub(super) fn add_key(&mut self, user: Name, digest: Digest, config: KeyConfig) -> Changed {
-        if !self.topology.users.contains_key(&user) {
+        if !self.catalog.users.contains_key(&user) {
             return Err(Refusal::UserNotFound(user.to_string()));
         }
-        let count = self.topology.keys_of(user.as_str()).count();
+        let count = self.catalog.keys_of(user.as_str()).count();
         super::limit("keys of one user", count, limit::USER_KEYS_MAX)?;
         let key = Arc::new(Key {
             id: KeyId(self.revise().0),
@@ -150,13 +150,13 @@ impl Changing<'_> {
         });
         let row_key = keys::key(key.id);
         self.tables.insert(&row_key, row::encode_json(&*key));
-        let topology = Arc::make_mut(self.topology);
-        topology.keys.insert(key.id, Arc::clone(&key));
+        let catalog = Arc::make_mut(self.catalog);
+        catalog.keys.insert(key.id, Arc::clone(&key));
         Ok(Outcome::Key { key })
     }
 
     pub(super) fn delete_key(&mut self, user: &Name, id: KeyId) -> Changed {
-        let key = self.topology.keys.get(&id);
+        let key = self.catalog.keys.get(&id);
         if key.is_none_or(|key| key.user != *user) {
             return Err(Refusal::KeyNotFound(id));
         }
@@ -167,7 +167,7 @@ impl Changing<'_> {
 
     pub(super) fn remove_key(&mut self, id: KeyId) {
         self.tables.remove(&keys::key(id));
-        Arc::make_mut(self.topology).keys.remove(&id);
+        Arc::make_mut(self.catalog).keys.remove(&id);
     }
 }
 
@@ -184,19 +184,19 @@ pub(super) fn open_keys(tables: &dyn Tables) -> Result<SharedMap<KeyId, Arc<Key>
 }
 
 /// What users refer to is there, and each key has its user.
-pub(super) fn audit(topology: &Topology, violations: &mut Vec<String>) {
-    for (user, config) in everybody(topology) {
-        if let Err(missing) = config.check(topology) {
+pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
+    for (user, config) in everybody(catalog) {
+        if let Err(missing) = config.check(catalog) {
             violations.push(format!("user {user}: {missing}"));
         }
     }
-    for team in topology.teams.values() {
-        if let Err(missing) = team.settings.config.check(topology) {
+    for team in catalog.teams.values() {
+        if let Err(missing) = team.settings.config.check(catalog) {
             violations.push(format!("team {}: {missing}", team.name));
         }
     }
-    for key in topology.keys.values() {
-        if !topology.users.contains_key(&key.user) {
+    for key in catalog.keys.values() {
+        if !catalog.users.contains_key(&key.user) {
             let id = key.id;
             violations.push(format!("key {id} is that of nobody"));
         }

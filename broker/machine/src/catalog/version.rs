@@ -10,7 +10,7 @@ use crate::keys;
 impl Changing<'_> {
     /// Raises the version; what is not higher than the present one changes nothing.
     pub(super) fn raise_version(&mut self, to: FormatVersion) -> Result<Outcome, Fault> {
-        if to > self.topology.version {
+        if to > self.catalog.version {
             self.revise();
         }
         self.set_version(to)
@@ -26,9 +26,9 @@ impl Changing<'_> {
     }
 
     fn set_version(&mut self, to: FormatVersion) -> Result<Outcome, Fault> {
-        if to > self.topology.version {
+        if to > self.catalog.version {
             write(self.tables, to)?;
-            Arc::make_mut(self.topology).version = to;
+            Arc::make_mut(self.catalog).version = to;
         }
         Ok(Outcome::Adopted(self.state.revision))
     }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use millrace_model::command::{Adopt, CatalogCommand, Change};
 use millrace_model::ledger::CatalogCopy;
 use millrace_model::{
-    Fault, FormatVersion, GroupId, Outcome, PayloadRef, Revision, Tables, Timestamp, Topology,
+    Catalog, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Revision, Tables, Timestamp,
 };
 
-use crate::catalog::{self, Catalog};
+use crate::catalog::{self, CatalogState};
 use crate::machine::Machine;
 use crate::memory::MemoryTables;
 use crate::state::State;
@@ -18,18 +18,18 @@ use crate::state::State;
 const COPY_IDS_FROM: u32 = u32::MAX - (1 << 24);
 
 impl Machine<dyn Tables> {
-    /// A copy of the catalog `topology` for a dry run.
+    /// A copy of `catalog` for a dry run.
     #[must_use]
-    pub fn copy_catalog(topology: Arc<Topology>) -> Box<dyn CatalogCopy> {
+    pub fn copy_catalog(catalog: Arc<Catalog>) -> Box<dyn CatalogCopy> {
         let state = State {
-            revision: topology.revision,
+            revision: catalog.revision,
             topic: COPY_IDS_FROM,
             queue: COPY_IDS_FROM,
             subscription: COPY_IDS_FROM,
-            former: topology.former.get_max().map_or(0, |(number, _)| *number),
+            former: catalog.former.get_max().map_or(0, |(number, _)| *number),
             ..State::default()
         };
-        let catalog = Catalog::copy_of(topology);
+        let catalog = CatalogState::copy_of(catalog);
         Box::new(DetachedCatalog { catalog, state })
     }
 
@@ -50,7 +50,7 @@ impl Machine<dyn Tables> {
         let outcome = self
             .catalog
             .change((tables, state), command, places, body)?;
-        self.format = self.catalog.topology().version;
+        self.format = self.catalog.current().version;
         Ok(outcome)
     }
 
@@ -70,9 +70,9 @@ impl Machine<dyn Tables> {
     }
 }
 
-/// A catalog without rows. The rules of configuration read only the topology.
+/// A catalog without rows. The rules of configuration read only the copy in memory.
 struct DetachedCatalog {
-    catalog: Catalog,
+    catalog: CatalogState,
     state: State,
 }
 
@@ -86,7 +86,7 @@ impl CatalogCopy for DetachedCatalog {
             .change((rows, &mut self.state), command, &[], &[])
     }
 
-    fn current(&self) -> Arc<Topology> {
-        self.catalog.topology()
+    fn current(&self) -> Arc<Catalog> {
+        self.catalog.current()
     }
 }

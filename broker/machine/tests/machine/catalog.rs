@@ -205,12 +205,12 @@ fn plugin_version(version: u8, bytes: u8) -> PluginVersion {
 }
 
 fn step(world: &mut World, command: &Do) {
-    let before = world.meta.machine.topology();
+    let before = world.meta.machine.catalog();
     match (proposal(command), command) {
         (Some(proposal), _) => {
             let applied = world.meta.apply(world.at, &[proposal]);
-            let after = world.meta.machine.topology();
-            assert_eq!(applied.topology_changed, before != after);
+            let after = world.meta.machine.catalog();
+            assert_eq!(applied.catalog_changed, before != after);
             if matches!(applied.outcomes[0], Outcome::Refused(_)) {
                 assert_eq!(before, after, "what is refused changes nothing");
             }
@@ -232,8 +232,8 @@ fn step(world: &mut World, command: &Do) {
 
 /// The data group knows the queues that are placed in it.
 fn knows(world: &World) {
-    let topology = world.meta.machine.topology();
-    let placed = topology.queues.values();
+    let catalog = world.meta.machine.catalog();
+    let placed = catalog.queues.values();
     let placed = placed.filter(|queue| queue.group == GroupId::DATA);
     let mut placed: Vec<_> = placed.map(|queue| queue.id).collect();
     placed.sort_unstable();
@@ -241,7 +241,7 @@ fn knows(world: &World) {
     let mut known: Vec<_> = known.map(|(id, _)| id).collect();
     known.sort_unstable();
     assert_eq!(known, placed);
-    assert_eq!(world.data.machine.revision(), topology.revision);
+    assert_eq!(world.data.machine.revision(), catalog.revision);
 }
 
 proptest! {
@@ -261,9 +261,9 @@ fn plans_follow_the_admission_of_their_topic_and_no_other_setting() {
     let mut world = World::new();
     let followed = |small, admission, world: &mut World| {
         step(world, &Do::Topic(1, small, admission));
-        let topology = world.meta.machine.topology();
-        let since = topology.topics[&name('t', 1)].since;
-        (since == topology.revision, since)
+        let catalog = world.meta.machine.catalog();
+        let since = catalog.topics[&name('t', 1)].since;
+        (since == catalog.revision, since)
     };
     step(&mut world, &Do::Plugin(1, 0));
     step(&mut world, &Do::Plugin(2, 1));
@@ -297,8 +297,8 @@ fn queues_that_dead_letters_tie_move_at_once_if_there_are_not_too_many() {
         expect: Expect::Any,
     });
     run(move_one);
-    let topology = meta.machine.topology();
-    let moving = topology.queues.values().filter(|it| it.moving.is_some());
+    let catalog = meta.machine.catalog();
+    let moving = catalog.queues.values().filter(|it| it.moving.is_some());
     assert_eq!(moving.count(), limit::MOVE_QUEUES_MAX);
 }
 

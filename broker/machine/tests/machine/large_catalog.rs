@@ -73,12 +73,12 @@ fn figures_of_a_large_catalog() {
             meta.apply_unchecked(Timestamp(1), &batch);
             follow(&mut meta, &mut data);
         }
-        // A node shows its doors the topology after each batch, so the next change finds it shared.
-        let mut shown = meta.machine.topology();
+        // A node shows its doors the catalog after each batch, so the next change finds it shared.
+        let mut shown = meta.machine.catalog();
         let began = Instant::now();
         for at in size..size + TIMED {
             meta.apply_unchecked(Timestamp(1), &[put(at)]);
-            shown = meta.machine.topology();
+            shown = meta.machine.catalog();
         }
         let change = began.elapsed() / TIMED as u32;
         let queues = shown.queues.len();

@@ -8,7 +8,7 @@ use millrace_machine::Departure;
 use millrace_model::command::CatalogCommand;
 use millrace_model::outcome::Taken;
 use millrace_model::{
-    Command, GroupId, Outcome, Proposal, QueueId, Refusal, Revision, Timestamp, Topology,
+    Catalog, Command, GroupId, Outcome, Proposal, QueueId, Refusal, Revision, Timestamp,
 };
 
 use crate::world::Group;
@@ -19,7 +19,7 @@ pub(crate) struct Groups {
     pub(crate) meta: Group,
     pub(crate) groups: BTreeMap<GroupId, Group>,
     /// The catalog of before the last change.
-    pub(crate) before: Arc<Topology>,
+    pub(crate) before: Arc<Catalog>,
     /// Whether requests go by that one.
     pub(crate) lags: bool,
     /// How far each move is, as whoever hands over knows.
@@ -43,16 +43,16 @@ impl Groups {
     }
 
     /// The catalog that requests go by.
-    pub(crate) fn topology(&self) -> Arc<Topology> {
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
         if self.lags {
             self.before.clone()
         } else {
-            self.meta.machine.topology()
+            self.meta.machine.catalog()
         }
     }
 
     pub(crate) fn change(&mut self, command: CatalogCommand) -> Outcome {
-        let before = self.meta.machine.topology();
+        let before = self.meta.machine.catalog();
         let outcome = self.meta.run(self.at, Command::Catalog(command));
         if self.meta.machine.revision() > before.revision {
             self.before = before;
@@ -142,12 +142,12 @@ impl Groups {
 
     /// Lets the queues of a move leave if their new group is ready.
     fn may_leave(&mut self, queue: QueueId) {
-        let topology = self.meta.machine.topology();
-        let mut bound = topology.placement.bound();
+        let catalog = self.meta.machine.catalog();
+        let mut bound = catalog.placement.bound();
         let Some((_, moving)) = bound.find(|(id, _)| *id == queue) else {
             return;
         };
-        let bound = topology.placement.bound();
+        let bound = catalog.placement.bound();
         let together = bound.filter(|(_, it)| it.revision == moving.revision);
         let together = together.map(|(id, _)| id).collect();
         let home = &self.groups[&moving.from].machine;

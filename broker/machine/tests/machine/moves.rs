@@ -71,7 +71,7 @@ impl Run {
             run.configure(queue, None);
         }
         (1..=GROUPS).for_each(|group| run.all.adopt(group));
-        run.all.before = run.all.meta.machine.topology();
+        run.all.before = run.all.meta.machine.catalog();
         run
     }
 
@@ -171,7 +171,7 @@ impl Run {
     }
 
     fn begin(&mut self, queue: u32, to: u32) {
-        let before = self.all.meta.machine.topology().queues[&name(queue)].clone();
+        let before = self.all.meta.machine.catalog().queues[&name(queue)].clone();
         let to = GroupId(to);
         let name = name(queue);
         let moved = self.all.change(CatalogCommand::MoveQueue { name, to });
@@ -186,7 +186,7 @@ impl Run {
 
     /// Runs a command where the catalog says that the queue is; `None` when it is not served there.
     fn run(&mut self, queue: u32, proposal: Proposal) -> Option<Outcome> {
-        let group = self.all.topology().queues[&name(queue)].group;
+        let group = self.all.catalog().queues[&name(queue)].group;
         let group = self.all.groups.get_mut(&group).unwrap();
         let outcome = group.apply(self.all.at, &[proposal]).outcomes.remove(0);
         let is_elsewhere = matches!(
@@ -238,8 +238,8 @@ impl Run {
 
     /// What the group that the queue leaves remembers, if the queue moves.
     fn remembered(&self, queue: u32, key: DeduplicationKey) -> Option<Answer> {
-        let topology = self.all.topology();
-        let moving = topology.queues[&name(queue)].moving?;
+        let catalog = self.all.catalog();
+        let moving = catalog.queues[&name(queue)].moving?;
         let moving = Some(moving).filter(|moving| moving.leaves)?;
         let query = Query::Remembered {
             scope: KeyScope::Queue(QueueId(queue)),
@@ -276,7 +276,7 @@ impl Run {
             ..asked
         };
         let expected = self.naive.run(self.all.at, &Command::Receive(asked), &[]);
-        let group = &self.all.groups[&self.all.topology().queues[&name(queue)].group];
+        let group = &self.all.groups[&self.all.catalog().queues[&name(queue)].group];
         self.receipts
             .extend(leases.iter().map(|lease| lease.receipt));
         let known = leases.into_iter().map(|mut lease| {
@@ -288,8 +288,8 @@ impl Run {
 
     fn redrive(&mut self, queue: u32, max: u32) {
         let other = QUEUES + 1 - queue;
-        let topology = self.all.topology();
-        let group = |queue| topology.queues[&name(queue)].group;
+        let catalog = self.all.catalog();
+        let group = |queue| catalog.queues[&name(queue)].group;
         if group(queue) != group(other) {
             return;
         }
@@ -342,7 +342,7 @@ impl Run {
 
     /// Whether a queue does not move, or all of its entries have come.
     fn is_whole(&self, queue: u32) -> bool {
-        let group = &self.all.groups[&self.all.topology().queues[&name(queue)].group];
+        let group = &self.all.groups[&self.all.catalog().queues[&name(queue)].group];
         let left = group.machine.query(&Query::Moving(QueueId(queue))).unwrap();
         left == Answer::Moving(0)
     }
@@ -395,9 +395,9 @@ impl Run {
             (1..=QUEUES).for_each(|queue| self.all.hand_over(QueueId(queue), 100, false));
             self.tick();
         }
-        let topology = self.all.meta.machine.topology();
+        let catalog = self.all.meta.machine.catalog();
         for queue in 1..=QUEUES {
-            let placed = &topology.queues[&name(queue)];
+            let placed = &catalog.queues[&name(queue)];
             assert_eq!(placed.moving, None, "the move ends");
             let group = &self.all.groups[&placed.group];
             let counters = group.machine.query(&Query::Counters(placed.id)).unwrap();
@@ -436,7 +436,7 @@ impl Run {
         for group in self.all.groups.values() {
             let tables: &MemoryTables = group.machine.tables();
             let queues = tables.rows().keys().filter(|key| key[0] == b'q').count();
-            let here = topology.queues.values().filter(|it| it.group == group.id);
+            let here = catalog.queues.values().filter(|it| it.group == group.id);
             assert_eq!(queues, here.count());
         }
     }

@@ -107,7 +107,7 @@ impl Run {
             });
         }
         (1..=GROUPS).for_each(|group| all.adopt(group));
-        all.before = all.meta.machine.topology();
+        all.before = all.meta.machine.catalog();
         Self {
             all,
             cargoes: BTreeMap::new(),
@@ -146,18 +146,18 @@ impl Run {
     fn publish(&mut self, home: u32) {
         self.published += 1;
         let text = format!("event {}", self.published);
-        let topology = self.all.topology();
+        let catalog = self.all.catalog();
         let delivery = Delivery {
             queue: WORK,
             payload: 0,
             delay_ms: None,
             marks: millrace_model::Marks::default(),
         };
-        let to = topology.placement.queue(WORK);
+        let to = catalog.placement.queue(WORK);
         let away = Some((WORK, to)).filter(|_| to != GroupId(home));
         let command = Command::Publish(Publish {
             topic: TopicId(home),
-            revision: topology.revision,
+            revision: catalog.revision,
             since: Revision(0),
             elsewhere: Elsewhere {
                 queues: away.into_iter().collect(),
@@ -222,7 +222,7 @@ impl Run {
 
     /// Where the catalog says that a queue is.
     fn group(&mut self, queue: QueueId) -> GroupId {
-        self.all.topology().queues[&name(queue)].group
+        self.all.catalog().queues[&name(queue)].group
     }
 
     /// How many came.
@@ -286,8 +286,8 @@ impl Run {
             }
             self.all.tick();
         }
-        let topology = self.all.meta.machine.topology();
-        assert!(topology.queues.values().all(|queue| queue.moving.is_none()));
+        let catalog = self.all.meta.machine.catalog();
+        assert!(catalog.queues.values().all(|queue| queue.moving.is_none()));
         for group in self.all.groups.values() {
             let mut boxes = group.machine.outboxes();
             assert!(

@@ -159,7 +159,7 @@ impl Script {
                 let tag = line.word(0).as_bytes()[0];
                 return vec![rows.filter(|key| key[0] == tag).count().to_string()];
             }
-            "topology" => Query::Topology,
+            "topology" => Query::Catalog,
             "moving" => Query::Moving(QueueId(line.id(0))),
             "cursor" => Query::Cursor(SubscriptionId(line.id(0))),
             "state" => Query::State {
@@ -222,11 +222,11 @@ impl Script {
             },
             verb => panic!("no script has the word {verb:?}"),
         };
-        let catalog = matches!(
+        let is_catalog = matches!(
             query,
-            Query::Topology | Query::Component(_) | Query::Trail { .. }
+            Query::Catalog | Query::Component(_) | Query::Trail { .. }
         );
-        let group = if catalog { meta } else { data };
+        let group = if is_catalog { meta } else { data };
         show::answer(group, &group.machine.query(&query).unwrap())
     }
 }

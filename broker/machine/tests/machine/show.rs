@@ -12,7 +12,7 @@ use millrace_model::query::{EntryState, KeptEvents, ParkedEvent, Peeked};
 use millrace_model::redrive::RedriveTask;
 use millrace_model::trail::{Linked, Record};
 use millrace_model::{
-    Answer, Decisions, FormatVersion, GroupId, Outcome, Refusal, Timestamp, Topology,
+    Answer, Catalog, Decisions, FormatVersion, GroupId, Outcome, Refusal, Timestamp,
 };
 
 use crate::world::Group;
@@ -245,7 +245,7 @@ pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
         }
         Answer::Peeked(entries) => entries.iter().map(|entry| peeked(group, entry)).collect(),
         Answer::Parked(events) => events.iter().map(|event| parked(group, event)).collect(),
-        Answer::Topology(topology) => self::topology(topology),
+        Answer::Catalog(catalog) => self::catalog(catalog),
         Answer::Moving(entries) => vec![format!("{entries} are not handed over")],
         Answer::Redrives(redrives) => redrives.iter().map(redrive).collect(),
         Answer::LeasesOf(leases) => leases.iter().map(|it| lease(group, it)).collect(),
@@ -332,12 +332,12 @@ fn parked(group: &Group, event: &ParkedEvent) -> String {
     )
 }
 
-fn topology(topology: &Topology) -> Vec<String> {
-    let mut lines = vec![format!("revision {}", topology.revision)];
-    if topology.version > FormatVersion::MIN {
-        lines.push(format!("format version {}", topology.version));
+fn catalog(catalog: &Catalog) -> Vec<String> {
+    let mut lines = vec![format!("revision {}", catalog.revision)];
+    if catalog.version > FormatVersion::MIN {
+        lines.push(format!("format version {}", catalog.version));
     }
-    for (name, route) in &topology.topics {
+    for (name, route) in &catalog.topics {
         let (id, version) = (route.topic.id, route.topic.settings.version);
         let group = group_of(route.topic.group);
         lines.push(format!("topic {name} t{id} version {version}{group}"));
@@ -346,7 +346,7 @@ fn topology(topology: &Topology) -> Vec<String> {
             lines.push(format!("  subscription {name} s{id} version {version}"));
         }
     }
-    for (name, queue) in &topology.queues {
+    for (name, queue) in &catalog.queues {
         let set = &queue.settings;
         let (created, updated) = (set.created_at.0, set.updated_at.0);
         let (id, version) = (queue.id, set.version);
@@ -361,17 +361,17 @@ fn topology(topology: &Topology) -> Vec<String> {
             "queue {name} q{id} version {version} created {created} updated {updated}{group}{moving}{left}"
         ));
     }
-    for ((name, version), plugin) in &topology.plugins {
+    for ((name, version), plugin) in &catalog.plugins {
         lines.push(format!("plugin {name}@{version} {}", plugin.digest));
     }
-    lines.extend(topology.standing.iter().map(|(name, standing)| {
+    lines.extend(catalog.standing.iter().map(|(name, standing)| {
         let firing: Vec<_> = standing.firing.keys().collect();
         format!(
             "alarm {name} fires for {firing:?}, said last {}",
             standing.last
         )
     }));
-    lines.extend(topology.alarm_log.values().map(|record| {
+    lines.extend(catalog.alarm_log.values().map(|record| {
         let telling = record.telling.iter();
         let telling = telling.map(|it| format!(" {} {}", it.notifier, waits(it.waits())));
         let (news, telling) = (record.news.kind.word(), telling.collect::<String>());

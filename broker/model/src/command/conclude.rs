@@ -16,7 +16,7 @@ pub struct Conclude {
     /// Remembers how the transaction ended. The `request` of its key tells a commit from a
     /// rollback.
     pub once: Once,
-    /// The revision of the topology that the plans were made against.
+    /// The revision of the catalog that the plans were made against.
     pub revision: Revision,
     /// The last revision that changed what the plans follow.
     pub since: Revision,

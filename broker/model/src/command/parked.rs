@@ -14,7 +14,7 @@ use crate::state::Write;
 pub struct RedriveParked {
     /// The subscription.
     pub subscription: SubscriptionId,
-    /// The revision of the topology that the plans were made against.
+    /// The revision of the catalog that the plans were made against.
     pub revision: Revision,
     /// The last revision that changed what the plans follow.
     pub since: Revision,

@@ -16,7 +16,7 @@ use crate::time::Timestamp;
 pub struct Publish {
     /// The topic.
     pub topic: TopicId,
-    /// The revision of the topology that the plans were made against.
+    /// The revision of the catalog that the plans were made against.
     pub revision: Revision,
     /// The last revision that changed what the plans follow. So they are right for each revision
     /// from this one to `revision`.

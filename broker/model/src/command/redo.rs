@@ -53,7 +53,7 @@ pub struct Redo {
     pub next: u64,
     /// The last event that is done then.
     pub upto: u64,
-    /// The revision of the topology that the plans were made against.
+    /// The revision of the catalog that the plans were made against.
     pub revision: Revision,
     /// The last revision that changed what the plans follow.
     pub since: Revision,

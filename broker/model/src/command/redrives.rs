@@ -40,7 +40,7 @@ pub struct Redrive {
     pub to: Option<QueueId>,
     /// The group of `to`, if it is another one.
     pub group: Option<GroupId>,
-    /// The revision of the topology that the request was made against: `group` may be another one
+    /// The revision of the catalog that the request was made against: `group` may be another one
     /// since.
     pub revision: Revision,
     /// Most entries.

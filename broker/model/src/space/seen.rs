@@ -6,19 +6,19 @@ use imbl::ordmap::DiffItem;
 
 use super::Names;
 use crate::account::Account;
-use crate::catalog::{SharedMap, Topology, Whole};
+use crate::catalog::{Catalog, SharedMap, Whole};
 use crate::name::Name;
 
 /// The same map before and after a change.
 type Change<'m, K, V> = (&'m SharedMap<K, Arc<V>>, &'m SharedMap<K, Arc<V>>);
 
-impl Topology {
+impl Catalog {
     /// What `account` sees of `whole`. `before` is any earlier view of the account: only the
     /// changes since then are processed.
     #[must_use]
     pub fn seen_by(account: Account, whole: &Arc<Self>, before: &Self) -> Self {
         let nothing = Self::default();
-        let past = before.whole.as_ref().map_or(&nothing, |it| &*it.topology);
+        let past = before.whole.as_ref().map_or(&nothing, |it| &*it.catalog);
         let mut seen = before.clone();
         let view = View(account);
         macro_rules! follow {
@@ -61,8 +61,8 @@ impl Topology {
         if account.is_default() {
             seen.accounts = whole.accounts.clone();
         }
-        let topology = Arc::clone(whole);
-        seen.whole = Some(Whole { account, topology });
+        let catalog = Arc::clone(whole);
+        seen.whole = Some(Whole { account, catalog });
         seen
     }
 }
@@ -134,15 +134,15 @@ mod tests {
         Arc::new(serde_json::from_value(json!({ "name": name, "settings": settings })).unwrap())
     }
 
-    fn with(users: &[(&str, &str)]) -> Arc<Topology> {
+    fn with(users: &[(&str, &str)]) -> Arc<Catalog> {
         let users = users.iter().map(|(name, policy)| user(name, policy));
-        Arc::new(Topology {
+        Arc::new(Catalog {
             users: users.map(|user| (user.name.clone(), user)).collect(),
-            ..Topology::default()
+            ..Catalog::default()
         })
     }
 
-    fn told(seen: &Topology) -> Vec<String> {
+    fn told(seen: &Catalog) -> Vec<String> {
         let users = seen.users.iter();
         let told = users.map(|(key, user)| {
             assert_eq!(*key, user.name);
@@ -155,20 +155,20 @@ mod tests {
     fn an_account_sees_its_own_things_under_short_names() {
         let shop: Account = "123456789012".parse().unwrap();
         let first = with(&[("ann", "own"), ("123456789012:ann", "123456789012:own")]);
-        let seen = Topology::seen_by(shop, &first, &Topology::default());
+        let seen = Catalog::seen_by(shop, &first, &Catalog::default());
         assert_eq!(told(&seen), [r#"ann ["viewer", "own"]"#]);
-        let home = Topology::seen_by(Account::DEFAULT, &first, &Topology::default());
+        let home = Catalog::seen_by(Account::DEFAULT, &first, &Catalog::default());
         assert_eq!(told(&home), [r#"ann ["viewer", "own"]"#]);
         let second = with(&[
             ("123456789012:bob", "123456789012:new"),
             ("222222222222:eve", "222222222222:x"),
         ]);
         assert_eq!(
-            told(&Topology::seen_by(shop, &second, &seen)),
+            told(&Catalog::seen_by(shop, &second, &seen)),
             [r#"bob ["viewer", "new"]"#]
         );
-        let back = Topology::seen_by(shop, &first, &Topology::seen_by(shop, &second, &seen));
+        let back = Catalog::seen_by(shop, &first, &Catalog::seen_by(shop, &second, &seen));
         assert_eq!(back, seen);
-        assert!(told(&Topology::seen_by(Account::DEFAULT, &second, &home)).is_empty());
+        assert!(told(&Catalog::seen_by(Account::DEFAULT, &second, &home)).is_empty());
     }
 }

@@ -18,11 +18,11 @@ pub(super) async fn prepare(ledger: Arc<dyn Ledger>, host: Arc<Host>) {
     let mut done: Option<(Revision, bool)> = None;
     loop {
         let is_whole = ledger.status().reasons.is_empty();
-        let topology = ledger.topology();
-        let now = Some((topology.revision, is_whole));
+        let catalog = ledger.catalog();
+        let now = Some((catalog.revision, is_whole));
         if now == done {
             tokio::time::sleep(LOOK_EVERY).await;
-        } else if host.prepare(&topology, is_whole).await {
+        } else if host.prepare(&catalog, is_whole).await {
             tokio::time::sleep(TRY_AGAIN_AFTER).await;
         } else {
             done = now;

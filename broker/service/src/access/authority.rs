@@ -130,7 +130,7 @@ impl Service {
             if !is_current {
                 authority.end_if_late();
             }
-            let revision = self.ledger().topology().revision;
+            let revision = self.ledger().catalog().revision;
             if !is_current || revision != seen {
                 authority.tell_of_changes();
             }

@@ -59,8 +59,8 @@ impl Service {
             done => return done,
         };
         // The catalog is current: `authorize` refreshed it before it refused.
-        let topology = self.whole();
-        let own = topology.policy_for(&deed);
+        let catalog = self.whole();
+        let own = catalog.policy_for(&deed);
         if decide(Asker::Topic(self.account(), topic), [], own, &deed) {
             return Ok(());
         }

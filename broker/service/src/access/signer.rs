@@ -147,8 +147,8 @@ impl Service {
     }
 
     fn find_signer(&self, id: AccessKeyId) -> Option<Signer> {
-        let topology = self.whole();
-        let key = self.good_key(&topology, id.key)?;
+        let catalog = self.whole();
+        let key = self.good_key(&catalog, id.key)?;
         let all = self.shared_secrets().with_fallbacks();
         let secrets = all.iter().map(|shared| derived(shared, id.salt));
         let secret = { secrets }.find(|secret| digest::of(secret.as_bytes()) == key.digest)?;

@@ -14,7 +14,7 @@ use millrace_model::catalog::Alarm;
 use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::metric::Object;
 use millrace_model::{
-    Account, Command, GroupId, Name, Outcome, Proposal, Revision, Timestamp, Topology, limit,
+    Account, Catalog, Command, GroupId, Name, Outcome, Proposal, Revision, Timestamp, limit,
 };
 
 use super::changes::Changes;
@@ -49,17 +49,17 @@ impl Service {
                 self.flow().alarms_fire([0; 3]);
                 continue;
             }
-            let topology = self.ledger().topology();
-            done.retain(|name, _| topology.alarms.contains_key(name));
+            let catalog = self.ledger().catalog();
+            done.retain(|name, _| catalog.alarms.contains_key(name));
             let shares = self.alarm_shares();
-            for alarm in topology.alarms.values() {
+            for alarm in catalog.alarms.values() {
                 let most = shares.of(&alarm.name);
-                if !is_idle(alarm, most, &topology) {
-                    self.look_if_due((alarm, most), &topology, &mut done).await;
+                if !is_idle(alarm, most, &catalog) {
+                    self.look_if_due((alarm, most), &catalog, &mut done).await;
                 }
             }
-            self.forget_silences(&topology).await;
-            self.flow().alarms_fire(count(&self.ledger().topology()));
+            self.forget_silences(&catalog).await;
+            self.flow().alarms_fire(count(&self.ledger().catalog()));
         }
     }
 
@@ -67,7 +67,7 @@ impl Service {
     async fn look_if_due(
         &self,
         (alarm, most): (&Arc<Alarm>, usize),
-        topology: &Arc<Topology>,
+        catalog: &Arc<Catalog>,
         done: &mut BTreeMap<Name, (Revision, u64)>,
     ) {
         let end = last_period(alarm.settings.config.period_seconds, self.clock().now());
@@ -75,7 +75,7 @@ impl Service {
         if done.get(&alarm.name) == Some(&mark) {
             return;
         }
-        match self.look_at_alarm((alarm, most), topology, end).await {
+        match self.look_at_alarm((alarm, most), catalog, end).await {
             Ok(true) => drop(done.insert(alarm.name.clone(), mark)),
             // Tried again in a second: the sample is late, or there is no majority.
             Ok(false) | Err(Denied::Unavailable(_)) => {}
@@ -91,15 +91,15 @@ impl Service {
     async fn look_at_alarm(
         &self,
         (alarm, most): (&Arc<Alarm>, usize),
-        topology: &Arc<Topology>,
+        catalog: &Arc<Catalog>,
         end: u64,
     ) -> Result<bool, Denied> {
         let is_on_queues = alarm.settings.config.object() == Some(Object::Queue);
         let account = alarm.name.account().unwrap_or_default();
-        let (service, alarm, topology) = (self.clone(), Arc::clone(alarm), Arc::clone(topology));
+        let (service, alarm, catalog) = (self.clone(), Arc::clone(alarm), Arc::clone(catalog));
         // Many queues take a moment.
         let looking =
-            tokio::task::spawn_blocking(move || service.said_by((&alarm, most), &topology, end));
+            tokio::task::spawn_blocking(move || service.said_by((&alarm, most), &catalog, end));
         let Some(mut note) = looking.await.map_err(|_| Denied::bug("an alarm failed"))? else {
             // What is not known long after the end of a period will never be.
             return Ok(self.clock().now().0 / 1_000 > end + LATE_MAX);
@@ -140,15 +140,10 @@ impl Service {
     }
 
     /// The verdict of an alarm on the period that ends at `end`, if this node knows it.
-    fn said_by(
-        &self,
-        (alarm, most): (&Alarm, usize),
-        topology: &Topology,
-        end: u64,
-    ) -> Option<Note> {
+    fn said_by(&self, (alarm, most): (&Alarm, usize), catalog: &Catalog, end: u64) -> Option<Note> {
         let config = &alarm.settings.config;
         let at = Timestamp(end * 1_000);
-        let standing = topology.standing.get(&alarm.name);
+        let standing = catalog.standing.get(&alarm.name);
         let Standing { firing, last } = standing.map_or_else(Default::default, |it| (**it).clone());
         let mut changes = Changes::new(config, at, &firing);
         let mut before = firing;
@@ -157,12 +152,12 @@ impl Service {
             if !view.knows(end) {
                 return None;
             }
-            let things = Things::of(alarm.name.account().unwrap_or_default(), topology);
+            let things = Things::of(alarm.name.account().unwrap_or_default(), catalog);
             for object in view::watched(self, (config, most), &things) {
                 let fired = before.remove(&object.name);
                 let verdict = view.verdict(&object, end, fired.is_some());
                 changes.note(&object.name, fired.as_ref(), verdict, || {
-                    topology.silence_of(&alarm.name, &object.name, at).is_some()
+                    catalog.silence_of(&alarm.name, &object.name, at).is_some()
                 });
             }
         }
@@ -182,9 +177,9 @@ impl Service {
     }
 
     /// Deletes silences that ended long ago.
-    async fn forget_silences(&self, topology: &Topology) {
+    async fn forget_silences(&self, catalog: &Catalog) {
         let now = self.clock().now();
-        let silences = topology.silences.values();
+        let silences = catalog.silences.values();
         for silence in silences.filter(|it| it.settings.config.to.plus_ms(SILENCE_KEPT_MS) < now) {
             let command = CatalogCommand::DeleteSilence {
                 name: silence.name.clone(),
@@ -204,18 +199,18 @@ pub(super) fn last_period(seconds: u64, now: Timestamp) -> u64 {
 
 /// Whether an alarm has nothing to say: nobody has changed it, and its account has none of the
 /// things that it watches. So accounts that nobody uses cost nothing.
-fn is_idle(alarm: &Alarm, most: usize, topology: &Topology) -> bool {
+fn is_idle(alarm: &Alarm, most: usize, catalog: &Catalog) -> bool {
     let is_shipped = alarm.settings.version == Revision(0);
-    is_shipped && most == 0 && !topology.standing.contains_key(&alarm.name)
+    is_shipped && most == 0 && !catalog.standing.contains_key(&alarm.name)
 }
 
 /// For how many objects the alarms of the default account fire, by severity. Operators watch this
 /// metric, and critical alarms of other accounts must not wake them.
-fn count(topology: &Topology) -> [i64; 3] {
+fn count(catalog: &Catalog) -> [i64; 3] {
     let mut counts = [0; 3];
-    let standing = topology.standing.iter();
+    let standing = catalog.standing.iter();
     for (name, standing) in standing.filter(|(name, _)| name.account().is_none()) {
-        if let Some(alarm) = topology.alarms.get(name) {
+        if let Some(alarm) = catalog.alarms.get(name) {
             let count = i64::try_from(standing.firing.len()).unwrap_or(i64::MAX);
             counts[alarm.settings.config.severity as usize] += count;
         }

@@ -72,12 +72,12 @@ impl Service {
         if let Some(to) = config.inside() {
             self.authorize_for(principal, to.as_ref()).await?;
         }
-        let topology = self.fresh().await?;
-        let before = topology.notifiers.get(&name);
+        let catalog = self.fresh().await?;
+        let before = catalog.notifiers.get(&name);
         let before = before.map(|before| &before.settings.config);
         Denied::check(config.clone().with_secrets_of(before).problems())?;
         let command = CatalogCommand::PutNotifier {
-            expect: precondition.expect(version(&topology.notifiers, &name))?,
+            expect: precondition.expect(version(&catalog.notifiers, &name))?,
             name,
             config,
         };
@@ -121,8 +121,8 @@ impl Service {
         let number = number.await?;
         let ended = async {
             loop {
-                let topology = self.ledger().topology();
-                let record = topology.alarm_log.get(&number);
+                let catalog = self.ledger().catalog();
+                let record = catalog.alarm_log.get(&number);
                 let telling = record.and_then(|record| record.telling.first());
                 if let Some(ended) = telling.filter(|telling| !telling.waits()) {
                     return ended.failure.clone();
@@ -139,8 +139,8 @@ impl Service {
     /// leads the catalog. Cheap while there is nothing.
     #[must_use]
     pub fn untold(&self) -> Vec<(Name, Arc<Record>)> {
-        let topology = self.ledger().topology();
-        let records = topology.alarm_log.values().filter(|record| record.waits());
+        let catalog = self.ledger().catalog();
+        let records = catalog.alarm_log.values().filter(|record| record.waits());
         let untold = records.flat_map(|record| {
             let waiting = record.telling.iter().filter(|telling| telling.waits());
             let of = |telling: &Telling| (telling.notifier.clone(), Arc::clone(record));
@@ -158,16 +158,16 @@ impl Service {
     #[must_use]
     pub fn without_majority(&self) -> Option<u64> {
         let status = self.ledger().status();
-        let catalog = status.groups.iter().find(|it| it.id == GroupId::CATALOG);
-        let lost = catalog.filter(|it| it.leader.is_none() && !status.is_removed);
-        lost.map(|catalog| catalog.applied)
+        let group = status.groups.iter().find(|it| it.id == GroupId::CATALOG);
+        let lost = group.filter(|it| it.leader.is_none() && !status.is_removed);
+        lost.map(|group| group.applied)
     }
 
     /// The notifiers that hear of an emergency, as this node knows them.
     #[must_use]
     pub fn emergency_notifiers(&self) -> Vec<Name> {
-        let topology = self.ledger().topology();
-        let all = topology.notifiers.values();
+        let catalog = self.ledger().catalog();
+        let all = catalog.notifiers.values();
         let all = all.filter(|notifier| notifier.settings.config.emergency);
         all.map(|notifier| notifier.name.clone()).collect()
     }
@@ -176,8 +176,8 @@ impl Service {
     /// node leads the catalog. `before` is the time of the previous call.
     #[must_use]
     pub fn heartbeats(&self, before: Timestamp, now: Timestamp) -> Vec<(Name, u64)> {
-        let topology = self.ledger().topology();
-        let due = topology.notifiers.values().filter_map(|notifier| {
+        let catalog = self.ledger().catalog();
+        let due = catalog.notifiers.values().filter_map(|notifier| {
             let every = notifier.settings.config.heartbeat_seconds? * 1_000;
             let beat = now.0 / every;
             (beat > before.0 / every).then(|| (notifier.name.clone(), beat))
@@ -192,7 +192,7 @@ impl Service {
     /// The notifier of this name, as this node knows it.
     #[must_use]
     pub fn known_notifier(&self, name: &Name) -> Option<Arc<Notifier>> {
-        self.ledger().topology().notifiers.get(name).cloned()
+        self.ledger().catalog().notifiers.get(name).cloned()
     }
 
     /// Publishes a notification to a topic or queue, which takes an event of this id once.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::catalog::Alarm;
-use millrace_model::{Account, Name, Revision, Topology, limit};
+use millrace_model::{Account, Catalog, Name, Revision, limit};
 
 use super::things::count;
 
@@ -30,12 +30,12 @@ type Wish<'t> = (&'t Name, bool, usize);
 
 impl Shares {
     /// The shares of the alarms of a catalog, that of all accounts.
-    pub(crate) fn new(topology: &Topology) -> Self {
+    pub(crate) fn new(catalog: &Catalog) -> Self {
         let looks = |alarm: &Alarm| {
             let object = alarm.settings.config.object()?;
-            count(topology, alarm.name.account(), object)
+            count(catalog, alarm.name.account(), object)
         };
-        let alarms = topology.alarms.values();
+        let alarms = catalog.alarms.values();
         let alarms = alarms.filter(|alarm| alarm.settings.config.enabled);
         let alarms = alarms.filter_map(|alarm| {
             let is_own = alarm.settings.version > Revision(0);

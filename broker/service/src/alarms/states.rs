@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_model::alarm::{Fired, Record};
 use millrace_model::catalog::Alarm;
-use millrace_model::{Refusal, Topology};
+use millrace_model::{Catalog, Refusal};
 
 use super::follow::last_period;
 use super::rule::Verdict;
@@ -128,7 +128,7 @@ impl Service {
         // Many queues take a moment.
         let looking = tokio::task::spawn_blocking(move || {
             let account = service.account();
-            let (shares, topology) = (service.alarm_shares(), service.ledger().topology());
+            let (shares, catalog) = (service.alarm_shares(), service.ledger().catalog());
             let states = alarms.iter().flat_map(|alarm| {
                 let is_first = alarm.name.as_str() == first;
                 let config = &alarm.settings.config;
@@ -142,7 +142,7 @@ impl Service {
                     found: BTreeMap::new(),
                 };
                 let most = shares.of(&alarm.name.full(account));
-                service.add_states((alarm, most), &topology, &mut page);
+                service.add_states((alarm, most), &catalog, &mut page);
                 page.found.into_values()
             });
             AlarmStates {
@@ -158,11 +158,11 @@ impl Service {
     fn add_states(
         &self,
         (alarm, most): (&Arc<Alarm>, usize),
-        topology: &Topology,
+        catalog: &Catalog,
         page: &mut Page<'_>,
     ) {
         let config = &alarm.settings.config;
-        self.add_firing(alarm, topology, page);
+        self.add_firing(alarm, catalog, page);
         // Without further periods, whatever holds fires.
         let is_known = match page.state {
             Some(AlarmState::Firing | AlarmState::Silenced) => true,
@@ -170,19 +170,19 @@ impl Service {
             Some(AlarmState::Pending) | None => config.consecutive == 1,
         };
         if config.enabled && !is_known {
-            self.add_quiet((alarm, most), topology, page);
+            self.add_quiet((alarm, most), catalog, page);
         }
     }
 
     /// Adds the objects for which an alarm fires.
-    fn add_firing(&self, alarm: &Arc<Alarm>, topology: &Topology, page: &mut Page<'_>) {
+    fn add_firing(&self, alarm: &Arc<Alarm>, catalog: &Catalog, page: &mut Page<'_>) {
         let now = self.clock().now();
-        let standing = topology.standing.get(&alarm.name);
+        let standing = catalog.standing.get(&alarm.name);
         let firing = standing.into_iter().flat_map(|standing| &standing.firing);
         let states = firing.map(|(object, fired)| AlarmView {
             alarm: Arc::clone(alarm),
             object: object.clone(),
-            state: match topology.silence_of(&alarm.name, object, now) {
+            state: match catalog.silence_of(&alarm.name, object, now) {
                 Some(_) => AlarmState::Silenced,
                 None => AlarmState::Firing,
             },
@@ -196,15 +196,15 @@ impl Service {
     fn add_quiet(
         &self,
         (alarm, most): (&Arc<Alarm>, usize),
-        topology: &Topology,
+        catalog: &Catalog,
         page: &mut Page<'_>,
     ) {
         let config = &alarm.settings.config;
         let end = last_period(config.period_seconds, self.clock().now());
         let view = View::at(self, config, end);
-        let standing = topology.standing.get(&alarm.name);
+        let standing = catalog.standing.get(&alarm.name);
         let fires = |name: &str| standing.is_some_and(|it| it.firing.contains_key(name));
-        let things = Things::seen(topology, self.account());
+        let things = Things::seen(catalog, self.account());
         let objects = view::watched(self, (config, most), &things);
         let states = objects.filter(|it| !fires(&it.name)).map(|object| {
             let (state, value) = match view.verdict(&object, end, false) {
@@ -239,8 +239,8 @@ impl Service {
     ) -> Result<Vec<Arc<Record>>, Denied> {
         let resource = Resource::Alarm(alarm.unwrap_or("*"));
         self.authorize(principal, Action::Get, resource).await?;
-        let topology = self.fresh().await?;
-        let records = topology.alarm_log.range(..before.unwrap_or(u64::MAX));
+        let catalog = self.fresh().await?;
+        let records = catalog.alarm_log.range(..before.unwrap_or(u64::MAX));
         let records = records.rev().map(|(_, record)| record);
         let records = records.filter(|it| alarm.is_none_or(|alarm| it.alarm.as_str() == alarm));
         let records = records.take(limit);

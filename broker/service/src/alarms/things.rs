@@ -6,32 +6,32 @@ use std::ops::Bound;
 use millrace_model::board::Thing;
 use millrace_model::catalog::SharedMap;
 use millrace_model::metric::Object;
-use millrace_model::{Account, Name, Topology};
+use millrace_model::{Account, Catalog, Name};
 
 /// The things that the alarms of an account can watch, by the names that the account gives them.
 /// Those of the default account can watch the things of all accounts.
 pub(super) struct Things<'t> {
-    topology: &'t Topology,
+    catalog: &'t Catalog,
     account: Account,
-    /// What the names of these things begin with in the topology.
+    /// What the names of these things begin with in the catalog.
     first: String,
 }
 
 impl<'t> Things<'t> {
-    /// The things of a topology, as an account sees it.
-    pub(super) fn seen(topology: &'t Topology, account: Account) -> Self {
+    /// The things of a catalog, as an account sees it.
+    pub(super) fn seen(catalog: &'t Catalog, account: Account) -> Self {
         Self {
-            topology,
+            catalog,
             account,
             first: String::new(),
         }
     }
 
-    /// Those of an account, from the topology of all. Nobody has to make the view of the account
+    /// Those of an account, from the catalog of all. Nobody has to make the view of the account
     /// for that, which would look at everything once for each account.
-    pub(super) fn of(account: Account, whole: &'t Topology) -> Self {
+    pub(super) fn of(account: Account, whole: &'t Catalog) -> Self {
         Self {
-            topology: whole,
+            catalog: whole,
             account,
             first: match account.is_default() {
                 true => String::new(),
@@ -50,13 +50,13 @@ impl<'t> Things<'t> {
     }
 
     pub(super) fn queues(&self) -> impl Iterator<Item = (&str, Thing)> {
-        let queues = self.named(&self.topology.queues);
+        let queues = self.named(&self.catalog.queues);
         queues.map(|(name, queue)| (name, Thing::Queue(queue.id)))
     }
 
     /// The queues that take the dead letters of others.
     pub(super) fn dead_letter_queues(&self) -> BTreeSet<&str> {
-        let queues = self.named(&self.topology.queues);
+        let queues = self.named(&self.catalog.queues);
         let rules = queues.filter_map(|(_, it)| it.settings.config.dead_letter.as_ref());
         // They are of the same account.
         rules
@@ -65,12 +65,12 @@ impl<'t> Things<'t> {
     }
 
     pub(super) fn topics(&self) -> impl Iterator<Item = (&str, Thing)> {
-        let topics = self.named(&self.topology.topics);
+        let topics = self.named(&self.catalog.topics);
         topics.map(|(name, route)| (name, Thing::Topic(route.topic.id)))
     }
 
     pub(super) fn subscriptions(&self) -> impl Iterator<Item = (String, Thing)> {
-        let topics = self.named(&self.topology.topics);
+        let topics = self.named(&self.catalog.topics);
         topics.flat_map(|(topic, route)| {
             let all = route.subscriptions.iter();
             all.map(move |(name, it)| (format!("{topic}/{name}"), Thing::Subscription(it.id)))
@@ -78,7 +78,7 @@ impl<'t> Things<'t> {
     }
 
     pub(super) fn plugins(&self) -> impl Iterator<Item = (String, Thing)> {
-        let versions = self.topology.plugins.keys();
+        let versions = self.catalog.plugins.keys();
         versions.filter_map(|(plugin, version)| {
             let name = plugin.as_str().strip_prefix(&*self.first)?;
             let name = format!("{name}@{version}");
@@ -91,12 +91,8 @@ impl<'t> Things<'t> {
 
 /// How many things of a kind there are for the alarms of an account. Those of the default one look
 /// at all accounts. Groups and nodes do not count: there are few, and alarms on them matter most.
-pub(super) fn count(
-    topology: &Topology,
-    account: Option<Account>,
-    object: Object,
-) -> Option<usize> {
-    let sizes = &topology.sizes;
+pub(super) fn count(catalog: &Catalog, account: Option<Account>, object: Object) -> Option<usize> {
+    let sizes = &catalog.sizes;
     let size = account.map_or_else(|| sizes.all(), |account| sizes.of(account));
     match object {
         Object::Queue => Some(size.queues),

@@ -9,7 +9,7 @@ use millrace_model::catalog::TopicRoute;
 use millrace_model::cursor::Obstacle;
 use millrace_model::query::{EventsWanted, KeptEvent};
 use millrace_model::router::{BacktestRequest, Compared, Rejection};
-use millrace_model::{Event, Refusal, Timestamp, Topology, limit};
+use millrace_model::{Catalog, Event, Refusal, Timestamp, limit};
 use tokio::time::Instant;
 
 use super::comparison::{self, Spent};
@@ -36,7 +36,7 @@ const ATTEMPTS_MAX: usize = 60;
 
 /// What is compared.
 pub(super) struct Run {
-    pub(super) topology: Arc<Topology>,
+    pub(super) catalog: Arc<Catalog>,
     pub(super) route: Arc<TopicRoute>,
     pub(super) versions: Versions,
     pub(super) wanted: Backtest,
@@ -152,9 +152,9 @@ impl Service {
 
     /// A backtest ends with its subscription.
     fn check_backtested(&self, run: &Run) -> Result<(), Denied> {
-        let topology = self.ledger().topology();
+        let catalog = self.ledger().catalog();
         let (topic, own) = (&run.route.topic, &run.versions[0]);
-        let route = topology.topics.get(&topic.name);
+        let route = catalog.topics.get(&topic.name);
         let route = route.filter(|route| route.topic.id == topic.id);
         let route = route.ok_or_else(|| Refusal::TopicNotFound(topic.name.to_string()))?;
         let subscription = route.subscriptions.get(&own.name);
@@ -172,7 +172,7 @@ impl Service {
     ) -> Result<Vec<Compared>, Denied> {
         let count = events.len();
         let request = BacktestRequest {
-            topology: Arc::clone(&run.topology),
+            catalog: Arc::clone(&run.catalog),
             route: Arc::clone(&run.route),
             versions: run.versions.clone(),
             events,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use millrace_model::catalog::{Subscription, TopicRoute, Topology};
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::cursor::Cursor;
 use millrace_model::memory::{Memory, Moved, Scanned};
 use millrace_model::plugin::World;
@@ -64,12 +64,12 @@ impl Service {
     /// `cursor`, the group is asked for it.
     pub(crate) async fn memory(
         &self,
-        topology: &Topology,
+        catalog: &Catalog,
         (route, subscription): (&TopicRoute, &Subscription),
         cursor: Option<&Cursor>,
     ) -> Result<Option<Arc<StepMemory>>, Denied> {
         let plugin = subscription.settings.config.plugin.as_ref();
-        let version = plugin.and_then(|it| topology.plugin(&it.name, &it.version));
+        let version = plugin.and_then(|it| catalog.plugin(&it.name, &it.version));
         if version.is_none_or(|version| version.description.world != World::Stateful) {
             return Ok(None);
         }

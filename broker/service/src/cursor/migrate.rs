@@ -112,7 +112,7 @@ impl Service {
     /// Has the plugin migrate these keys, or only the first of them if it writes a lot.
     async fn hand_over(
         &self,
-        (topology, route, subscription): Place<'_>,
+        (catalog, route, subscription): Place<'_>,
         at: Timestamp,
         (mut old, made): (Vec<Entry>, Arc<StepMemory>),
         mut part: Migrate,
@@ -120,7 +120,7 @@ impl Service {
         old.retain(|(_, value)| value.is_there(at));
         let mut keys: Vec<_> = old.iter().map(|(key, _)| key.clone()).collect();
         let request = MigrateRequest {
-            topology: Arc::clone(topology),
+            catalog: Arc::clone(catalog),
             route: Arc::clone(route),
             subscription: Arc::clone(subscription),
             old,

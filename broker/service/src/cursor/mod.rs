@@ -49,8 +49,8 @@ impl Service {
     ) -> Result<(Cursor, u64), Denied> {
         self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, topic)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, topic)?;
         let found = catalog::subscription(route, name)?;
         check_run(found)?;
         Ok(self.cursor_of(route.topic.group, found.id).await??)
@@ -72,8 +72,8 @@ impl Service {
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Redrive, resource).await?;
         Denied::check(order.from.problem("/from").into_iter().collect())?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, topic)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, topic)?;
         let found = catalog::subscription(route, name)?;
         check_run(found)?;
         self.authorize_start(principal, route, order.from).await?;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Subscription, TopicRoute, Topology};
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::command::Advance;
 use millrace_model::cursor::{Cursor, Obstacle};
 use millrace_model::query::{EventsWanted, KeptEvent};
@@ -58,11 +58,7 @@ impl Drop for Running {
 }
 
 /// A subscription in the catalog.
-pub(super) type Place<'p> = (
-    &'p Arc<Topology>,
-    &'p Arc<TopicRoute>,
-    &'p Arc<Subscription>,
-);
+pub(super) type Place<'p> = (&'p Arc<Catalog>, &'p Arc<TopicRoute>, &'p Arc<Subscription>);
 
 /// What a task knows between two steps.
 #[derive(Default)]
@@ -104,8 +100,8 @@ impl Service {
         running: &mut BTreeMap<SubscriptionId, Running>,
     ) {
         let mut before = std::mem::take(running);
-        let topology = self.ledger().topology();
-        let led = topology.topics.values();
+        let catalog = self.ledger().catalog();
+        let led = catalog.topics.values();
         let led = led.filter(|route| scope.leads(route.topic.group));
         for (route, follower) in led.flat_map(|it| it.followers().map(move |one| (it, one))) {
             let config = &follower.settings.config;
@@ -129,14 +125,14 @@ impl Service {
     /// the longest pause before the next try.
     async fn take_on(
         &self,
-        (topology, route, subscription): Place<'_>,
+        (catalog, route, subscription): Place<'_>,
         turns: &Semaphore,
         known: &mut Known,
     ) -> Result<Option<Duration>, Denied> {
         let config = &subscription.settings.config;
         if config.migration().is_some() {
             let _turn = turns.acquire().await;
-            let place = (topology, route, subscription);
+            let place = (catalog, route, subscription);
             return self.migrate(place, &mut known.cursor).await;
         }
         if config.paused {
@@ -172,7 +168,7 @@ impl Service {
         let last = cursor.replay.map_or(u64::MAX, |replay| replay.to);
         read.items.retain(|(event, _)| event.sequence <= last);
         let here = Here {
-            topology,
+            catalog,
             route,
             subscription,
             cursor: &cursor,
@@ -189,7 +185,7 @@ impl Service {
         known: &mut Known,
     ) -> Result<Option<Duration>, Denied> {
         let names = (&**here.route, &**here.subscription);
-        let memory = self.memory(here.topology, names, Some(here.cursor)).await?;
+        let memory = self.memory(here.catalog, names, Some(here.cursor)).await?;
         let copied = known.copied.take();
         let copied = copied.filter(|(step, _)| *step == here.cursor.step);
         if let (Some(memory), Some((_, changed))) = (&memory, copied) {
@@ -256,11 +252,11 @@ async fn run(
     let mut known = Known::default();
     let mut pause = PAUSE;
     loop {
-        let topology = service.ledger().topology();
-        let route = topology.topics.get(&topic);
+        let catalog = service.ledger().catalog();
+        let route = catalog.topics.get(&topic);
         let found = route.and_then(|route| {
             let subscription = route.subscriptions.get(&name)?;
-            (subscription.settings.version == version).then_some((&topology, route, subscription))
+            (subscription.settings.version == version).then_some((&catalog, route, subscription))
         });
         let Some(place) = found else { return };
         let taken = Denied::caught(service.take_on(place, &turns, &mut known));
@@ -276,7 +272,7 @@ async fn run(
                 PAUSE_MAX
             }
         };
-        drop(topology);
+        drop(catalog);
         tokio::time::sleep(pause.min(rest)).await;
         pause = (pause * 2).min(rest);
     }

@@ -1,6 +1,6 @@
 //! What a plugin remembers, as people see and set it.
 
-use millrace_model::catalog::Topology;
+use millrace_model::catalog::Catalog;
 use millrace_model::command::SetState;
 use millrace_model::cursor::Cursor;
 use millrace_model::plugin::World;
@@ -43,8 +43,8 @@ impl Service {
     ) -> Result<StatePage, Denied> {
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Peek, resource).await?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, topic)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, topic)?;
         let found = catalog::subscription(route, name)?;
         super::check_run(found)?;
         let (cursor, _) = self.cursor_of(route.topic.group, found.id).await??;
@@ -101,8 +101,8 @@ impl Service {
             let (place, most) = (format!("/items/{at}/value"), limit::STATE_VALUE_BYTES_MAX);
             Denied::check_range(&place, bytes as u64, 0, most as u64)?;
         }
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, topic)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, topic)?;
         let found = catalog::subscription(route, name)?;
         super::check_run(found)?;
         check_rest(&found.settings.config)?;
@@ -119,9 +119,9 @@ impl Service {
 
 /// Refuses settings under which a stateful plugin cannot work: it needs the events in order, each
 /// once.
-pub(crate) fn check_memory(topology: &Topology, config: &SubscriptionConfig) -> Result<(), Denied> {
+pub(crate) fn check_memory(catalog: &Catalog, config: &SubscriptionConfig) -> Result<(), Denied> {
     let described = |plugin: &PluginBinding| {
-        let version = topology.plugin(&plugin.name, &plugin.version);
+        let version = catalog.plugin(&plugin.name, &plugin.version);
         version.map(|version| &version.description)
     };
     let all = config.plugins().filter_map(|(_, plugin)| described(plugin));

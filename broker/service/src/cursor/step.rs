@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Subscription, TopicRoute, Topology};
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::command::{Advance, Elsewhere, Replanned};
 use millrace_model::cursor::{Cursor, Obstacle, Replaying};
 use millrace_model::query::KeptEvent;
@@ -23,7 +23,7 @@ const ATTEMPTS_MAX: u32 = 10;
 /// A subscription at its next event.
 #[derive(Clone, Copy)]
 pub(super) struct Here<'h> {
-    pub(super) topology: &'h Arc<Topology>,
+    pub(super) catalog: &'h Arc<Catalog>,
     pub(super) route: &'h Arc<TopicRoute>,
     pub(super) subscription: &'h Arc<Subscription>,
     pub(super) cursor: &'h Cursor,
@@ -159,14 +159,14 @@ impl Service {
         }
         let accepted_at = events.first().map(|(event, _)| event.accepted_at);
         let events: Arc<[Event]> = readable.into();
-        let place = (here.topology, here.route);
+        let place = (here.catalog, here.route);
         let accepted = (Arc::clone(&events), accepted_at.unwrap_or_default());
         let lent = memory.map(StepMemory::lend);
         let plans = self.plan_anew(place, scope, accepted, lent).await?;
         let now = self.clock().now();
         for ((sequence, mut plan), event) in sequences.into_iter().zip(plans).zip(&*events) {
             *since = plan.since.max(*since);
-            let own = (&**here.topology, subscription.id);
+            let own = (&**here.catalog, subscription.id);
             delay_until(own, &mut plan, event.deliver_at(), now);
             let is_last = memory.is_some() && failed(&plan);
             let mut plan = replanned(sequence, plan, subscription.id);
@@ -240,14 +240,14 @@ impl Step {
             subscription: here.subscription.id,
             step: here.cursor.step,
             upto: self.upto,
-            revision: here.topology.revision,
+            revision: here.catalog.revision,
             since: self.since,
             elsewhere: Elsewhere::default(),
             events: self.events,
             obstacle: self.obstacle,
         };
         Proposal {
-            command: across::advance(here.topology, here.route.topic.group, advance),
+            command: across::advance(here.catalog, here.route.topic.group, advance),
             payloads: self.payloads,
         }
     }

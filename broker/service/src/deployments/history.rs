@@ -117,8 +117,8 @@ impl Service {
     ) -> Result<(Arc<Topic>, Arc<Subscription>), Denied> {
         self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, topic)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, topic)?;
         let subscription = catalog::subscription(route, name)?;
         Ok((Arc::clone(&route.topic), Arc::clone(subscription)))
     }

@@ -11,7 +11,7 @@ use millrace_model::catalog::Subscription;
 use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::deployment::{Cause, OldState};
 use millrace_model::score::{Figures, SECONDS_MAX, Score};
-use millrace_model::{GroupId, Name, SubscriptionConfig, Timestamp, Topology};
+use millrace_model::{Catalog, GroupId, Name, SubscriptionConfig, Timestamp};
 
 use crate::{Denied, Principal, Put, Service};
 
@@ -35,12 +35,12 @@ impl Service {
     pub async fn follow_deployments(self) {
         let (mut open, mut seen) = (Vec::new(), None);
         loop {
-            let topology = self.ledger().topology();
-            if seen != Some(topology.revision) {
-                open = all_open(&topology);
-                seen = Some(topology.revision);
+            let catalog = self.ledger().catalog();
+            if seen != Some(catalog.revision) {
+                open = all_open(&catalog);
+                seen = Some(catalog.revision);
             }
-            drop(topology);
+            drop(catalog);
             if !open.is_empty() && self.leads(GroupId::CATALOG) {
                 for one in &open {
                     self.judge(one).await;
@@ -94,9 +94,9 @@ fn unchanged(topic: &Name, subscription: &Name, error: &Denied) {
     tracing::debug!(%topic, %subscription, %error, "a deployment goes on");
 }
 
-fn all_open(topology: &Topology) -> Vec<Open> {
+fn all_open(catalog: &Catalog) -> Vec<Open> {
     let mut open = Vec::new();
-    for (topic, route) in &topology.topics {
+    for (topic, route) in &catalog.topics {
         let tries = |one: &&Arc<Subscription>| one.settings.config.canary.is_some();
         let found = route.subscriptions.values().filter(tries);
         open.extend(found.map(|one| (topic.clone(), Arc::clone(one))));

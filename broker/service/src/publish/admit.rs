@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use millrace_model::catalog::{Topic, TopicRoute, Topology};
+use millrace_model::catalog::{Catalog, Topic, TopicRoute};
 use millrace_model::router::Scope;
 use millrace_model::topic::SchemaMode;
 use millrace_model::{Event, PlanRequest, Problem, problem};
@@ -22,17 +22,17 @@ impl Service {
     /// for the events as they are stored.
     pub(crate) async fn taken_in(
         &self,
-        topology: &Arc<Topology>,
+        catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
         mut events: Vec<Result<Incoming, Refused>>,
     ) -> Result<Vec<Result<Taken, Refused>>, Denied> {
         let config = &route.topic.settings.config;
         if config.admission.is_some() {
-            self.ask_admission(topology, route, &mut events).await?;
+            self.ask_admission(catalog, route, &mut events).await?;
         }
         let taken = events.into_iter().map(|event| event?.taken_by(config));
         let taken = taken.collect();
-        match self.schemas().of(topology, &route.topic).await? {
+        match self.schemas().of(catalog, &route.topic).await? {
             Some(schema) => self.checked(&route.topic, schema, taken).await,
             None => Ok(taken),
         }
@@ -41,14 +41,14 @@ impl Service {
     /// Lets the admission plugin of a topic change or refuse events.
     async fn ask_admission(
         &self,
-        topology: &Arc<Topology>,
+        catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
         events: &mut [Result<Incoming, Refused>],
     ) -> Result<(), Denied> {
         let asked: Arc<[Event]> = events.iter().flatten().map(|it| it.event.clone()).collect();
         let count = asked.len();
         let request = PlanRequest {
-            topology: Arc::clone(topology),
+            catalog: Arc::clone(catalog),
             route: Arc::clone(route),
             scope: Scope::Topic,
             events: asked,
@@ -170,11 +170,11 @@ impl Service {
     /// Checks events again after their topic has changed. Returns the refusal of each, if any.
     pub(super) async fn refusals(
         &self,
-        topology: &Topology,
+        catalog: &Catalog,
         topic: &Arc<Topic>,
         going: &Going,
     ) -> Result<Vec<Option<Denied>>, Denied> {
-        let schema = self.schemas().of(topology, topic).await?;
+        let schema = self.schemas().of(catalog, topic).await?;
         let (most, key_required) = {
             let config = &topic.settings.config;
             (config.event_bytes_max(), config.key_required)

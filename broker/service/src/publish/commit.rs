@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Topic, TopicRoute, Topology};
+use millrace_model::catalog::{Catalog, Topic, TopicRoute};
 use millrace_model::command::{Elsewhere, EventOptions, Publish, Routed};
 use millrace_model::router::{Plan, PlanRequest, Scope};
 use millrace_model::trace::SPANS;
@@ -64,22 +64,22 @@ impl Publishing<'_> {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let is_there = |topology: &Topology| topology.topics.contains_key(name);
-            let topology = self.service.catalog_with(is_there).await?;
-            let route = catalog::topic(&topology, name)?;
-            let admitted = self.admitted(&topology, route).await?;
+            let is_there = |catalog: &Catalog| catalog.topics.contains_key(name);
+            let catalog = self.service.catalog_with(is_there).await?;
+            let route = catalog::topic(&catalog, name)?;
+            let admitted = self.admitted(&catalog, route).await?;
             let own = admitted.as_ref().map_or(*self, |request| Publishing {
                 topic: &route.topic,
                 request,
                 ..*self
             });
-            let refusals = own.refusals(&topology, route).await?;
+            let refusals = own.refusals(&catalog, route).await?;
             let span = info_span!(target: SPANS, "plan", "messaging.batch.message_count" = own.request.going.stored.len());
-            let plans = own.plan(&topology, route).instrument(span).await?;
+            let plans = own.plan(&catalog, route).instrument(span).await?;
             let changed = admitted.iter().flat_map(|request| &request.going.stored);
             let changed = changed.map(Bytes::len).sum::<usize>();
             permit.grow_to(body_bytes + changed + plans.iter().map(size::memory).sum::<usize>())?;
-            let (proposal, fates) = own.planned(&topology, route, plans, refusals);
+            let (proposal, fates) = own.planned(&catalog, route, plans, refusals);
             if proposal.payloads.is_empty() {
                 return refused(fates);
             }
@@ -101,7 +101,7 @@ impl Publishing<'_> {
     /// attempt begins with the events as they came: so one version of the plugin admits an event.
     async fn admitted(
         &self,
-        topology: &Arc<Topology>,
+        catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
     ) -> Result<Option<Request>, Denied> {
         if route.topic.settings.config.admission.is_none() {
@@ -117,33 +117,33 @@ impl Publishing<'_> {
         };
         let events = self.request.slots.iter().map(event).collect();
         // Boxed: events that meet no such plugin pay nothing for it.
-        let taken = Box::pin(self.service.taken_in(topology, route, events)).await?;
+        let taken = Box::pin(self.service.taken_in(catalog, route, events)).await?;
         Ok(Some(Request::sort(taken)))
     }
 
     /// The refusal of each event, if any. Empty unless the topic has changed since the first check.
     async fn refusals(
         &self,
-        topology: &Topology,
+        catalog: &Catalog,
         route: &TopicRoute,
     ) -> Result<Vec<Option<Denied>>, Denied> {
         if route.topic.settings.version == self.topic.settings.version {
             return Ok(Vec::new());
         }
         self.service
-            .refusals(topology, &route.topic, &self.request.going)
+            .refusals(catalog, &route.topic, &self.request.going)
             .await
     }
 
     /// One plan for each event that goes on.
     async fn plan(
         &self,
-        topology: &Arc<Topology>,
+        catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
     ) -> Result<Vec<Plan>, Denied> {
         let events = &self.request.going.events;
         let request = PlanRequest {
-            topology: Arc::clone(topology),
+            catalog: Arc::clone(catalog),
             route: Arc::clone(route),
             scope: Scope::Topic,
             events: Arc::clone(events),
@@ -161,7 +161,7 @@ impl Publishing<'_> {
     /// The events with their plans, ready to be committed.
     fn planned(
         &self,
-        topology: &Topology,
+        catalog: &Catalog,
         route: &TopicRoute,
         plans: Vec<Plan>,
         refusals: Vec<Option<Denied>>,
@@ -187,7 +187,7 @@ impl Publishing<'_> {
                 let ((mut plan, asked), stored) =
                     plans.next().expect("each that goes on has a plan");
                 let refused = refusals.next().flatten();
-                let refused = refused.or_else(|| late(topology, &plan, asked.0.delay_ms_at(now)));
+                let refused = refused.or_else(|| late(catalog, &plan, asked.0.delay_ms_at(now)));
                 let fate = fate_of(&mut plan, refused);
                 if fate.refused.is_none() {
                     payloads.push(stored.clone());
@@ -201,13 +201,13 @@ impl Publishing<'_> {
         let window_ms = self.options.window_ms.unwrap_or(window_ms);
         let publish = Publish {
             topic: route.topic.id,
-            revision: topology.revision,
+            revision: catalog.revision,
             since: since.unwrap_or_default(),
             elsewhere: Elsewhere::default(),
             deduplication: key.map(|key| deduplication(key, window_ms, &fates)),
             events,
         };
-        let command = across::publish(topology, route.topic.group, publish);
+        let command = across::publish(catalog, route.topic.group, publish);
         (Proposal { command, payloads }, fates)
     }
 }
@@ -217,10 +217,10 @@ type Asked = (EventOptions, [u8; 4]);
 
 /// Why an event with this delay cannot go to all queues of its plan. The delay of a delivery wins
 /// over the delay of the event.
-pub(crate) fn late(topology: &Topology, plan: &Plan, delay_ms: Option<u64>) -> Option<Denied> {
+pub(crate) fn late(catalog: &Catalog, plan: &Plan, delay_ms: Option<u64>) -> Option<Denied> {
     plan.deliveries.iter().find_map(|delivery| {
         let delay_ms = delivery.delay_ms.or(delay_ms)?;
-        outlives(topology.queue(delivery.queue)?, Some(delay_ms))
+        outlives(catalog.queue(delivery.queue)?, Some(delay_ms))
     })
 }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use millrace_model::catalog::Topology;
+use millrace_model::catalog::Catalog;
 use millrace_model::command::Purge;
 use millrace_model::decision::Edited;
 use millrace_model::query::{Peeked, States};
@@ -93,7 +93,7 @@ impl Service {
     /// way yet.
     pub(super) async fn recall_away(
         &self,
-        topology: &Topology,
+        catalog: &Catalog,
         astray: Vec<Astray>,
         is_dry: bool,
     ) -> Result<Vec<(QueueId, Corrected)>, Denied> {
@@ -104,7 +104,7 @@ impl Service {
         let mut corrected = Vec::with_capacity(by_queue.len());
         for (id, wrong) in by_queue {
             let count = wrong.len() as u64;
-            let recalled = match topology.queue(id) {
+            let recalled = match catalog.queue(id) {
                 Some(queue) => self.recall(queue.name.as_str(), wrong, is_dry).await?,
                 None => 0,
             };

@@ -10,7 +10,7 @@ use millrace_model::deployment::Candidate;
 use millrace_model::plugin::World;
 use millrace_model::redo::{Corrected, RedoTask};
 use millrace_model::subscription::PluginBinding;
-use millrace_model::{Answer, Name, Proposal, Query, Refusal, Topology};
+use millrace_model::{Answer, Catalog, Name, Proposal, Query, Refusal};
 
 use crate::access::{Action, Resource};
 use crate::idempotency::Execution;
@@ -64,8 +64,8 @@ impl Service {
             self.authorize(principal, Action::Use, plugin).await?;
         }
         Denied::check(order.from.problem("/from").into_iter().collect())?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, topic)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, topic)?;
         let found = catalog::subscription(route, name)?;
         if order.with.is_some() {
             self.authorize_destinations(principal, topic, &found.settings.config)
@@ -75,7 +75,7 @@ impl Service {
             self.check_redo_effects(principal, found)?;
             self.check_stored()?;
         }
-        let plugin = self.redo_plugin(principal, &topology, (route, found), order.with);
+        let plugin = self.redo_plugin(principal, &catalog, (route, found), order.with);
         let plugin = plugin.await.map_err(in_with)?;
         let (from, to) = self.redo_range(route, order.from, order.to).await?;
         self.note(principal, Action::Redrive, resource).await?;
@@ -93,7 +93,7 @@ impl Service {
         let target = self.topic_target(&route.topic, key);
         let started = self.commit_keyed(target, &[], Proposal::bare(start));
         match started.await?? {
-            Execution::First(task) => Ok(self.redone(&topology, *task)),
+            Execution::First(task) => Ok(self.redone(&catalog, *task)),
             Execution::Repeat(_) => self.last_redo(Principal::BROKER, (topic, name)).await,
         }
     }
@@ -110,8 +110,8 @@ impl Service {
     ) -> Result<Redone, Denied> {
         self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, topic)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, topic)?;
         let found = catalog::subscription(route, name)?;
         let question = Query::Redos(Some(found.id));
         let last = self.ask(route.topic.group, question, |answer| match answer {
@@ -119,7 +119,7 @@ impl Service {
             _ => None,
         });
         let (_, last) = last.await??.pop().ok_or(Refusal::RedoNotFound)?;
-        Ok(self.redone(&topology, last))
+        Ok(self.redone(&catalog, last))
     }
 
     /// Cancels the redo of a subscription. What it has put right stays so.
@@ -134,22 +134,22 @@ impl Service {
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Redrive, resource).await?;
         self.note(principal, Action::Redrive, resource).await?;
-        let topology = self.fresh().await?;
-        let route = catalog::topic(&topology, topic)?;
+        let catalog = self.fresh().await?;
+        let route = catalog::topic(&catalog, topic)?;
         let stop = StopRedo {
             subscription: catalog::subscription(route, name)?.id,
             id: None,
             failure: None,
         };
         let stopped = self.commit(route.topic.group, Proposal::bare(stop));
-        Ok(self.redone(&topology, *stopped.await??))
+        Ok(self.redone(&catalog, *stopped.await??))
     }
 
     /// The plugin that decides in a redo. One that was not asked for is that of the subscription.
     async fn redo_plugin(
         &self,
         principal: Principal,
-        topology: &Topology,
+        catalog: &Catalog,
         (route, found): (&TopicRoute, &Subscription),
         with: Option<Candidate>,
     ) -> Result<PluginBinding, Denied> {
@@ -162,9 +162,9 @@ impl Service {
             let detail = "the subscription has no plugin: say which one is to decide";
             Denied::problem("/plugin", "missing_field", detail)
         })?;
-        self.check_plugin(topology, &plugin, Some(&config.to))
+        self.check_plugin(catalog, &plugin, Some(&config.to))
             .await?;
-        let version = topology.plugin(&plugin.name, &plugin.version);
+        let version = catalog.plugin(&plugin.name, &plugin.version);
         if version.is_some_and(|own| own.description.world == World::Stateful) {
             let detail = "what a plugin of the world stateful says depends on all that it has \
                           handled: have the subscription replay the events";
@@ -201,10 +201,10 @@ impl Service {
     }
 
     /// A redo as the account knows it.
-    fn redone(&self, topology: &Topology, mut task: RedoTask) -> Redone {
+    fn redone(&self, catalog: &Catalog, mut task: RedoTask) -> Redone {
         task.plugin.name = task.plugin.name.short(self.account());
         let queues = task.found.queues.iter().map(|(id, corrected)| {
-            let queue = topology.queue(*id);
+            let queue = catalog.queue(*id);
             (queue.map(|queue| queue.name.clone()), *corrected)
         });
         Redone {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Subscription, TopicRoute, Topology};
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::command::{Difference, Elsewhere, Redo, Replanned, StopRedo};
 use millrace_model::cursor::Obstacle;
 use millrace_model::decision::{Edited, Made};
@@ -51,7 +51,7 @@ type Taken = ((KeptEvent, Made), Bytes);
 /// A redo at its next event.
 #[derive(Clone, Copy)]
 struct Here<'h> {
-    topology: &'h Arc<Topology>,
+    catalog: &'h Arc<Catalog>,
     route: &'h Arc<TopicRoute>,
     /// The subscription as it would be with the plugin of the redo.
     subscription: &'h Arc<Subscription>,
@@ -149,8 +149,8 @@ impl Service {
         recalled: &mut Recalled,
     ) -> Result<bool, Denied> {
         recalled.forget(task.next);
-        let topology = self.ledger().topology();
-        let mut routes = topology.topics.values();
+        let catalog = self.ledger().catalog();
+        let mut routes = catalog.topics.values();
         let route = routes.find(|route| route.topic.id == task.topic);
         let found = route.and_then(|route| {
             let mut all = route.subscriptions.values();
@@ -160,12 +160,12 @@ impl Service {
             // It was deleted, and its group will hear of that.
             return Ok(false);
         };
-        if let Some(failure) = missing_plugin(&topology, task) {
+        if let Some(failure) = missing_plugin(&catalog, task) {
             self.fail_redo(group, (id, task), failure).await?;
             return Ok(false);
         }
         let here = Here {
-            topology: &topology,
+            catalog: &catalog,
             route,
             subscription: &redoing(present, task),
             task,
@@ -176,7 +176,7 @@ impl Service {
             return Ok(false);
         }
         let astray = std::mem::take(&mut step.astray);
-        let away = self.recall_away(&topology, astray, task.is_dry).await?;
+        let away = self.recall_away(&catalog, astray, task.is_dry).await?;
         let (settled, away) = (step.settled.clone(), recalled.with(away));
         let redo = step.finish(here, away.clone());
         let committed = self.commit(group, redo).await;
@@ -293,13 +293,13 @@ impl Service {
         let events: Arc<[Event]> = events.into();
         let scope = Scope::Redrive(Arc::clone(here.subscription));
         let accepted = (Arc::clone(&events), accepted_at.unwrap_or_default());
-        let place = (here.topology, here.route);
+        let place = (here.catalog, here.route);
         let plans = self.plan_anew(place, scope, accepted, None).await?;
         let now = self.clock().now();
         let planned = sequences.into_iter().zip(plans).zip(&*events);
         for (at, ((sequence, mut plan), event)) in planned.enumerate() {
             step.since = step.since.max(plan.since);
-            delay_until((&**here.topology, id), &mut plan, event.deliver_at(), now);
+            delay_until((&**here.catalog, id), &mut plan, event.deliver_at(), now);
             let (event, bodies) = match replanned(sequence, plan, id) {
                 Some(planned) => planned,
                 None if at > 0 => return Ok(Some(sequence)),
@@ -389,7 +389,7 @@ impl Step {
             id: here.task.id,
             next: here.task.next,
             upto: self.next - 1,
-            revision: here.topology.revision,
+            revision: here.catalog.revision,
             since: self.since,
             elsewhere: Elsewhere::default(),
             events: self.events,
@@ -398,7 +398,7 @@ impl Step {
             obstacle: self.obstacle,
         };
         Proposal {
-            command: across::redo(here.topology, here.route.topic.group, redo),
+            command: across::redo(here.catalog, here.route.topic.group, redo),
             payloads: self.payloads,
         }
     }
@@ -423,7 +423,7 @@ fn check_account(here: Here<'_>, taken: &Taken, now: &Replanned) -> Result<(), D
     let wanted = now.decisions.first().map(|it| (it, &now.deliveries[..]));
     let difference = wanted.and_then(|wanted| Difference::of(made, wanted));
     let wrong = difference.unwrap_or_default().wrong.into_iter();
-    let mut queues = wrong.filter_map(|at| here.topology.queue(made.entries[at].0));
+    let mut queues = wrong.filter_map(|at| here.catalog.queue(made.entries[at].0));
     if queues.all(|queue| queue.name.account() == here.route.topic.name.account()) {
         return Ok(());
     }
@@ -438,7 +438,7 @@ fn check_account(here: Here<'_>, taken: &Taken, now: &Replanned) -> Result<(), D
 /// knows its number.
 fn is_away(here: Here<'_>, (id, sequence): (QueueId, u64)) -> bool {
     let is_elsewhere = || {
-        let queue = here.topology.queue(id);
+        let queue = here.catalog.queue(id);
         queue.is_some_and(|queue| queue.delivered_to() != here.route.topic.group)
     };
     sequence == 0 || is_elsewhere()
@@ -454,9 +454,9 @@ fn obstacle(denied: &Denied) -> Obstacle {
 }
 
 /// Why a redo cannot go on whose plugin was deleted.
-fn missing_plugin(topology: &Topology, task: &RedoTask) -> Option<Obstacle> {
+fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obstacle> {
     let (name, version) = (&task.plugin.name, &task.plugin.version);
-    if topology.plugin(name, version).is_some() {
+    if catalog.plugin(name, version).is_some() {
         return None;
     }
     let missing = Refusal::PluginNotFound(format!("{name}@{version}"));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millrace_model::board::{BoardWriter, Thing};
 use millrace_model::metric::{QueueFigures, ReceiverFigures};
 use millrace_model::totals::QueueTotals;
-use millrace_model::{QueueId, Topology, Watch};
+use millrace_model::{Catalog, QueueId, Watch};
 
 use super::{last, now, share};
 
@@ -36,8 +36,8 @@ struct Turn {
 
 impl Receivers {
     /// Goes on from what this node knew before it started.
-    pub(super) fn recall(&mut self, topology: &Topology, watch: &dyn Watch) {
-        for queue in topology.queues.values() {
+    pub(super) fn recall(&mut self, catalog: &Catalog, watch: &dyn Watch) {
+        for queue in catalog.queues.values() {
             let known = last::<QueueFigures>(watch, Thing::Queue(queue.id));
             let receivers = known.unwrap_or_default().receivers;
             if receivers.receives > 0 {
@@ -80,9 +80,9 @@ impl Receivers {
     }
 
     /// Forgets queues that are not in the catalog any more.
-    pub(super) fn forget(&mut self, topology: &Topology, writer: &mut BoardWriter) {
+    pub(super) fn forget(&mut self, catalog: &Catalog, writer: &mut BoardWriter) {
         self.0.retain(|queue, _| {
-            let is_live = topology.queue_names.contains_key(queue);
+            let is_live = catalog.queue_names.contains_key(queue);
             if !is_live {
                 writer.write::<QueueFigures>(Thing::Queue(*queue), None);
             }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::board::{BoardWriter, Thing};
 use millrace_model::metric::{ArrivalFigures, TopicFigures};
-use millrace_model::{TopicId, Topology, Watch};
+use millrace_model::{Catalog, TopicId, Watch};
 
 use super::last;
 
@@ -14,8 +14,8 @@ pub(super) struct Topics(BTreeMap<TopicId, ArrivalFigures>);
 
 impl Topics {
     /// Goes on from what this node knew before it started.
-    pub(super) fn recall(&mut self, topology: &Topology, watch: &dyn Watch) {
-        for id in topology.topics.values().map(|route| route.topic.id) {
+    pub(super) fn recall(&mut self, catalog: &Catalog, watch: &dyn Watch) {
+        for id in catalog.topics.values().map(|route| route.topic.id) {
             let known = last::<TopicFigures>(watch, Thing::Topic(id));
             self.hear(id, known.unwrap_or_default().arrivals);
         }
@@ -42,8 +42,8 @@ impl Topics {
     }
 
     /// Forgets topics that are not in the catalog any more.
-    pub(super) fn forget(&mut self, topology: &Topology, writer: &mut BoardWriter) {
-        let live: BTreeSet<_> = topology.topics.values().map(|it| it.topic.id).collect();
+    pub(super) fn forget(&mut self, catalog: &Catalog, writer: &mut BoardWriter) {
+        let live: BTreeSet<_> = catalog.topics.values().map(|it| it.topic.id).collect();
         self.0.retain(|topic, _| {
             let is_live = live.contains(topic);
             if !is_live {

@@ -51,15 +51,15 @@ impl Service {
         let mut running = BTreeMap::<Name, Running>::new();
         let mut followed = None;
         loop {
-            let topology = self.ledger().topology();
+            let catalog = self.ledger().catalog();
             let leads = self.leads(GroupId::CATALOG);
-            if followed != Some((topology.revision, leads)) {
-                let schedules = topology.schedules.values().filter(|_| leads);
+            if followed != Some((catalog.revision, leads)) {
+                let schedules = catalog.schedules.values().filter(|_| leads);
                 let wanted = schedules.filter(|it| it.settings.config.enabled);
                 self.follow_each(&mut running, wanted);
-                followed = Some((topology.revision, leads));
+                followed = Some((catalog.revision, leads));
             }
-            drop(topology);
+            drop(catalog);
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }

@@ -40,14 +40,14 @@ impl Service {
     /// False if the group cannot say: the event is then published again, under its key.
     async fn is_accepted(&self, schedule: &Schedule, at: Timestamp) -> bool {
         let place = {
-            let topology = self.ledger().topology();
+            let catalog = self.ledger().catalog();
             match &schedule.settings.config.to {
                 Destination::Topic(name) => {
-                    let topic = topology.topics.get(name).map(|route| &route.topic);
+                    let topic = catalog.topics.get(name).map(|route| &route.topic);
                     topic.map(|topic| (topic.group, KeyScope::Topic(topic.id)))
                 }
                 Destination::Queue(name) => {
-                    let queue = topology.queues.get(name);
+                    let queue = catalog.queues.get(name);
                     queue.map(|queue| (queue.group, KeyScope::Queue(queue.id)))
                 }
             }

@@ -16,8 +16,8 @@ use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::{
-    Answer, BoxFuture, Command, GroupId, Ledger, Outcome, PayloadRef, Proposal, Query, Refusal,
-    Revision, Topology, Unavailable,
+    Answer, BoxFuture, Catalog, Command, GroupId, Ledger, Outcome, PayloadRef, Proposal, Query,
+    Refusal, Revision, Unavailable,
 };
 use prometheus_client::registry::Registry;
 use tokio::sync::OwnedSemaphorePermit;
@@ -83,7 +83,7 @@ struct DryRunLedger {
 }
 
 impl DryRunLedger {
-    fn catalog(&self) -> MutexGuard<'_, Box<dyn CatalogCopy>> {
+    fn copy(&self) -> MutexGuard<'_, Box<dyn CatalogCopy>> {
         self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -101,7 +101,7 @@ impl Ledger for DryRunLedger {
         let Command::Catalog(command) = proposal.command else {
             return refuse();
         };
-        let outcome = self.catalog().change(command, self.clock.now());
+        let outcome = self.copy().change(command, self.clock.now());
         Box::pin(ready(outcome.map_err(Unavailable::from)))
     }
 
@@ -134,8 +134,8 @@ impl Ledger for DryRunLedger {
         Box::pin(ready(Ok(())))
     }
 
-    fn topology(&self) -> Arc<Topology> {
-        self.catalog().current()
+    fn catalog(&self) -> Arc<Catalog> {
+        self.copy().current()
     }
 
     fn copy_catalog(&self) -> Box<dyn CatalogCopy> {

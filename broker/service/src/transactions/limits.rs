@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::Topology;
+use millrace_model::Catalog;
 use millrace_model::subscription::Destination;
 
 use crate::rates::Limited;
@@ -15,7 +15,7 @@ impl Service {
     /// `account_full`, `rate_limited`: the transaction stays open.
     pub(super) fn admit_commit<'a>(
         &self,
-        topology: &Topology,
+        catalog: &Catalog,
         destinations: impl Iterator<Item = &'a Destination>,
     ) -> Result<(), Denied> {
         self.check_stored()?;
@@ -23,12 +23,12 @@ impl Service {
         for destination in destinations {
             let limit = match destination {
                 Destination::Queue(name) => {
-                    let queue = catalog::queue(topology, name.as_str())?;
+                    let queue = catalog::queue(catalog, name.as_str())?;
                     let rate = queue.settings.config.max_sent_per_second;
                     (Limited::Sent(queue.id), rate)
                 }
                 Destination::Topic(name) => {
-                    let topic = &catalog::topic(topology, name.as_str())?.topic;
+                    let topic = &catalog::topic(catalog, name.as_str())?.topic;
                     let rate = topic.settings.config.max_published_per_second;
                     (Limited::Published(topic.id), rate)
                 }

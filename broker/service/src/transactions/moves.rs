@@ -1,7 +1,7 @@
 //! A transaction for a topic can be committed only in the group of that topic. So its queue stays
 //! there while the transaction is open.
 
-use millrace_model::catalog::{Queue, Topology};
+use millrace_model::catalog::{Catalog, Queue};
 use millrace_model::query::States;
 use millrace_model::subscription::Destination;
 use millrace_model::{Event, GroupId, limit};
@@ -28,10 +28,10 @@ impl Service {
         loop {
             let page = self.peek(Principal::BROKER, queue.name.as_str(), request);
             let page = page.await?;
-            let topology = self.fresh().await?;
+            let catalog = self.fresh().await?;
             for (entry, stored) in page.items {
                 let holder = Event::from_json(stored);
-                if holder.is_ok_and(|holder| is_bound_to(&topology, queue, &holder, group)) {
+                if holder.is_ok_and(|holder| is_bound_to(&catalog, queue, &holder, group)) {
                     let detail = format!(
                         "transaction {} of queue {} has events for a topic in group {group}, and \
                          cannot be committed in another group: commit it or roll it back first",
@@ -52,17 +52,17 @@ impl Service {
 
 /// The queue with `transactions` that moves together with `queue`, if any. Such a queue has no
 /// dead-letter queue, so it is the last one in the chain.
-pub(crate) fn transaction_queue<'a>(topology: &'a Topology, queue: &'a Queue) -> Option<&'a Queue> {
+pub(crate) fn transaction_queue<'a>(catalog: &'a Catalog, queue: &'a Queue) -> Option<&'a Queue> {
     let chain = std::iter::successors(Some(queue), |queue| {
         let dead_letter = queue.settings.config.dead_letter.as_ref()?;
-        topology.queues.get(&dead_letter.queue).map(|next| &**next)
+        catalog.queues.get(&dead_letter.queue).map(|next| &**next)
     });
     let mut chain = chain.take(limit::MOVE_QUEUES_MAX);
     chain.find(|queue| queue.settings.config.transactions.is_some())
 }
 
 /// Whether `holder` is a transaction with topics, all of which are in `group`.
-fn is_bound_to(topology: &Topology, queue: &Queue, holder: &Event, group: GroupId) -> bool {
+fn is_bound_to(catalog: &Catalog, queue: &Queue, holder: &Event, group: GroupId) -> bool {
     if holder.kind != KIND {
         return false;
     }
@@ -75,7 +75,7 @@ fn is_bound_to(topology: &Topology, queue: &Queue, holder: &Event, group: GroupI
         .messages
         .iter()
         .filter_map(|message| match &message.to {
-            Destination::Topic(name) => Some(topology.topics.get(&name.full(account))),
+            Destination::Topic(name) => Some(catalog.topics.get(&name.full(account))),
             Destination::Queue(_) => None,
         });
     let groups: Vec<_> = topics.map(|it| it.map(|it| it.topic.group)).collect();

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Queue, TopicRoute, Topology};
+use millrace_model::catalog::{Catalog, Queue, TopicRoute};
 use millrace_model::query::States;
 use millrace_model::queue::Overflow;
 use millrace_model::subscription::Destination;
@@ -83,14 +83,14 @@ impl Service {
         queue: &Queue,
         messages: Vec<(Destination, Incoming)>,
     ) -> Result<Draft, Denied> {
-        let topology = self.fresh().await?;
-        let home = catalog::queue(&topology, queue.name.as_str())?;
+        let catalog = self.fresh().await?;
+        let home = catalog::queue(&catalog, queue.name.as_str())?;
         let (mut held, mut topics) = (Vec::with_capacity(messages.len()), Vec::new());
         for (at, (to, incoming)) in messages.into_iter().enumerate() {
             if let Destination::Topic(name) = &to {
-                topics.push(Arc::clone(catalog::topic(&topology, name.as_str())?));
+                topics.push(Arc::clone(catalog::topic(&catalog, name.as_str())?));
             }
-            let stored = self.acceptable(&topology, &to, incoming).await;
+            let stored = self.acceptable(&catalog, &to, incoming).await;
             let stored = stored.map_err(|it| it.below(&format!("/messages/{at}/event")))?;
             let text = String::from_utf8(stored.to_vec()).ok();
             let event = text.and_then(|text| RawValue::from_string(text).ok());
@@ -98,7 +98,7 @@ impl Service {
             held.push((to, event));
         }
         check_groups(&topics, home)?;
-        check_capacity(&topology, home, &held)?;
+        check_capacity(&catalog, home, &held)?;
         let holder = holder(queue, &held)?;
         Ok(Draft { holder, topics })
     }
@@ -106,21 +106,21 @@ impl Service {
     /// The stored form of an event, unless a commit would refuse the event now.
     async fn acceptable(
         &self,
-        topology: &Arc<Topology>,
+        catalog: &Arc<Catalog>,
         to: &Destination,
         incoming: Incoming,
     ) -> Result<Bytes, Denied> {
-        let taken = checked(topology, to, incoming)?;
+        let taken = checked(catalog, to, incoming)?;
         let delay_ms = taken.event.deliver_at();
         let delay_ms = delay_ms.map(|at| at.since(self.clock().now()));
         let name = match to {
             Destination::Topic(name) => name,
             Destination::Queue(name) => {
-                let late = outlives(catalog::queue(topology, name.as_str())?, delay_ms);
+                let late = outlives(catalog::queue(catalog, name.as_str())?, delay_ms);
                 return late.map_or(Ok(taken.stored), Err);
             }
         };
-        let route = catalog::topic(topology, name.as_str())?;
+        let route = catalog::topic(catalog, name.as_str())?;
         let config = &route.topic.settings.config;
         if config.admission.is_some() {
             // The rules of the topic apply to the event that the plugin returns.
@@ -134,14 +134,14 @@ impl Service {
         if may_be_late {
             // Only a plan says which queues get the event. Plans count in the metrics of
             // subscriptions, so no other event gets one before its commit.
-            self.to_topic(topology, name, taken.event).await?;
+            self.to_topic(catalog, name, taken.event).await?;
         } else if config.schema_mode == SchemaMode::Warn {
             // A warning is counted once, at the commit.
             let checked = Incoming::new(taken.event).taken_by(config);
             checked.map_err(|refused| refused.denied)?;
         } else {
             let events = vec![Ok(Incoming::new(taken.event))];
-            let checked = self.taken_in(topology, route, events).await?.remove(0);
+            let checked = self.taken_in(catalog, route, events).await?.remove(0);
             checked.map_err(|refused| refused.denied)?;
         }
         Ok(taken.stored)
@@ -215,7 +215,7 @@ fn check_groups(topics: &[Arc<TopicRoute>], home: &Queue) -> Result<(), Denied> 
 /// Refuses more events for a queue than it holds when it is empty. A queue in another group takes
 /// them all the same.
 fn check_capacity(
-    topology: &Topology,
+    catalog: &Catalog,
     home: &Queue,
     messages: &[(Destination, Box<RawValue>)],
 ) -> Result<(), Denied> {
@@ -223,7 +223,7 @@ fn check_capacity(
         let Destination::Queue(name) = to else {
             continue;
         };
-        let queue = catalog::queue(topology, name.as_str())?;
+        let queue = catalog::queue(catalog, name.as_str())?;
         let config = &queue.settings.config;
         let refuses = config.overflow == Overflow::Refuse && queue.target() == home.target();
         let count = messages.iter().filter(|(other, _)| other == to).count() as u64;

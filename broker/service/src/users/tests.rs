@@ -6,9 +6,7 @@ use millrace_model::access::{Action, Deed, PolicyConfig, Resource, ResourcePolic
 use millrace_model::catalog::{Named, Queue};
 use millrace_model::id::{KeyId, QueueId};
 use millrace_model::user::{Key, KeyConfig, TeamConfig, UserConfig};
-use millrace_model::{
-    GroupId, Name, QueueConfig, Revision, Timestamp, Topology, Versioned, digest,
-};
+use millrace_model::{Catalog, GroupId, Name, QueueConfig, Revision, Timestamp, Versioned, digest};
 use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
@@ -31,8 +29,8 @@ fn named<C>(text: &str, config: C) -> (Name, Arc<Named<C>>) {
 }
 
 /// A catalog in which ann has the policy `own`, and that of a team, and queue `a` has one as well.
-fn topology(own: PolicyConfig, of_team: PolicyConfig, of_queue: ResourcePolicyConfig) -> Topology {
-    let mut topology = Topology::default();
+fn catalog(own: PolicyConfig, of_team: PolicyConfig, of_queue: ResourcePolicyConfig) -> Catalog {
+    let mut catalog = Catalog::default();
     let (name, queue) = named("a", QueueConfig::default());
     let queue = Queue {
         id: QueueId(1),
@@ -43,21 +41,21 @@ fn topology(own: PolicyConfig, of_team: PolicyConfig, of_queue: ResourcePolicyCo
         left: Vec::new(),
         policy: Some(named("a", of_queue).1),
     };
-    topology.queues.insert(name, Arc::new(queue));
-    topology
+    catalog.queues.insert(name, Arc::new(queue));
+    catalog
         .policies
         .extend([named("own", own), named("other", of_team)]);
     let team = TeamConfig {
         policies: vec![self::name("other")],
     };
-    topology.teams.extend([named("shop", team)]);
+    catalog.teams.extend([named("shop", team)]);
     let ann = UserConfig {
         policies: vec![self::name("own")],
         teams: vec![self::name("shop")],
         ..UserConfig::default()
     };
-    topology.users.extend([named("ann", ann)]);
-    topology
+    catalog.users.extend([named("ann", ann)]);
+    catalog
 }
 
 fn key(restriction: Option<PolicyConfig>) -> Key {
@@ -109,10 +107,10 @@ proptest! {
         action in select(vec![Action::List, Action::Get, Action::Put]),
         thing in select(vec![Resource::Queue("a"), Resource::Queue("ab"), Resource::Topic("a")]),
     ) {
-        let topology = topology(own, of_team, of_queue);
+        let catalog = catalog(own, of_team, of_queue);
         let deed = Deed::new(action, thing);
         let (whole, part) = (key(None), key(Some(restriction.clone())));
         let alone = millrace_model::access::allows([&restriction], &deed);
-        prop_assert_eq!(may(&topology, &part, &deed, There::IsAsked), may(&topology, &whole, &deed, There::IsAsked) && alone);
+        prop_assert_eq!(may(&catalog, &part, &deed, There::IsAsked), may(&catalog, &whole, &deed, There::IsAsked) && alone);
     }
 }

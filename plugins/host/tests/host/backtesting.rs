@@ -17,7 +17,7 @@ async fn compared(world: &World, plugin: Value, events: Vec<Event>) -> Vec<Compa
     let mut other = (*own).clone();
     other.settings.config.plugin = serde_json::from_value(plugin).unwrap();
     let request = BacktestRequest {
-        topology: asked.topology,
+        catalog: asked.catalog,
         route: asked.route,
         versions: [own, Arc::new(other)],
         events: asked.events,

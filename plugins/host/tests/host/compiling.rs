@@ -216,7 +216,7 @@ async fn what_is_bound_is_loading_until_it_is_prepared() {
     world.push("loose", variant(9)).await;
     forget_compiled(&world);
     world.restart();
-    let mut loading = world.host.loading(&world.topology);
+    let mut loading = world.host.loading(&world.catalog);
     loading.sort();
     assert_eq!(
         loading,
@@ -225,8 +225,8 @@ async fn what_is_bound_is_loading_until_it_is_prepared() {
             "the plugin p1@1 is being loaded"
         ]
     );
-    while world.host.prepare(&world.topology, true).await {}
-    assert!(world.host.loading(&world.topology).is_empty());
+    while world.host.prepare(&world.catalog, true).await {}
+    assert!(world.host.loading(&world.catalog).is_empty());
     assert_eq!(
         files(&world).len(),
         3,
@@ -251,10 +251,10 @@ async fn a_version_that_no_longer_compiles_keeps_no_node_from_being_ready() {
     world.compilation.arguments = vec!["-c".into(), "echo no >&2; exit 1".into()];
     world.restart();
     assert!(
-        !world.host.prepare(&world.topology, true).await,
+        !world.host.prepare(&world.catalog, true).await,
         "nothing to try again"
     );
-    assert!(world.host.loading(&world.topology).is_empty());
+    assert!(world.host.loading(&world.catalog).is_empty());
     let refused = world.try_plan("orders", events(&["ok"])).await;
     assert!(
         matches!(refused, Err(PlanError::Unavailable(_))),
@@ -264,9 +264,9 @@ async fn a_version_that_no_longer_compiles_keeps_no_node_from_being_ready() {
 
 /// Deletes all versions of a plugin.
 fn forget(world: &mut World, plugin: &str) {
-    let plugins = std::mem::take(&mut world.topology.plugins).into_iter();
+    let plugins = std::mem::take(&mut world.catalog.plugins).into_iter();
     let kept = plugins.filter(|((name, _), _)| name.as_str() != plugin);
-    world.topology.plugins = kept.collect();
+    world.catalog.plugins = kept.collect();
 }
 
 #[tokio::test]
@@ -274,18 +274,18 @@ async fn files_of_deleted_versions_go() {
     let mut world = World::new();
     versions(&mut world, 2).await;
     world.push("loose", variant(9)).await;
-    assert!(!world.host.prepare(&world.topology, true).await);
+    assert!(!world.host.prepare(&world.catalog, true).await);
     assert_eq!(files(&world).len(), 3);
     forget(&mut world, "loose");
-    world.host.prepare(&world.topology, true).await;
+    world.host.prepare(&world.catalog, true).await;
     assert_eq!(files(&world).len(), 2);
     // What was deleted while the node was away goes, too, but not before the catalog is whole.
     forget(&mut world, "p1");
-    world.topology.topics.clear();
+    world.catalog.topics.clear();
     world.restart();
-    world.host.prepare(&world.topology, false).await;
+    world.host.prepare(&world.catalog, false).await;
     assert_eq!(files(&world).len(), 2);
-    world.host.prepare(&world.topology, true).await;
+    world.host.prepare(&world.catalog, true).await;
     assert_eq!(files(&world).len(), 1);
 }
 
@@ -293,11 +293,11 @@ async fn files_of_deleted_versions_go() {
 async fn the_folder_is_bounded_and_bound_versions_stay() {
     let mut world = World::new();
     versions(&mut world, 1).await;
-    world.host.prepare(&world.topology, true).await;
+    world.host.prepare(&world.catalog, true).await;
     let bound = files(&world).remove(0);
     world.limits.cache_bytes_max = fs::metadata(&bound).unwrap().len() * 7 / 2;
     world.restart();
-    world.host.prepare(&world.topology, true).await;
+    world.host.prepare(&world.catalog, true).await;
     for number in 1..6 {
         world.host.inspect(variant(number).into()).await.unwrap();
     }
@@ -314,8 +314,8 @@ async fn compiling_ahead_ends_although_the_folder_cannot_hold_all_versions() {
     world.limits.cache_bytes_max = fs::metadata(&files(&world)[0]).unwrap().len() * 5 / 2;
     fs::remove_file(&files(&world)[0]).unwrap();
     world.restart();
-    assert!(world.host.prepare(&world.topology, true).await);
-    assert!(!world.host.prepare(&world.topology, true).await);
+    assert!(world.host.prepare(&world.catalog, true).await);
+    assert!(!world.host.prepare(&world.catalog, true).await);
     assert_eq!(files(&world).len(), 2);
     assert_eq!(world.compiled_and_loaded().0, 1);
 }

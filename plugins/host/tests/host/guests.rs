@@ -113,7 +113,7 @@ async fn ten_thousand_events_go_through_reused_instances() {
 #[tokio::test]
 async fn an_undeclared_destination_is_found_when_it_is_bound() {
     let world = routed(json!({"rules": []})).await;
-    let version = Arc::clone(world.topology.plugins.values().next().unwrap());
+    let version = Arc::clone(world.catalog.plugins.values().next().unwrap());
     let config = json!({"rules": [{"to": ["eu", "mars"]}]});
     let binding: millrace_model::subscription::PluginBinding =
         serde_json::from_value(json!({"name": "content-router", "version": "1", "config": config}))

@@ -436,14 +436,14 @@ async fn a_plugin_that_loops_in_configure_fails_there_and_parks_its_events() {
 #[tokio::test]
 async fn a_component_that_cannot_be_had_is_not_the_events_fault() {
     let mut world = moody("park").await;
-    let version = Arc::clone(world.topology.plugins.values().next().unwrap());
+    let version = Arc::clone(world.catalog.plugins.values().next().unwrap());
     let lost = PluginVersion {
         digest: "sha256:00".into(),
         version: "2".into(),
         ..(*version).clone()
     };
     world
-        .topology
+        .catalog
         .plugins
         .insert((lost.name.clone(), "2".into()), Arc::new(lost));
     world.subscribe(

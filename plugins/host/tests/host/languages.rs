@@ -76,8 +76,8 @@ async fn passes(component: Vec<u8>) {
     let cases = cases();
     let events: Vec<Event> = cases.iter().map(event).collect();
     for restarts in 0..2 {
-        while world.host.prepare(&world.topology, true).await {}
-        assert!(world.host.loading(&world.topology).is_empty());
+        while world.host.prepare(&world.catalog, true).await {}
+        assert!(world.host.loading(&world.catalog).is_empty());
         let began = Instant::now();
         let mut plans = world.plan("orders", events.clone()).await;
         let first = began.elapsed();

@@ -53,12 +53,9 @@ async fn a_topic_without_subscriptions_plans_nothing() {
     let mut world = World::new();
     world.queue("a");
     world.subscribe("orders", "one", json!({"to": {"queue": "a"}}));
-    let mut route = (*world.topology.topics[&name("orders")]).clone();
+    let mut route = (*world.catalog.topics[&name("orders")]).clone();
     route.subscriptions.clear();
-    world
-        .topology
-        .topics
-        .insert(name("orders"), Arc::new(route));
+    world.catalog.topics.insert(name("orders"), Arc::new(route));
     let plans = world.plan("orders", events(&["e1", "e2"])).await;
     assert_eq!(plans, [Plan::default(), Plan::default()]);
 }

@@ -190,7 +190,7 @@ async fn migrate(
     };
     let request = MigrateRequest {
         subscription: Arc::clone(&planned.route.subscriptions[&name("s")]),
-        topology: planned.topology,
+        catalog: planned.catalog,
         route: planned.route,
         old: old.into_iter().map(entry).collect(),
         at: planned.accepted_at,

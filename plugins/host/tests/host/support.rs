@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use millrace_model::catalog::{
-    Queue, SharedMap, Subscription, Topic, TopicRoute, Topology, Versioned,
+    Catalog, Queue, SharedMap, Subscription, Topic, TopicRoute, Versioned,
 };
 use millrace_model::event::{Data, Event};
 use millrace_model::id::{GroupId, QueueId, Revision, SubscriptionId, TopicId};
@@ -40,7 +40,7 @@ pub(crate) struct World {
     pub(crate) host: Arc<Host>,
     pub(crate) log: Arc<LogRing>,
     pub(crate) store: Arc<Store>,
-    pub(crate) topology: Topology,
+    pub(crate) catalog: Catalog,
     pub(crate) limits: Limits,
     pub(crate) compilation: Compilation,
     _folder: TempDir,
@@ -120,7 +120,7 @@ impl World {
             host: Arc::new(host.unwrap()),
             log,
             store,
-            topology: Topology::default(),
+            catalog: Catalog::default(),
             limits,
             compilation,
             _folder: folder,
@@ -162,8 +162,8 @@ impl World {
     }
 
     fn next_revision(&mut self) -> Revision {
-        self.topology.revision = Revision(self.topology.revision.0 + 1);
-        self.topology.revision
+        self.catalog.revision = Revision(self.catalog.revision.0 + 1);
+        self.catalog.revision
     }
 
     /// Uploads a component under the name `plugin` and version 1.
@@ -183,7 +183,7 @@ impl World {
             .lock()
             .unwrap()
             .insert(inspection.digest, component.into());
-        self.topology
+        self.catalog
             .plugins
             .insert((name(plugin), "1".into()), Arc::clone(&version));
         version
@@ -200,12 +200,12 @@ impl World {
             settings: versioned(revision, config),
             deployments: Vec::new(),
         };
-        let route = self.topology.topics.remove(&name(topic));
+        let route = self.catalog.topics.remove(&name(topic));
         let mut route = route.map_or_else(|| new_route(topic, number), |route| (*route).clone());
         route
             .subscriptions
             .insert(subscription.name.clone(), Arc::new(subscription));
-        self.topology.topics.insert(name(topic), Arc::new(route));
+        self.catalog.topics.insert(name(topic), Arc::new(route));
     }
 
     /// Creates a topic to which a plugin admits events, or gives a topic that plugin.
@@ -213,11 +213,11 @@ impl World {
         let revision = self.next_revision();
         let number = u32::try_from(revision.0).unwrap();
         let config = json!({"admission": {"plugin": plugin}});
-        let route = self.topology.topics.remove(&name(topic));
+        let route = self.catalog.topics.remove(&name(topic));
         let mut route = route.map_or_else(|| new_route(topic, number), |route| (*route).clone());
         let own = Arc::make_mut(&mut route.topic);
         own.settings = versioned(revision, serde_json::from_value(config).unwrap());
-        self.topology.topics.insert(name(topic), Arc::new(route));
+        self.catalog.topics.insert(name(topic), Arc::new(route));
     }
 
     pub(crate) fn queue(&mut self, queue: &str) {
@@ -231,7 +231,7 @@ impl World {
             left: vec![],
             policy: None,
         };
-        self.topology
+        self.catalog
             .queues
             .insert(queue.name.clone(), Arc::new(queue));
     }
@@ -243,8 +243,8 @@ impl World {
 
     pub(crate) fn request(&self, topic: &str, events: Vec<Event>) -> PlanRequest {
         PlanRequest {
-            topology: Arc::new(self.topology.clone()),
-            route: Arc::clone(&self.topology.topics[&name(topic)]),
+            catalog: Arc::new(self.catalog.clone()),
+            route: Arc::clone(&self.catalog.topics[&name(topic)]),
             scope: Scope::Topic,
             events: events.into(),
             accepted_at: Timestamp(1_700_000_000_000),
@@ -268,7 +268,7 @@ impl World {
     /// Names of the queues that an event is delivered to, each with the number of its payload.
     pub(crate) fn delivered(&self, plan: &Plan) -> Vec<(String, u32)> {
         let queue = |id: QueueId| {
-            self.topology
+            self.catalog
                 .queues
                 .values()
                 .find(|queue| queue.id == id)
