@@ -28,7 +28,7 @@ use http::Method;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use millrace_gateway::{Answer, Visit};
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use millrace_trust::tc3;
 
 use call::{Action, Api, Call, Output};
@@ -176,7 +176,7 @@ pub(crate) fn is_asked(head: &Parts, body: &[u8]) -> bool {
 pub(crate) async fn answer(
     settings: Arc<Settings>,
     mut visit: Visit,
-    read: Result<Bytes, Denied>,
+    read: Result<Bytes, ServiceError>,
 ) -> Answer {
     let id = visit.id.clone();
     let asked = match &read {

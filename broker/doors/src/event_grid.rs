@@ -11,7 +11,7 @@ use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, StatusCode};
 use millrace_gateway::{Answer, Visit, status};
-use millrace_service::{Denied, Principal};
+use millrace_service::{Principal, ServiceError};
 use serde_json::json;
 
 /// What paths begin with, and what stands between a topic and its subscription.
@@ -70,7 +70,9 @@ pub(crate) async fn answer(mut visit: Visit) -> Answer {
     let asked = Asked::read(&path);
     let done = match (&asked, visit.principal(b"").await) {
         (Some(asked), Ok(principal)) => run(&mut visit, principal, asked).await,
-        (None, _) => Err(Denied::bug("a request came here that is not asked here")),
+        (None, _) => Err(ServiceError::bug(
+            "a request came here that is not asked here",
+        )),
         (_, Err(denied)) => Err(denied),
     };
     let problem = done.as_ref().err().map(|denied| denied.code().to_owned());
@@ -93,12 +95,16 @@ pub(crate) async fn answer(mut visit: Visit) -> Answer {
 }
 
 /// An error in the form of Azure. Its code is ours.
-fn error(denied: &Denied) -> serde_json::Value {
+fn error(denied: &ServiceError) -> serde_json::Value {
     let told = denied.told();
     json!({ "code": told.code, "message": told.detail })
 }
 
-async fn run(visit: &mut Visit, principal: Principal, asked: &Asked<'_>) -> Result<Bytes, Denied> {
+async fn run(
+    visit: &mut Visit,
+    principal: Principal,
+    asked: &Asked<'_>,
+) -> Result<Bytes, ServiceError> {
     if asked.subscription.is_empty() {
         return publish(visit, principal, asked.topic).await;
     }
@@ -113,7 +119,11 @@ async fn run(visit: &mut Visit, principal: Principal, asked: &Asked<'_>) -> Resu
 }
 
 /// Publishes events. The first one that is refused is told; others may have been accepted.
-async fn publish(visit: &mut Visit, principal: Principal, topic: &str) -> Result<Bytes, Denied> {
+async fn publish(
+    visit: &mut Visit,
+    principal: Principal,
+    topic: &str,
+) -> Result<Bytes, ServiceError> {
     let service = visit.service().clone();
     let topic = service.topic_for_events(principal, topic).await?;
     let place = format!("{TOPICS}{}", topic.name);

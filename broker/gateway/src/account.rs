@@ -3,7 +3,7 @@
 use http::{HeaderMap, HeaderName, StatusCode};
 use millrace_model::account::Account;
 use millrace_model::user::AccountConfig;
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 
 use crate::call::{Call, bad_name};
 use crate::problem::Failure;
@@ -21,7 +21,7 @@ pub(crate) type AccountView<'a> = View<'a, AccountConfig>;
 ///
 /// # Errors
 /// `invalid_account`.
-pub(crate) fn asked(headers: &HeaderMap) -> Result<Option<Account>, Denied> {
+pub(crate) fn asked(headers: &HeaderMap) -> Result<Option<Account>, ServiceError> {
     let Some(value) = headers.get(ACCOUNT) else {
         return Ok(None);
     };
@@ -31,8 +31,8 @@ pub(crate) fn asked(headers: &HeaderMap) -> Result<Option<Account>, Denied> {
         .map_err(|error| invalid(error.to_string()))
 }
 
-fn invalid(detail: impl Into<String>) -> Denied {
-    Denied::problem(ACCOUNT.as_str(), "invalid_account", detail)
+fn invalid(detail: impl Into<String>) -> ServiceError {
+    ServiceError::problem(ACCOUNT.as_str(), "invalid_account", detail)
 }
 
 impl Call {

@@ -4,7 +4,7 @@
 use http::{Method, StatusCode};
 use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask};
 use millrace_model::redrive::RedriveState;
-use millrace_service::{Denied, Principal, Service};
+use millrace_service::{Principal, Service, ServiceError};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -72,7 +72,7 @@ impl Followed for BacktestTask {
         service: &Service,
         principal: Principal,
         names: (&str, &str),
-    ) -> Result<Option<Self>, Denied> {
+    ) -> Result<Option<Self>, ServiceError> {
         service.backtest_after(principal, names, self).await
     }
 }

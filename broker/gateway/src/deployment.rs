@@ -8,7 +8,7 @@ use millrace_model::deployment::{Candidate, Deploy, Mode, OldState, Permissions,
 use millrace_model::score::{Figures, Guard};
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trail::Actor;
-use millrace_service::{Denied, Deployed, Ended, Principal, Service, Which};
+use millrace_service::{Deployed, Ended, Principal, Service, ServiceError, Which};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -166,7 +166,7 @@ impl Followed for Deployed {
         service: &Service,
         principal: Principal,
         names: (&str, &str),
-    ) -> Result<Option<Self>, Denied> {
+    ) -> Result<Option<Self>, ServiceError> {
         service.deployment_after(principal, names, self).await
     }
 }

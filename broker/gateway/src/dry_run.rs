@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request, StatusCode};
 use millrace_model::depth::Census;
 use millrace_model::limit;
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -123,7 +123,7 @@ fn configures(route: &Route) -> bool {
 
 fn too_much(limit: &str) -> Failure {
     let detail = format!("{limit}: check fewer changes at once");
-    Denied::problem("/requests", "limit_reached", detail).into()
+    ServiceError::problem("/requests", "limit_reached", detail).into()
 }
 
 impl DryRunRequest<'_> {

@@ -11,7 +11,7 @@ use http::{HeaderValue, StatusCode};
 use millrace_model::depth::Census;
 use millrace_model::event::media_type;
 use millrace_model::{Name, Problem, Revision, exact, limit, problem};
-use millrace_service::{Charge, Denied, IdempotencyKey};
+use millrace_service::{Charge, IdempotencyKey, ServiceError};
 use serde::Serialize;
 use serde::de::{Deserialize, DeserializeOwned, IgnoredAny};
 use serde_path_to_error::{Path, Segment};
@@ -158,7 +158,7 @@ async fn read_document(call: &mut Call) -> Result<Bytes, Failure> {
 fn if_exact<T>(parsed: T, text: &[u8]) -> Result<T, Failure> {
     match exact::problem(text) {
         None => Ok(parsed),
-        Some(problem) => Err(Denied::Problems(vec![problem]).into()),
+        Some(problem) => Err(ServiceError::Problems(vec![problem]).into()),
     }
 }
 
@@ -205,7 +205,7 @@ fn explain<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Option<Failure> {
         .unwrap_or_default()
         .to_owned();
     let problem = Problem::new(pointer, code(&sentence), words::plain(&sentence));
-    Some(Denied::Problems(vec![problem]).into())
+    Some(ServiceError::Problems(vec![problem]).into())
 }
 
 fn malformed(error: &serde_json::Error) -> Failure {

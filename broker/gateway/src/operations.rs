@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use millrace_model::Problem;
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -33,7 +33,7 @@ pub(crate) async fn ready(call: Call) -> Result<Response, Failure> {
         return Ok(json::answer(StatusCode::OK, &Health { status: "ok" }));
     }
     let problem = |reason: String| Problem::new("", "not_ready", reason);
-    Err(Denied::Problems(reasons.into_iter().map(problem).collect()).into())
+    Err(ServiceError::Problems(reasons.into_iter().map(problem).collect()).into())
 }
 
 /// Gives the metrics of the process, in the format that the client likes best.

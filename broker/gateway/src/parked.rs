@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use http::StatusCode;
 use millrace_model::limit;
 use millrace_model::query::ParkedEvent;
-use millrace_service::{Denied, ParkedList, ParkedWanted};
+use millrace_service::{ParkedList, ParkedWanted, ServiceError};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -146,7 +146,7 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (body, key) = json::keyed_body::<ParkedPurgeBody>(&mut call).await?;
     let (service, principal) = (call.service(), call.principal);
-    Denied::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
+    ServiceError::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
     let has_reason = body.code.is_some() || body.plugin.is_some();
     let is_all = !has_reason && body.sequences.is_none() && body.after.is_none();
     let (purged, next) = if is_all {
@@ -177,10 +177,10 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
 ///
 /// # Errors
 /// 422 `out_of_range` when there are too many or none.
-fn sequences(named: Option<Vec<u64>>) -> Result<Option<BTreeSet<u64>>, Denied> {
+fn sequences(named: Option<Vec<u64>>) -> Result<Option<BTreeSet<u64>>, ServiceError> {
     let Some(named) = named else { return Ok(None) };
     let most = limit::REDRIVE_MESSAGES_MAX;
-    Denied::check_range("/sequences", named.len() as u64, 1, most.into())?;
+    ServiceError::check_range("/sequences", named.len() as u64, 1, most.into())?;
     Ok(Some(named.into_iter().collect()))
 }
 
@@ -240,7 +240,7 @@ pub(crate) async fn show_one(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (body, key) = json::keyed_body::<ParkedRedriveBody>(&mut call).await?;
-    Denied::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
+    ServiceError::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
     let service = call.service();
     let wanted = ParkedWanted {
         after: body.after,

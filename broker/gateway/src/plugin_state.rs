@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
 use millrace_model::Timestamp;
 use millrace_model::state::{Entry, Size, Value, Wanted, Write};
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -126,7 +126,7 @@ pub(crate) async fn set(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let body: PluginStateBody = json::body(&mut call).await?;
     let items = body.items.into_iter().enumerate();
-    let writes: Result<Vec<_>, Denied> = items.map(|(at, item)| write(at, item)).collect();
+    let writes: Result<Vec<_>, ServiceError> = items.map(|(at, item)| write(at, item)).collect();
     let place = (call.param("topic"), call.param("subscription"));
     let change = (body.reset, writes?);
     let set = call.service().set_state(call.principal, place, change);
@@ -148,10 +148,10 @@ fn show((key, value): &Entry) -> PluginStateItem<'_> {
 }
 
 /// The change that an item asks for, which stands at this place of the list.
-fn write(at: usize, item: PluginStateItem<'static>) -> Result<Write, Denied> {
+fn write(at: usize, item: PluginStateItem<'static>) -> Result<Write, ServiceError> {
     let wrong = |field: &str, detail| {
         let pointer = format!("/items/{at}/{field}");
-        Denied::problem(&pointer, "invalid_value", detail)
+        ServiceError::problem(&pointer, "invalid_value", detail)
     };
     let bytes = match (item.value, item.value_base64) {
         (Some(_), Some(_)) => return Err(wrong("value_base64", "give `value` or `value_base64`")),

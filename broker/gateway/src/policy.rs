@@ -4,7 +4,7 @@ use http::StatusCode;
 use millrace_model::access::{PolicyConfig, clouds};
 use millrace_model::document::JsonDocument;
 use millrace_model::limit;
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -80,6 +80,6 @@ pub(crate) async fn convert(mut call: Call) -> Result<Response, Failure> {
         known: &|number| call.service().other_account(number),
     };
     let policy = clouds::policy(&body.document.0, &accounts);
-    let policy = policy.map_err(|why| Denied::problem("/document", "invalid_value", why))?;
+    let policy = policy.map_err(|why| ServiceError::problem("/document", "invalid_value", why))?;
     Ok(json::answer(StatusCode::OK, &policy))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream;
-use millrace_service::{Denied, Looking, Principal, Service};
+use millrace_service::{Looking, Principal, Service, ServiceError};
 
 use crate::call::Call;
 use crate::exchange::{Exchange, Serving};
@@ -26,7 +26,7 @@ pub(crate) trait Followed: PartialEq + Send + Sync + Sized + 'static {
         service: &Service,
         principal: Principal,
         names: (&str, &str),
-    ) -> impl Future<Output = Result<Option<Self>, Denied>> + Send;
+    ) -> impl Future<Output = Result<Option<Self>, ServiceError>> + Send;
 }
 
 /// The state of one progress stream.

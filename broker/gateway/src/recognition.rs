@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_service::{Denied, Who};
+use millrace_service::{ServiceError, Who};
 use tokio::time::timeout;
 
 use crate::Gateway;
@@ -139,7 +139,7 @@ pub(crate) async fn ask(gateway: &Gateway, token: &[u8]) -> Result<Who, Failure>
     answered(service.authenticate(token).await)
 }
 
-fn answered(who: Result<Who, Denied>) -> Result<Who, Failure> {
+fn answered(who: Result<Who, ServiceError>) -> Result<Who, Failure> {
     who.map_err(|denied| challenged(denied.into()))
 }
 

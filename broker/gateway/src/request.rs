@@ -12,7 +12,7 @@ use http::header::{ALLOW, CONNECTION};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Version};
 use http_body_util::BodyExt as _;
-use millrace_service::{Denied, Permit, Principal, Who};
+use millrace_service::{Permit, Principal, ServiceError, Who};
 
 use crate::body::{Broken, Unread};
 use crate::call::{Call, bad_name};
@@ -205,7 +205,7 @@ fn handle(
 }
 
 /// Lets a request in, if its route holds requests back when there are too many.
-fn admit(gateway: &Gateway, route: &Route) -> Result<Permit, Denied> {
+fn admit(gateway: &Gateway, route: &Route) -> Result<Permit, ServiceError> {
     match route.is_held_back {
         true => gateway.service().admit(),
         false => Ok(Permit::default()),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST};
 use http::request::Parts;
 use millrace_model::{Timestamp, limit};
-use millrace_service::{Denied, Service, Signer, Who};
+use millrace_service::{Service, ServiceError, Signer, Who};
 use millrace_trust::sigv4::{self, Authorization, Wrong};
 
 use crate::body::{self, Reading, is_small};
@@ -21,7 +21,7 @@ const CLOCK_OFF_MS_MAX: u64 = 15 * 60 * 1_000;
 /// # Errors
 /// `invalid_credentials`, `request_expired`, `secrets_missing`, or what keeps the node from
 /// telling.
-pub(crate) async fn find_signer(service: &Service, head: &Parts) -> Result<Signer, Denied> {
+pub(crate) async fn find_signer(service: &Service, head: &Parts) -> Result<Signer, ServiceError> {
     let authorization = authorization(head)?;
     let signed_at = authorization.signed_at(date(head)).map_err(denied)?;
     check_time(service, &signed_at)?;
@@ -37,7 +37,7 @@ pub(crate) fn verify(
     signer: &Signer,
     head: &Parts,
     body: &[u8],
-) -> Result<Who, Denied> {
+) -> Result<Who, ServiceError> {
     let (authorization, known) = (authorization(head)?, gateway.day_keys());
     let mut headers = headers(head);
     let mut verified = authorization.verify(&signer.secret, request(head, &headers, body), known);
@@ -51,7 +51,7 @@ pub(crate) fn verify(
     verified.map(|()| signer.who).map_err(denied)
 }
 
-fn authorization(head: &Parts) -> Result<Authorization<'_>, Denied> {
+fn authorization(head: &Parts) -> Result<Authorization<'_>, ServiceError> {
     let header = head.headers.get(AUTHORIZATION);
     let header = header.and_then(|it| it.to_str().ok()).unwrap_or_default();
     let incomplete = Wrong::Incomplete("the Authorization header is not one of AWS");
@@ -92,7 +92,7 @@ fn headers(head: &Parts) -> Vec<(&str, &str)> {
     headers
 }
 
-fn check_time(service: &Service, signed_at: &str) -> Result<(), Denied> {
+fn check_time(service: &Service, signed_at: &str) -> Result<(), ServiceError> {
     let incomplete = || denied(Wrong::Incomplete("X-Amz-Date is no time"));
     let signed_at = Timestamp::read(signed_at).ok_or_else(incomplete)?;
     if service.clock().now().0.abs_diff(signed_at.0) <= CLOCK_OFF_MS_MAX {
@@ -100,17 +100,21 @@ fn check_time(service: &Service, signed_at: &str) -> Result<(), Denied> {
     }
     let detail = "the request was signed more than 15 minutes ago, or the clock of the client is \
                   wrong";
-    Err(Denied::problem("x-amz-date", "request_expired", detail))
+    Err(ServiceError::problem(
+        "x-amz-date",
+        "request_expired",
+        detail,
+    ))
 }
 
-fn denied(wrong: Wrong) -> Denied {
+fn denied(wrong: Wrong) -> ServiceError {
     let detail = match wrong {
         Wrong::Incomplete(why) => why,
         Wrong::Mismatch => {
             "the request is not signed with an access key of the broker, or the key has ended"
         }
     };
-    Denied::problem(AUTHORIZATION.as_str(), "invalid_credentials", detail)
+    ServiceError::problem(AUTHORIZATION.as_str(), "invalid_credentials", detail)
 }
 
 impl Call {
@@ -120,7 +124,7 @@ impl Call {
     ///
     /// # Errors
     /// As [`find_signer`], or what is wrong with the body.
-    pub(crate) async fn signer(&mut self, takes: Takes) -> Result<Who, Denied> {
+    pub(crate) async fn signer(&mut self, takes: Takes) -> Result<Who, ServiceError> {
         let signer = find_signer(self.service(), &self.head).await?;
         if !is_small(&self.head.headers) {
             self.permit = match takes {

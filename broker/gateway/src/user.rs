@@ -5,7 +5,7 @@ use millrace_model::access::PolicyConfig;
 use millrace_model::id::KeyId;
 use millrace_model::user::{AccessSalt, Key, KeyConfig, UserConfig};
 use millrace_model::{Name, limit};
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -200,14 +200,13 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn access(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let wanted = |name: &'static str| {
-        let missing = || Denied::problem(name, "invalid_parameter", format!("give {name}="));
+        let missing = || ServiceError::problem(name, "invalid_parameter", format!("give {name}="));
         query.get(name).ok_or_else(missing)
     };
     let deed = (wanted("action")?, wanted("resource")?);
-    let from =
-        query.get("from").map(str::parse).transpose().map_err(|_| {
-            Denied::problem("from", "invalid_parameter", "from= must be an IP address")
-        })?;
+    let from = query.get("from").map(str::parse).transpose().map_err(|_| {
+        ServiceError::problem("from", "invalid_parameter", "from= must be an IP address")
+    })?;
     let service = call.service();
     let allowed = service.may_user(call.principal, call.param("user"), deed, from);
     let allowed = allowed.await?;
@@ -259,7 +258,7 @@ impl Call {
     fn key_config(&self, body: KeyBody) -> Result<KeyConfig, Failure> {
         if let Some(seconds) = body.lifetime_seconds {
             let most = limit::DURATION_SECONDS_MAX;
-            Denied::check_range("/lifetime_seconds", seconds, 1, most)?;
+            ServiceError::check_range("/lifetime_seconds", seconds, 1, most)?;
         }
         let now = self.service().clock().now();
         let end = body.lifetime_seconds.map(|it| now.plus_ms(it * 1_000));

@@ -13,7 +13,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use millrace_model::{Account, BoxFuture};
 use millrace_service::{
-    Denied, Incoming, Options, Permit, Principal, Refused, Service, Signer, Who,
+    Incoming, Options, Permit, Principal, Refused, Service, ServiceError, Signer, Who,
 };
 use tracing::Instrument as _;
 
@@ -84,7 +84,11 @@ impl Visit {
     ///
     /// # Errors
     /// `invalid_account`, `rate_limited`, `quota_exceeded`.
-    pub fn enter(&mut self, principal: Principal, named: Option<Account>) -> Result<(), Denied> {
+    pub fn enter(
+        &mut self,
+        principal: Principal,
+        named: Option<Account>,
+    ) -> Result<(), ServiceError> {
         let asked = account::asked(&self.head.headers)?.or(named);
         let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
         // A request that enters again is in flight once.
@@ -138,7 +142,7 @@ impl Visit {
     /// # Errors
     /// `body_too_large`, `request_timeout`, `incomplete_body`, `overloaded`, and as
     /// [`Visit::principal`].
-    pub async fn read(&mut self, is_told_below: bool) -> Result<Bytes, Denied> {
+    pub async fn read(&mut self, is_told_below: bool) -> Result<Bytes, ServiceError> {
         let service = self.gateway.service().clone();
         let needs_nobody = self.is_open() || self.unread.is_read();
         if is_signed(&self.head) {
@@ -178,7 +182,7 @@ impl Visit {
     pub async fn events(
         &mut self,
         place: &str,
-    ) -> Result<(Vec<Result<Incoming, Refused>>, Options), Denied> {
+    ) -> Result<(Vec<Result<Incoming, Refused>>, Options), ServiceError> {
         let mut call = Call {
             gateway: self.gateway.clone(),
             service: self.service.clone(),
@@ -202,7 +206,7 @@ impl Visit {
     /// # Errors
     /// Those of [`Visit::enter`], `unauthenticated`, `invalid_credentials`, `request_expired`,
     /// `secrets_missing`, or what keeps the node from telling.
-    pub async fn principal(&mut self, body: &[u8]) -> Result<Principal, Denied> {
+    pub async fn principal(&mut self, body: &[u8]) -> Result<Principal, ServiceError> {
         let who = match (&self.signer, self.who) {
             (Some(signer), _) => signed::verify(&self.gateway, signer, &self.head, body)?,
             (None, Some(who)) => who,
@@ -212,7 +216,7 @@ impl Visit {
     }
 
     /// Who asks, as the head of the request shows it.
-    async fn shown(&self) -> Result<Who, Denied> {
+    async fn shown(&self) -> Result<Who, ServiceError> {
         if is_signed(&self.head) && self.is_open() {
             // Whoever only says that a request is signed has shown nothing.
             return Ok(Who::Anybody);
@@ -233,7 +237,7 @@ impl Visit {
     ///
     /// # Errors
     /// `invalid_account`, `rate_limited`, `quota_exceeded`.
-    pub fn recognized(&mut self, who: Who) -> Result<Principal, Denied> {
+    pub fn recognized(&mut self, who: Who) -> Result<Principal, ServiceError> {
         recognition::recognize(self.exchange.client(), who);
         self.who = Some(who);
         let is_tls = host::is_tls(self.gateway.config(), &self.head.headers);
@@ -251,14 +255,14 @@ impl Visit {
 
 /// The HTTP status with which our own routes refuse a request.
 #[must_use]
-pub fn status(denied: &Denied) -> StatusCode {
+pub fn status(denied: &ServiceError) -> StatusCode {
     codes::status(denied.code())
 }
 
-fn unsigned() -> Denied {
+fn unsigned() -> ServiceError {
     let detail = "the broker wants a signature: `millrace key create USER --access-key` makes the \
                   key for it";
-    Denied::problem("authorization", "unauthenticated", detail)
+    ServiceError::problem("authorization", "unauthenticated", detail)
 }
 
 impl fmt::Debug for Visit {

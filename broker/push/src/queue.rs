@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderValue, Uri};
 use millrace_model::catalog::Queue;
 use millrace_model::ledger::Message;
 use millrace_model::push::{Push, PushFormat};
-use millrace_service::{Denied, Pace, ReceiveRequest, Received, Service};
+use millrace_service::{Pace, ReceiveRequest, Received, Service, ServiceError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::form::{BATCH_MAX, parcels};
@@ -295,7 +295,7 @@ impl Pushed {
         (taken, count)
     }
 
-    async fn receive(&self, max: u32, pick: Pick) -> Result<Received, Denied> {
+    async fn receive(&self, max: u32, pick: Pick) -> Result<Received, ServiceError> {
         // A batch that is refused is posted once more, event by event.
         let posts = if self.push.format == PushFormat::Batch {
             2

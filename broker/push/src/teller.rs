@@ -20,7 +20,7 @@ use millrace_model::alarm::{NewsKind, Record, Slack, Target, Webhook};
 use millrace_model::push::Secret;
 use millrace_model::subscription::Destination;
 use millrace_model::{Event, Name, limit};
-use millrace_service::{Denied, Service};
+use millrace_service::{Service, ServiceError};
 use millrace_trust::{Route, open, webhook};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -311,7 +311,7 @@ impl Shared {
             reason: denied.to_string(),
             is_final: false,
             blame: match denied {
-                Denied::Unavailable(_) => Blame::Endpoint,
+                ServiceError::Unavailable(_) => Blame::Endpoint,
                 _ => Blame::Message,
             },
         })

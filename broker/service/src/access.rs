@@ -18,7 +18,7 @@ use millrace_model::{Account, BoxFuture, Catalog, Name, digest};
 
 pub(crate) use millrace_model::access::{Action, Resource};
 
-use crate::{Denied, Identity, LoginId, Service};
+use crate::{Identity, LoginId, Service, ServiceError};
 pub(crate) use authority::Authority;
 pub(crate) use signer::SharedSecrets;
 pub use signer::Signer;
@@ -155,7 +155,7 @@ impl Service {
     ///
     /// # Errors
     /// `invalid_credentials`, or what keeps the node from telling.
-    pub async fn authenticate(&self, token: &[u8]) -> Result<Who, Denied> {
+    pub async fn authenticate(&self, token: &[u8]) -> Result<Who, ServiceError> {
         if let Some(who) = self.known(token) {
             return Ok(who);
         }
@@ -218,7 +218,7 @@ impl Service {
         principal: Principal,
         action: Action,
         resource: Resource<'a>,
-    ) -> impl Future<Output = Result<(), Denied>> + Send + use<'a> {
+    ) -> impl Future<Output = Result<(), ServiceError>> + Send + use<'a> {
         let again = self.unsure(principal, action, resource);
         async move {
             match again {
@@ -235,7 +235,7 @@ impl Service {
         principal: Principal,
         action: Action,
         resource: Resource<'a>,
-    ) -> Option<BoxFuture<'a, Result<(), Denied>>> {
+    ) -> Option<BoxFuture<'a, Result<(), ServiceError>>> {
         let who = principal.acting();
         if who == Who::Nobody || self.is_revoked_operator(who) {
             return Some(Box::pin(async { Err(unknown()) }));
@@ -252,7 +252,11 @@ impl Service {
     }
 
     /// Asks a catalog that has every change that was acknowledged before.
-    async fn authorize_again(&self, principal: Principal, deed: Deed<'_>) -> Result<(), Denied> {
+    async fn authorize_again(
+        &self,
+        principal: Principal,
+        deed: Deed<'_>,
+    ) -> Result<(), ServiceError> {
         self.renew_authority().await?;
         if self.may(principal.who, &deed) {
             return Ok(());
@@ -270,11 +274,15 @@ impl Service {
         principal: Principal,
         action: Action,
         resource: Resource<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.check_deed_not_denied(principal, Deed::new(action, resource))
     }
 
-    fn check_deed_not_denied(&self, principal: Principal, deed: Deed<'_>) -> Result<(), Denied> {
+    fn check_deed_not_denied(
+        &self,
+        principal: Principal,
+        deed: Deed<'_>,
+    ) -> Result<(), ServiceError> {
         let deed = principal.context(deed);
         let (who, deed) = (principal.acting(), deed.within(self.account()));
         if !who.is_user() || self.may_with(who, &deed, There::Invites) {
@@ -283,7 +291,7 @@ impl Service {
         Err(self.forbidden(principal, &deed))
     }
 
-    fn forbidden(&self, principal: Principal, deed: &Deed<'_>) -> Denied {
+    fn forbidden(&self, principal: Principal, deed: &Deed<'_>) -> ServiceError {
         let me = self.me(principal);
         let deed = deed.read_by(self.home(principal));
         let detail = match (me.user, me.subject) {
@@ -291,7 +299,7 @@ impl Service {
             (_, Some(subject)) => format!("{} may not do this: it needs {deed}", subject.name),
             _ => "the key was deleted".to_owned(),
         };
-        Denied::problem("", "forbidden", detail)
+        ServiceError::problem("", "forbidden", detail)
     }
 
     /// Whether `principal` may see something, as far as this node knows: for the parts of an answer
@@ -324,9 +332,9 @@ impl Service {
     }
 }
 
-fn unknown() -> Denied {
+fn unknown() -> ServiceError {
     let detail = "the broker has no such token, or the token has expired";
-    Denied::problem("authorization", "invalid_credentials", detail)
+    ServiceError::problem("authorization", "invalid_credentials", detail)
 }
 
 /// The user of this name, unless the user or the user's account is disabled.

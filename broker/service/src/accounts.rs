@@ -10,7 +10,7 @@ use millrace_model::user::{AccountConfig, CollaboratorConfig};
 use millrace_model::{Name, Refusal, Revision};
 
 use crate::access::{Action, Resource};
-use crate::{ClientConnection, Denied, Precondition, Principal, Put, Service, Span, quotas};
+use crate::{ClientConnection, Precondition, Principal, Put, Service, ServiceError, Span, quotas};
 
 impl Service {
     /// The service for a request of `principal`: in the account that the request names, or at home.
@@ -24,7 +24,7 @@ impl Service {
         principal: Principal,
         asked: Option<account::Account>,
         connection: &ClientConnection,
-    ) -> Result<Self, Denied> {
+    ) -> Result<Self, ServiceError> {
         let Some(user) = self.user_of(principal) else {
             return Ok(self.within(asked.unwrap_or_default()));
         };
@@ -47,7 +47,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Arc<Account>>, Denied> {
+    ) -> Result<Vec<Arc<Account>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Account(span.prefix))
             .await?;
         Ok(span.of(&self.everywhere().fresh().await?.accounts))
@@ -61,7 +61,7 @@ impl Service {
         &self,
         principal: Principal,
         number: &str,
-    ) -> Result<Arc<Account>, Denied> {
+    ) -> Result<Arc<Account>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Account(number))
             .await?;
         let found = self
@@ -86,12 +86,12 @@ impl Service {
         name: Name,
         config: AccountConfig,
         precondition: &Precondition,
-    ) -> Result<Put<Account>, Denied> {
+    ) -> Result<Put<Account>, ServiceError> {
         let resource = Resource::Account(name.as_str());
         self.authorize_rights(principal, Action::Put, resource)
             .await?;
         self.check_number(&name)?;
-        Denied::check(config.problems())?;
+        ServiceError::check(config.problems())?;
         let broker = self.everywhere();
         let expect = precondition.expect(version(&broker.fresh().await?.accounts, &name))?;
         let command = CatalogCommand::PutAccount {
@@ -113,7 +113,7 @@ impl Service {
         principal: Principal,
         name: Name,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let resource = Resource::Account(name.as_str());
         self.authorize_rights(principal, Action::Delete, resource)
             .await?;
@@ -131,7 +131,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Arc<Collaborator>>, Denied> {
+    ) -> Result<Vec<Arc<Collaborator>>, ServiceError> {
         let (prefix, after) = [span.prefix, span.after].map(stored).into();
         let span = Span {
             prefix: &prefix,
@@ -152,7 +152,7 @@ impl Service {
         &self,
         principal: Principal,
         user: &str,
-    ) -> Result<Arc<Collaborator>, Denied> {
+    ) -> Result<Arc<Collaborator>, ServiceError> {
         let name = stored(user);
         self.authorize(principal, Action::Get, Resource::Collaborator(&name))
             .await?;
@@ -174,12 +174,12 @@ impl Service {
         user: Name,
         config: CollaboratorConfig,
         precondition: &Precondition,
-    ) -> Result<Put<Collaborator>, Denied> {
+    ) -> Result<Put<Collaborator>, ServiceError> {
         let name = self.collaborating(&user)?;
         let resource = Resource::Collaborator(name.as_str());
         self.authorize_rights(principal, Action::Put, resource)
             .await?;
-        Denied::check(config.0.problems())?;
+        ServiceError::check(config.0.problems())?;
         let expect = precondition.expect(version(&self.fresh().await?.collaborators, &name))?;
         let command = CatalogCommand::PutCollaborator {
             name,
@@ -205,7 +205,7 @@ impl Service {
         principal: Principal,
         user: Name,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let name = self.collaborating(&user)?;
         let resource = Resource::Collaborator(name.as_str());
         self.authorize_rights(principal, Action::Delete, resource)
@@ -220,7 +220,7 @@ impl Service {
     ///
     /// # Errors
     /// `invalid_account` when an account has it already.
-    pub fn call_default_account(&self, alias: account::Account) -> Result<(), Denied> {
+    pub fn call_default_account(&self, alias: account::Account) -> Result<(), ServiceError> {
         if self.whole().account(alias).is_some() {
             let detail =
                 format!("account {alias} exists: the default account needs another number");
@@ -244,7 +244,7 @@ impl Service {
         (exists && account != self.account()).then_some(account)
     }
 
-    fn check_number(&self, name: &Name) -> Result<(), Denied> {
+    fn check_number(&self, name: &Name) -> Result<(), ServiceError> {
         let number = name.as_str().parse::<account::Account>();
         let number = number.map_err(|why| wrong_number(why.to_string()))?;
         if number.is_default() {
@@ -260,14 +260,20 @@ impl Service {
     }
 
     /// The name under which the catalog has a user of another account.
-    fn collaborating(&self, user: &Name) -> Result<Name, Denied> {
+    fn collaborating(&self, user: &Name) -> Result<Name, ServiceError> {
         if user.account().is_none_or(|it| it == self.account()) {
             let detail = "name a user of another account, as in 123456789012:ann; what a user of \
                           this account may do, the user's own policies say";
-            return Err(Denied::problem("collaborator", "invalid_name", detail));
+            return Err(ServiceError::problem(
+                "collaborator",
+                "invalid_name",
+                detail,
+            ));
         }
         let name = Name::new(&stored(user.as_str()));
-        name.map_err(|error| Denied::problem("collaborator", "invalid_name", error.to_string()))
+        name.map_err(|error| {
+            ServiceError::problem("collaborator", "invalid_name", error.to_string())
+        })
     }
 }
 
@@ -288,8 +294,8 @@ fn shown(collaborator: &Named<CollaboratorConfig>) -> Arc<Collaborator> {
     })
 }
 
-fn wrong_number(detail: impl Into<String>) -> Denied {
-    Denied::problem("account", "invalid_account", detail)
+fn wrong_number(detail: impl Into<String>) -> ServiceError {
+    ServiceError::problem("account", "invalid_account", detail)
 }
 
 fn version<C>(all: &SharedMap<Name, Arc<Named<C>>>, name: &Name) -> Option<Revision> {

@@ -18,7 +18,7 @@ use millrace_model::command::CatalogCommand;
 use millrace_model::{Account, Name, Refusal, Revision, limit};
 
 use crate::access::{Action, Resource};
-use crate::{Denied, Precondition, Principal, Put, Service, Span, catalog};
+use crate::{Precondition, Principal, Put, Service, ServiceError, Span, catalog};
 pub use rule::Episode;
 pub(crate) use shares::Shares;
 pub use states::{AlarmState, AlarmStates, AlarmView, StatesWanted};
@@ -48,7 +48,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Arc<Alarm>>, Denied> {
+    ) -> Result<Vec<Arc<Alarm>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Alarm(span.prefix))
             .await?;
         Ok(span.of(&self.fresh().await?.alarms))
@@ -58,7 +58,11 @@ impl Service {
     ///
     /// # Errors
     /// `forbidden`, `alarm_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn alarm(&self, principal: Principal, name: &str) -> Result<Arc<Alarm>, Denied> {
+    pub async fn alarm(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Arc<Alarm>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Alarm(name))
             .await?;
         let found = self.fresh().await?.alarms.get(name).cloned();
@@ -77,10 +81,10 @@ impl Service {
         name: Name,
         config: AlarmConfig,
         precondition: &Precondition,
-    ) -> Result<Put<Alarm>, Denied> {
+    ) -> Result<Put<Alarm>, ServiceError> {
         self.authorize(principal, Action::Put, Resource::Alarm(name.as_str()))
             .await?;
-        Denied::check(config.problems())?;
+        ServiceError::check(config.problems())?;
         let config = self.own_alarm(config)?;
         self.authorize(principal, Action::Get, view::of(&config))
             .await?;
@@ -141,7 +145,7 @@ impl Service {
         principal: Principal,
         name: Name,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Delete, Resource::Alarm(name.as_str()))
             .await?;
         let expect = precondition.expect(version(&self.fresh().await?.alarms, &name))?;
@@ -159,8 +163,8 @@ impl Service {
         principal: Principal,
         config: AlarmConfig,
         hours: u64,
-    ) -> Result<Tried, Denied> {
-        Denied::check(config.problems())?;
+    ) -> Result<Tried, ServiceError> {
+        ServiceError::check(config.problems())?;
         let config = self.own_alarm(config)?;
         self.authorize(principal, Action::Get, view::of(&config))
             .await?;
@@ -170,7 +174,7 @@ impl Service {
         let tried = tokio::task::spawn_blocking(move || service.try_now(&config, hours));
         tried
             .await
-            .map_err(|_| Denied::bug("an alarm could not be tried"))
+            .map_err(|_| ServiceError::bug("an alarm could not be tried"))
     }
 
     fn try_now(&self, config: &AlarmConfig, hours: u64) -> Tried {

@@ -12,10 +12,10 @@ use millrace_model::user::Key;
 use millrace_model::{Answer, Command, GroupId, Outcome, PluginVersion, Proposal, Query, Refusal};
 
 use crate::catalog::Put;
-use crate::{Denied, Principal, Service};
+use crate::{Principal, Service, ServiceError};
 
 /// What a group says: what was asked for, or that the whole is refused.
-pub(crate) type Answered<T> = Result<Result<T, Refusal>, Denied>;
+pub(crate) type Answered<T> = Result<Result<T, Refusal>, ServiceError>;
 
 impl Service {
     /// Commits a command.
@@ -47,7 +47,8 @@ impl Service {
         if let Some(relay) = relay {
             self.ledger().relayed(group, relay).await?;
         }
-        let result = result.ok_or_else(|| Denied::bug("a command has the outcome of another one"));
+        let result =
+            result.ok_or_else(|| ServiceError::bug("a command has the outcome of another one"));
         result.map(Ok)
     }
 
@@ -62,7 +63,9 @@ impl Service {
             Answer::Refused(refusal) => Ok(Err(refusal)),
             answer => match read(answer) {
                 Some(told) => Ok(Ok(told)),
-                None => Err(Denied::bug("a question has the answer of another one")),
+                None => Err(ServiceError::bug(
+                    "a question has the answer of another one",
+                )),
             },
         }
     }
@@ -72,7 +75,7 @@ impl Service {
         &self,
         principal: Principal,
         command: CatalogCommand,
-    ) -> Result<Put<T>, Denied> {
+    ) -> Result<Put<T>, ServiceError> {
         self.put_with(principal, command, Vec::new()).await
     }
 
@@ -82,7 +85,7 @@ impl Service {
         principal: Principal,
         command: CatalogCommand,
         payloads: Vec<Bytes>,
-    ) -> Result<Put<T>, Denied> {
+    ) -> Result<Put<T>, ServiceError> {
         self.check_spelling(&command)?;
         let command = self.by(principal, command);
         let proposal = Proposal { command, payloads };
@@ -97,7 +100,7 @@ impl Service {
         &self,
         principal: Principal,
         command: CatalogCommand,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.check_spelling(&command)?;
         let target = command.deed().map(|deed| deed.thing_text());
         let proposal = Proposal::bare(self.by(principal, command));
@@ -113,7 +116,7 @@ impl Service {
 
     /// Refuses a command whose target has the number of the own account in front. The account's
     /// view has only the short name, so every check that looked the target up has missed it.
-    fn check_spelling(&self, command: &CatalogCommand) -> Result<(), Denied> {
+    fn check_spelling(&self, command: &CatalogCommand) -> Result<(), ServiceError> {
         let Some(deed) = command.deed() else {
             return Ok(());
         };
@@ -122,17 +125,21 @@ impl Service {
             return Ok(());
         }
         let detail = "write the name without the number of its account";
-        Err(Denied::problem(deed.kind.word(), "invalid_name", detail))
+        Err(ServiceError::problem(
+            deed.kind.word(),
+            "invalid_name",
+            detail,
+        ))
     }
 }
 
 /// Refuses a change of the catalog that replicas could not read from the log. Takes the proposal by
 /// value: a future that borrows it keeps room for a copy, and so does every long poll.
-fn readable(proposal: Proposal) -> Result<Proposal, Denied> {
+fn readable(proposal: Proposal) -> Result<Proposal, ServiceError> {
     if let Command::Catalog(command) = &proposal.command {
         command.check_readable().map_err(|error| {
             let detail = format!("the configuration cannot be stored: {error}");
-            Denied::problem("", "invalid_value", detail)
+            ServiceError::problem("", "invalid_value", detail)
         })?;
     }
     Ok(proposal)

@@ -8,7 +8,7 @@ use millrace_model::{Answer, Proposal, Query, limit};
 
 use crate::ask::Answered;
 use crate::event::key_of;
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 /// The name that a client gives a receive, to ask the same again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,9 +20,9 @@ impl Attempt {
     /// # Errors
     /// `out_of_range` when it has no character, or more than
     /// [`limit::ATTEMPT_BYTES_MAX`] bytes.
-    pub fn new(name: &str) -> Result<Self, Denied> {
+    pub fn new(name: &str) -> Result<Self, ServiceError> {
         let most = limit::ATTEMPT_BYTES_MAX as u64;
-        Denied::check_range("/attempt", name.len() as u64, 1, most)?;
+        ServiceError::check_range("/attempt", name.len() as u64, 1, most)?;
         let key = key_of("attempt", name.as_bytes()).key;
         let nonce = u64::from_be_bytes(std::array::from_fn(|at| key[at]));
         Ok(Self(nonce | Receive::AGAIN))

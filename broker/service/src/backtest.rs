@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use self::run::Run;
 use crate::access::{Action, Resource};
-use crate::{Denied, Principal, Service, catalog};
+use crate::{Principal, Service, ServiceError, catalog};
 
 /// How many events are compared when the request does not say it.
 const LAST_DEFAULT: u64 = 10_000;
@@ -45,7 +45,7 @@ impl Service {
         principal: Principal,
         names: (&str, &str),
         wanted: Backtest,
-    ) -> Result<BacktestTask, Denied> {
+    ) -> Result<BacktestTask, ServiceError> {
         self.authorize_backtest(principal, names).await?;
         let plugin = Resource::Plugin(wanted.plugin.name.as_str());
         self.authorize(principal, Action::Use, plugin).await?;
@@ -61,7 +61,7 @@ impl Service {
             with_plugin(present, Some(binding)),
         ];
         // A configuration that cannot be deployed need not be compared.
-        Denied::check(versions[1].settings.config.problems())?;
+        ServiceError::check(versions[1].settings.config.problems())?;
         check_worlds(&catalog, &versions)?;
         let report = self.range(route, &wanted).await?;
         let report = BacktestReport {
@@ -73,7 +73,7 @@ impl Service {
         let tasks = self.ledger().own_backtests();
         let task = tasks
             .begin(begins, present.id, report)
-            .ok_or(Denied::Overloaded(
+            .ok_or(ServiceError::Overloaded(
                 "this node runs too many backtests: wait for the end of one, or cancel it",
             ))?;
         let run = Run {
@@ -97,7 +97,7 @@ impl Service {
         &self,
         principal: Principal,
         names: (&str, &str),
-    ) -> Result<Vec<BacktestTask>, Denied> {
+    ) -> Result<Vec<BacktestTask>, ServiceError> {
         let nodes = self.ask_backtests(principal, names, (None, None)).await?;
         let mut found: Vec<_> = nodes.into_values().flatten().flatten().collect();
         found.sort_by_key(|task| task.id);
@@ -114,7 +114,7 @@ impl Service {
         principal: Principal,
         names: (&str, &str),
         id: u64,
-    ) -> Result<BacktestTask, Denied> {
+    ) -> Result<BacktestTask, ServiceError> {
         one(
             id,
             self.ask_backtests(principal, names, (Some(id), None))
@@ -132,7 +132,7 @@ impl Service {
         principal: Principal,
         names: (&str, &str),
         id: u64,
-    ) -> Result<BacktestTask, Denied> {
+    ) -> Result<BacktestTask, ServiceError> {
         let task = self.backtest(principal, names, id).await?;
         let plugin = task.report.to.split('@').next().unwrap_or_default();
         self.authorize(principal, Action::Use, Resource::Plugin(plugin))
@@ -151,7 +151,7 @@ impl Service {
         principal: Principal,
         names: (&str, &str),
         known: &BacktestTask,
-    ) -> Result<Option<BacktestTask>, Denied> {
+    ) -> Result<Option<BacktestTask>, ServiceError> {
         let until = Instant::now() + TOLD_EVERY;
         loop {
             tokio::select! {
@@ -170,7 +170,7 @@ impl Service {
         principal: Principal,
         names: (&str, &str),
         (id, cancelled_at): (Option<u64>, Option<Timestamp>),
-    ) -> Result<BTreeMap<u64, Option<Vec<BacktestTask>>>, Denied> {
+    ) -> Result<BTreeMap<u64, Option<Vec<BacktestTask>>>, ServiceError> {
         self.authorize_backtest(principal, names).await?;
         let catalog = self.fresh().await?;
         let route = catalog::topic(&catalog, names.0)?;
@@ -187,7 +187,7 @@ impl Service {
         &self,
         principal: Principal,
         (topic, name): (&str, &str),
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         self.authorize(principal, Action::Peek, Resource::Topic(topic))
@@ -195,10 +195,14 @@ impl Service {
     }
 
     /// An empty report about the events that the request wants, as far as the topic keeps them.
-    async fn range(&self, route: &TopicRoute, wanted: &Backtest) -> Result<BacktestReport, Denied> {
+    async fn range(
+        &self,
+        route: &TopicRoute,
+        wanted: &Backtest,
+    ) -> Result<BacktestReport, ServiceError> {
         let topic = &route.topic;
         if wanted.last == Some(0) {
-            return Err(Denied::problem(
+            return Err(ServiceError::problem(
                 "/last",
                 "out_of_range",
                 "must be 1 or more",
@@ -216,7 +220,7 @@ impl Service {
         if from_sequence > to_sequence {
             let name = &topic.name;
             let detail = format!("topic {name} keeps none of the events that are asked for");
-            return Err(Denied::problem("", "event_not_kept", detail));
+            return Err(ServiceError::problem("", "event_not_kept", detail));
         }
         Ok(BacktestReport {
             from_sequence,
@@ -227,7 +231,10 @@ impl Service {
 }
 
 /// The backtest of this id among those that the nodes tell of.
-fn one(id: u64, nodes: BTreeMap<u64, Option<Vec<BacktestTask>>>) -> Result<BacktestTask, Denied> {
+fn one(
+    id: u64,
+    nodes: BTreeMap<u64, Option<Vec<BacktestTask>>>,
+) -> Result<BacktestTask, ServiceError> {
     let silent = nodes.iter().find(|(_, tasks)| tasks.is_none());
     let silent = silent.map(|(node, _)| *node);
     if let Some(task) = nodes.into_values().flatten().flatten().next() {
@@ -241,7 +248,7 @@ fn one(id: u64, nodes: BTreeMap<u64, Option<Vec<BacktestTask>>>) -> Result<Backt
         "there is no backtest {id}: a node remembers the last ones that have ended, until it \
          restarts"
     );
-    Err(Denied::problem("", "backtest_not_found", detail))
+    Err(ServiceError::problem("", "backtest_not_found", detail))
 }
 
 /// The subscription with a plugin version. It parks on failure, so that failures show in the plan.
@@ -257,7 +264,7 @@ pub(crate) fn with_plugin(
 }
 
 /// Refuses plugins that remember: what they answer depends on all that they have handled.
-fn check_worlds(catalog: &Catalog, versions: &Versions) -> Result<(), Denied> {
+fn check_worlds(catalog: &Catalog, versions: &Versions) -> Result<(), ServiceError> {
     let plugins = versions
         .iter()
         .flat_map(|one| one.settings.config.plugins());
@@ -265,7 +272,7 @@ fn check_worlds(catalog: &Catalog, versions: &Versions) -> Result<(), Denied> {
     if found.any(|version| version.description.world == World::Stateful) {
         let detail = "a plugin of the world stateful cannot be compared: try it with `millrace \
                       plugin try`, or in another subscription";
-        return Err(Denied::problem("/plugin", "wrong_world", detail));
+        return Err(ServiceError::problem("/plugin", "wrong_world", detail));
     }
     Ok(())
 }

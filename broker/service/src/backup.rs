@@ -9,7 +9,7 @@ use millrace_model::ledger::Pieces;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::access::{Action, Resource};
-use crate::{Denied, Principal, Service};
+use crate::{Principal, Service, ServiceError};
 
 /// A backup on its way. Dropping it ends it.
 pub struct Backup {
@@ -25,7 +25,7 @@ impl Backup {
     /// # Errors
     /// A storage fault, or the caller has lost the right: the backup is not complete, and nothing
     /// follows.
-    pub async fn next(&mut self) -> Option<Result<Bytes, Denied>> {
+    pub async fn next(&mut self) -> Option<Result<Bytes, ServiceError>> {
         let piece = self.pieces.next().await?;
         let allowed = self
             .service
@@ -48,12 +48,12 @@ impl Service {
     /// # Errors
     /// `forbidden`, `overloaded` while another one is sent, or what keeps the groups from
     /// answering.
-    pub async fn backup(&self, principal: Principal) -> Result<Backup, Denied> {
+    pub async fn backup(&self, principal: Principal) -> Result<Backup, ServiceError> {
         self.authorize(principal, Action::Backup, Resource::Cluster)
             .await?;
         let busy = "this node sends another backup: try again when it has ended";
         let turn = Arc::clone(self.backups()).try_acquire_owned();
-        let turn = turn.map_err(|_| Denied::Overloaded(busy))?;
+        let turn = turn.map_err(|_| ServiceError::Overloaded(busy))?;
         self.note(principal, Action::Backup, Resource::Cluster)
             .await?;
         Ok(Backup {

@@ -12,7 +12,7 @@ use millrace_model::trial::{PluginAnswer, TrialRequest};
 use millrace_model::{Catalog, Event, Name, PluginVersion, Refusal, SubscriptionConfig};
 
 use crate::access::{Action, Resource};
-use crate::{Denied, Principal, Service, catalog};
+use crate::{Principal, Service, ServiceError, catalog};
 
 /// Events on which a version is tried: as many as one call of a plugin may have.
 const PROBE_EVENTS: u32 = 64;
@@ -96,7 +96,7 @@ impl Service {
         principal: Principal,
         (topic, name): (&str, &str),
         wanted: Candidate,
-    ) -> Result<Permissions, Denied> {
+    ) -> Result<Permissions, ServiceError> {
         let plugin = Resource::Plugin(wanted.name.as_str());
         self.authorize(principal, Action::Use, plugin).await?;
         let subscription = self.subscription(principal, topic, name).await?;
@@ -112,7 +112,7 @@ impl Service {
         &self,
         (present, to): (Option<&PluginBinding>, Option<&Destinations>),
         plugin: &PluginBinding,
-    ) -> Result<Permissions, Denied> {
+    ) -> Result<Permissions, ServiceError> {
         let catalog = self.fresh().await?;
         let wanted = self.check_plugin(&catalog, plugin, to).await?;
         let is_other =
@@ -135,7 +135,7 @@ impl Service {
         config: &SubscriptionConfig,
         plugin: &PluginBinding,
         accepted: &[String],
-    ) -> Result<Permissions, Denied> {
+    ) -> Result<Permissions, ServiceError> {
         let present = (config.plugin.as_ref(), Some(&config.to));
         let permissions = self.compare_permissions(present, plugin).await?;
         let mut added = permissions.added.clone();
@@ -145,7 +145,7 @@ impl Service {
         }
         let (name, version, added) = (&plugin.name, &plugin.version, added.join(", "));
         let detail = format!("{name}@{version} may do more than the present version: {added}");
-        Err(Denied::problem("/accept", "consent_needed", detail))
+        Err(ServiceError::problem("/accept", "consent_needed", detail))
     }
 
     /// Checks the purity of the plugins that a subscription is to have and has not.
@@ -155,7 +155,7 @@ impl Service {
         topic: &str,
         present: Option<&Subscription>,
         config: &SubscriptionConfig,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let own = present.map(|it| it.settings.config.plugins());
         let own: Vec<_> = own.into_iter().flatten().map(|(_, own)| own).collect();
         let wanted = config.plugins().map(|(_, binding)| binding);
@@ -176,7 +176,7 @@ impl Service {
         topic: &str,
         to: Option<&Destinations>,
         plugin: &PluginBinding,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let catalog = self.fresh().await?;
         let kept = Resource::Topic(topic);
         let topic = &catalog::topic(&catalog, topic)?.topic;
@@ -223,7 +223,7 @@ impl Service {
                     "{name}@{version} answers {first} when the event is alone: a plugin must not \
                      remember anything between events"
                 );
-                return Err(Denied::problem("/plugin", "impure_plugin", detail));
+                return Err(ServiceError::problem("/plugin", "impure_plugin", detail));
             }
         }
         Ok(())

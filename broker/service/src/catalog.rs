@@ -6,7 +6,7 @@ use std::sync::Arc;
 use millrace_model::catalog::{Queue, SharedMap, Subscription, TopicRoute};
 use millrace_model::{Catalog, GroupId, Name, Refusal};
 
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 /// Something of the catalog that was created, changed or confirmed.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Service {
     ///
     /// # Errors
     /// `account_not_found`, or what keeps the node from telling.
-    pub(crate) async fn fresh(&self) -> Result<Arc<Catalog>, Denied> {
+    pub(crate) async fn fresh(&self) -> Result<Arc<Catalog>, ServiceError> {
         self.ledger().fresh().await?;
         let account = self.account();
         if !account.is_default() && self.whole().account(account).is_none() {
@@ -63,7 +63,7 @@ impl Service {
     pub(crate) async fn catalog_with(
         &self,
         is_there: impl Fn(&Catalog) -> bool,
-    ) -> Result<Arc<Catalog>, Denied> {
+    ) -> Result<Arc<Catalog>, ServiceError> {
         let catalog = self.ledger().catalog();
         if is_there(&catalog) {
             return Ok(catalog);
@@ -79,13 +79,16 @@ impl Service {
 }
 
 /// The topic of this name.
-pub(crate) fn topic<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Arc<TopicRoute>, Denied> {
+pub(crate) fn topic<'a>(
+    catalog: &'a Catalog,
+    name: &str,
+) -> Result<&'a Arc<TopicRoute>, ServiceError> {
     let found = catalog.topics.get(name);
     found.ok_or_else(|| missing("topic", name, Refusal::TopicNotFound))
 }
 
 /// The queue of this name.
-pub(crate) fn queue<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Arc<Queue>, Denied> {
+pub(crate) fn queue<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Arc<Queue>, ServiceError> {
     let found = catalog.queues.get(name);
     found.ok_or_else(|| missing("queue", name, |name| Refusal::QueueNotFound(name.into())))
 }
@@ -94,15 +97,15 @@ pub(crate) fn queue<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Arc<Queu
 pub(crate) fn subscription<'a>(
     route: &'a TopicRoute,
     name: &str,
-) -> Result<&'a Arc<Subscription>, Denied> {
+) -> Result<&'a Arc<Subscription>, ServiceError> {
     let found = route.subscriptions.get(name);
     found.ok_or_else(|| missing("subscription", name, Refusal::SubscriptionNotFound))
 }
 
 /// Why nothing of that name was found: it may be no name at all.
-pub(crate) fn missing(kind: &str, name: &str, refusal: fn(String) -> Refusal) -> Denied {
+pub(crate) fn missing(kind: &str, name: &str, refusal: fn(String) -> Refusal) -> ServiceError {
     match Name::new(name) {
         Ok(_) => refusal(name.to_owned()).into(),
-        Err(error) => Denied::problem(kind, "invalid_name", error.to_string()),
+        Err(error) => ServiceError::problem(kind, "invalid_name", error.to_string()),
     }
 }

@@ -7,7 +7,7 @@ use millrace_model::{Catalog, Feature, Name, Proposal, Timestamp};
 use crate::ask::Answered;
 use crate::detach::{leading_only_to, sources};
 use crate::located::moving;
-use crate::{Denied, Principal, Service};
+use crate::{Principal, Service, ServiceError};
 
 /// Permission to delete, which a [`Close`] gave.
 #[derive(Clone, Copy)]
@@ -57,10 +57,10 @@ impl Service {
         principal: Principal,
         name: Name,
         expect: Expect,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let not_empty = |messages: &str| {
             let detail = format!("queue {name} has messages{messages}");
-            Denied::problem("if_empty", "queue_not_empty", detail)
+            ServiceError::problem("if_empty", "queue_not_empty", detail)
         };
         let left = self.counted_queue(principal, name.as_str()).await?;
         let left = left.counters.entries() + left.entries_left.unwrap_or(0);

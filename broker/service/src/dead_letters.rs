@@ -8,7 +8,7 @@ use millrace_model::{Catalog, Feature, Name, Proposal, Refusal, limit};
 use crate::access::{Action, Resource};
 use crate::idempotency::{Execution, numbers};
 use crate::redrives::to_same_kind;
-use crate::{Denied, IdempotencyKey, Principal, Service, catalog};
+use crate::{IdempotencyKey, Principal, Service, ServiceError, catalog};
 
 /// Which dead letters move, and where to.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ impl Service {
         queue: &str,
         request: &RedriveRequest,
         key: Option<IdempotencyKey>,
-    ) -> Result<u64, Denied> {
+    ) -> Result<u64, ServiceError> {
         self.authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         if let Some(to) = &request.to {
@@ -40,7 +40,7 @@ impl Service {
         self.note(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         let most = limit::REDRIVE_MESSAGES_MAX;
-        Denied::check_range("/max", request.max.into(), 1, most.into())?;
+        ServiceError::check_range("/max", request.max.into(), 1, most.into())?;
         self.fresh().await?;
         // Each step is bounded, and may find only entries that have to stay.
         let (mut moved, mut cursor) = (0, None);
@@ -73,7 +73,7 @@ impl Service {
         left: u64,
         cursor: Option<&RedriveCursor>,
         key: Option<IdempotencyKey>,
-    ) -> Result<Execution<RedriveProgress>, Denied> {
+    ) -> Result<Execution<RedriveProgress>, ServiceError> {
         let step = self.located(queue, |catalog, queue| async move {
             let mut redrive = command(&catalog, &queue, request)?;
             redrive.max = u32::try_from(left).unwrap_or(request.max);
@@ -97,7 +97,7 @@ impl Service {
         principal: Principal,
         queue: &str,
         to: &Name,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Receive, Resource::Queue(queue))
             .await?;
         self.authorize(principal, Action::Send, Resource::Queue(to.as_str()))
@@ -109,7 +109,7 @@ impl Service {
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `queue_moving`, or what keeps the queue's group from
     /// answering.
-    pub async fn purge(&self, principal: Principal, queue: &str) -> Result<u64, Denied> {
+    pub async fn purge(&self, principal: Principal, queue: &str) -> Result<u64, ServiceError> {
         self.purge_once(principal, queue, None).await
     }
 
@@ -122,7 +122,7 @@ impl Service {
         principal: Principal,
         queue: &str,
         key: Option<IdempotencyKey>,
-    ) -> Result<u64, Denied> {
+    ) -> Result<u64, ServiceError> {
         self.authorize(principal, Action::Purge, Resource::Queue(queue))
             .await?;
         self.note(principal, Action::Purge, Resource::Queue(queue))
@@ -148,7 +148,7 @@ impl Service {
         principal: Principal,
         queue: &str,
         sequence: u64,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Purge, Resource::Queue(queue))
             .await?;
         let purged = self.located(queue, |_, queue| async move {
@@ -165,7 +165,11 @@ impl Service {
     }
 }
 
-fn command(catalog: &Catalog, queue: &Queue, request: &RedriveRequest) -> Result<Redrive, Denied> {
+fn command(
+    catalog: &Catalog,
+    queue: &Queue,
+    request: &RedriveRequest,
+) -> Result<Redrive, ServiceError> {
     let to = request.to.as_ref();
     let to = to.map(|name| catalog::queue(catalog, name.as_str()));
     let to = to.transpose()?;

@@ -15,7 +15,7 @@ use millrace_model::{Name, SubscriptionConfig, limit, problem};
 
 use crate::access::{Action, Resource};
 use crate::precondition::Tag;
-use crate::{Denied, Precondition, Principal, Service};
+use crate::{Precondition, Principal, Service, ServiceError};
 
 pub use history::{Deployed, Ended};
 pub(crate) use watch::Sentence;
@@ -46,7 +46,7 @@ impl Service {
         names: (Name, Name),
         wanted: Deploy,
         precondition: &Precondition,
-    ) -> Result<(Arc<Subscription>, Permissions), Denied> {
+    ) -> Result<(Arc<Subscription>, Permissions), ServiceError> {
         let (topic, name) = (names.0.as_str(), names.1.as_str());
         self.authorize(principal, Action::Put, Resource::Subscription(topic, name))
             .await?;
@@ -54,7 +54,7 @@ impl Service {
         self.authorize(principal, Action::Use, plugin).await?;
         let share = wanted
             .share()
-            .map_err(|problem| Denied::Problems(vec![problem]))?;
+            .map_err(|problem| ServiceError::Problems(vec![problem]))?;
         let guard = guard(&wanted)?;
         let present = self.subscription(principal, topic, name).await?;
         let config = &present.settings.config;
@@ -101,7 +101,7 @@ impl Service {
         names: (Name, Name),
         (which, reason): (Which, Option<String>),
         precondition: &Precondition,
-    ) -> Result<Arc<Subscription>, Denied> {
+    ) -> Result<Arc<Subscription>, ServiceError> {
         let present = self.subscription_to_change(principal, &names).await?;
         let place = history::place(&present.deployments, which)?;
         let is_last = place + 1 == present.deployments.len();
@@ -110,7 +110,7 @@ impl Service {
         let Some(canary) = canary.filter(|_| is_last) else {
             let number = present.deployments[place].number;
             let detail = format!("deployment {number} does not run any more");
-            return Err(Denied::problem("", "deployment_ended", detail));
+            return Err(ServiceError::problem("", "deployment_ended", detail));
         };
         let plugins = (Some(canary.plugin), None);
         let cause = because(reason);
@@ -128,7 +128,7 @@ impl Service {
         names: (Name, Name),
         (which, reason): (Which, Option<String>),
         precondition: &Precondition,
-    ) -> Result<Arc<Subscription>, Denied> {
+    ) -> Result<Arc<Subscription>, ServiceError> {
         let present = self.subscription_to_change(principal, &names).await?;
         let plugins = (before(&present.deployments, which)?, None);
         let cause = because(reason.or_else(|| Some("rollback".to_owned())));
@@ -140,7 +140,7 @@ impl Service {
         &self,
         principal: Principal,
         (topic, name): &(Name, Name),
-    ) -> Result<Arc<Subscription>, Denied> {
+    ) -> Result<Arc<Subscription>, ServiceError> {
         let (topic, name) = (topic.as_str(), name.as_str());
         self.authorize(principal, Action::Put, Resource::Subscription(topic, name))
             .await?;
@@ -156,10 +156,10 @@ impl Service {
         (present, (plugin, canary)): (&Subscription, Plugins),
         cause: Cause,
         precondition: &Precondition,
-    ) -> Result<Arc<Subscription>, Denied> {
+    ) -> Result<Arc<Subscription>, ServiceError> {
         let bytes = cause.reason.as_ref().map_or(0, String::len) as u64;
         let most = limit::DEPLOYMENT_REASON_BYTES_MAX as u64;
-        Denied::check_range("/reason", bytes, 0, most)?;
+        ServiceError::check_range("/reason", bytes, 0, most)?;
         let version = present.settings.version;
         precondition.check(version)?;
         let config = SubscriptionConfig {
@@ -199,12 +199,12 @@ fn because(reason: Option<String>) -> Cause {
 }
 
 /// Refuses to change a plugin's state while the next plugin migrates it.
-pub(crate) fn check_rest(config: &SubscriptionConfig) -> Result<(), Denied> {
+pub(crate) fn check_rest(config: &SubscriptionConfig) -> Result<(), ServiceError> {
     let Some(PluginBinding { name, version, .. }) = config.migration() else {
         return Ok(());
     };
     let detail = format!("{name}@{version} migrates the state: wait until it has taken over");
-    Err(Denied::problem("", "deployment_open", detail))
+    Err(ServiceError::problem("", "deployment_open", detail))
 }
 
 /// Refuses to reset or migrate a state that the plugin does not have, or with a change of nothing.
@@ -212,7 +212,7 @@ fn check_state(
     wanted: &Deploy,
     (present, plugin): (Option<&PluginBinding>, &PluginBinding),
     may: &Permissions,
-) -> Result<(), Denied> {
+) -> Result<(), ServiceError> {
     let is_same = present == Some(plugin);
     let is_tried = wanted.mode != Mode::Switch || wanted.guard.is_some();
     let detail = match wanted.state {
@@ -240,14 +240,18 @@ fn check_state(
         }
         OldState::Reset | OldState::Migrate => return Ok(()),
     };
-    Err(Denied::problem("/state", "conflicting_settings", detail))
+    Err(ServiceError::problem(
+        "/state",
+        "conflicting_settings",
+        detail,
+    ))
 }
 
 /// The guard of a deployment. The present version is compared with one that takes its place for a
 /// while only.
-fn guard(wanted: &Deploy) -> Result<Guard, Denied> {
+fn guard(wanted: &Deploy) -> Result<Guard, ServiceError> {
     let mut guard = wanted.guard.clone().unwrap_or_default();
-    Denied::check(problem::below("/guard", guard.problems()))?;
+    ServiceError::check(problem::below("/guard", guard.problems()))?;
     if wanted.mode == Mode::Switch && wanted.state != OldState::Migrate {
         guard.seconds.get_or_insert(GUARDED_SECONDS);
     }
@@ -258,7 +262,7 @@ fn guard(wanted: &Deploy) -> Result<Guard, Denied> {
 fn check_no_other_canary(
     config: &SubscriptionConfig,
     plugin: &PluginBinding,
-) -> Result<(), Denied> {
+) -> Result<(), ServiceError> {
     let other = config
         .canary
         .as_ref()
@@ -268,7 +272,7 @@ fn check_no_other_canary(
     };
     let (name, version) = (&plugin.name, &plugin.version);
     let detail = format!("{name}@{version} is being tried: promote it, or roll back, first");
-    Err(Denied::problem("", "deployment_open", detail))
+    Err(ServiceError::problem("", "deployment_open", detail))
 }
 
 /// The plugin of a subscription, and its canary.
@@ -276,7 +280,7 @@ type Plugins = (Option<PluginBinding>, Option<Canary>);
 
 /// The plugin from before a deployment. For a canary, that is the plugin that kept running beside
 /// it.
-fn before(all: &[Deployment], which: Which) -> Result<Option<PluginBinding>, Denied> {
+fn before(all: &[Deployment], which: Which) -> Result<Option<PluginBinding>, ServiceError> {
     let place = history::place(all, which)?;
     if all[place].canary.is_some() {
         return Ok(all[place].plugin.clone());
@@ -287,6 +291,6 @@ fn before(all: &[Deployment], which: Which) -> Result<Option<PluginBinding>, Den
     before.ok_or_else(|| {
         let number = all[place].number;
         let detail = format!("no plugin is remembered from before deployment {number}");
-        Denied::problem("/deployment", "deployment_not_found", detail)
+        ServiceError::problem("/deployment", "deployment_not_found", detail)
     })
 }

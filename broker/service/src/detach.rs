@@ -7,7 +7,7 @@ use millrace_model::subscription::DestinationRef;
 use millrace_model::{Catalog, Name, Revision};
 
 use crate::access::{Action, Resource};
-use crate::{Denied, Precondition, Principal, Service, Tag, catalog};
+use crate::{Precondition, Principal, Service, ServiceError, Tag, catalog};
 
 /// Most tries to delete a queue while new subscriptions lead to it.
 const ATTEMPTS_MAX: usize = 4;
@@ -21,7 +21,7 @@ impl Service {
         &self,
         principal: Principal,
         queue: &str,
-    ) -> Result<Vec<Name>, Denied> {
+    ) -> Result<Vec<Name>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Queue(queue))
             .await?;
         let catalog = self.fresh().await?;
@@ -34,7 +34,11 @@ impl Service {
     /// # Errors
     /// `queue_not_found`, `in_use` when something leads to other places as well, or what keeps the
     /// catalog from being changed.
-    pub async fn delete_used_queue(&self, principal: Principal, name: Name) -> Result<(), Denied> {
+    pub async fn delete_used_queue(
+        &self,
+        principal: Principal,
+        name: Name,
+    ) -> Result<(), ServiceError> {
         let any = Precondition::default();
         let mut attempt = 0;
         loop {
@@ -53,7 +57,7 @@ impl Service {
         }
     }
 
-    async fn detach(&self, principal: Principal, name: &Name) -> Result<(), Denied> {
+    async fn detach(&self, principal: Principal, name: &Name) -> Result<(), ServiceError> {
         let catalog = self.fresh().await?;
         // Checked before the first change: a queue that stays must keep getting events.
         let Some(subscriptions) = leading_only_to(&catalog, name) else {
@@ -85,7 +89,7 @@ impl Service {
         catalog: &Catalog,
         name: &Name,
         subscriptions: &[(Name, Name, Revision)],
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         for (topic, subscription, _) in subscriptions {
             let resource = Resource::Subscription(topic.as_str(), subscription.as_str());
             self.authorize(principal, Action::Delete, resource).await?;

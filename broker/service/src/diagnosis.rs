@@ -16,7 +16,7 @@ use millrace_model::{Answer, Catalog, Query, TopicId};
 
 use crate::access::{Action, Resource};
 use crate::queues::counters;
-use crate::{Denied, Principal, Service};
+use crate::{Principal, Service, ServiceError};
 
 use findings::Facts;
 use flow::Flow;
@@ -27,14 +27,18 @@ impl Service {
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `forbidden`, or what keeps the node from telling. A group
     /// without a leader is a finding.
-    pub async fn diagnose(&self, principal: Principal, name: &str) -> Result<Vec<Finding>, Denied> {
+    pub async fn diagnose(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Vec<Finding>, ServiceError> {
         let queue = self.queue(principal, name).await?;
         Ok(self.findings_for(Some(principal), &queue).await)
     }
 
     /// The same for readers who are not known yet, as those of an alarm: without the names of the
     /// queues, topics and subscriptions that lead to the queue.
-    pub(crate) async fn diagnose_alone(&self, name: &str) -> Result<Vec<Finding>, Denied> {
+    pub(crate) async fn diagnose_alone(&self, name: &str) -> Result<Vec<Finding>, ServiceError> {
         let queue = self.queue(Principal::BROKER, name).await?;
         Ok(self.findings_for(None, &queue).await)
     }

@@ -12,7 +12,7 @@ use millrace_model::{Catalog, Name, QueueConfig, SubscriptionConfig};
 
 use crate::access::{Action, Resource};
 use crate::detach::leading_only_to;
-use crate::{Denied, Principal, Service};
+use crate::{Principal, Service, ServiceError};
 
 impl Service {
     /// Authorizes what the broker would do with a queue that gets this configuration.
@@ -22,7 +22,7 @@ impl Service {
         catalog: &Catalog,
         name: &Name,
         after: &QueueConfig,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let queue = Resource::Queue(name.as_str());
         let before = catalog.queues.get(name).map(|it| &it.settings.config);
         if expires_queue(before, after) {
@@ -60,7 +60,7 @@ impl Service {
         route: &TopicRoute,
         name: &Name,
         after: &SubscriptionConfig,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let before = route.subscriptions.get(name);
         let begins = !after.run.is_at_publish() && !before.is_some_and(|it| it.is_follower());
         if let Some(start) = after.start.filter(|_| begins) {
@@ -80,7 +80,7 @@ impl Service {
         principal: Principal,
         route: &TopicRoute,
         start: Start,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let topic = Resource::Topic(route.topic.name.as_str());
         if self.may_do(principal, Deed::new(Action::Peek, topic)) {
             return Ok(());
@@ -98,7 +98,7 @@ impl Service {
         &self,
         principal: Principal,
         subscription: &Subscription,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         for (_, to) in subscription.settings.config.to.iter() {
             // A redo takes nothing out of queues of other accounts.
             if let DestinationRef::Queue(queue) = to

@@ -9,7 +9,7 @@ use millrace_model::{
 };
 use sha2::{Digest as _, Sha256};
 
-use crate::Denied;
+use crate::ServiceError;
 
 /// An event of a request, and its size when it was published.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub struct Refused {
     /// The id of the event.
     pub id: Option<String>,
     /// Why.
-    pub denied: Denied,
+    pub denied: ServiceError,
 }
 
 /// What is asked for beside the events of a request.
@@ -129,8 +129,8 @@ pub(crate) struct Taken {
     pub(crate) bytes: usize,
 }
 
-impl From<Denied> for Refused {
-    fn from(denied: Denied) -> Self {
+impl From<ServiceError> for Refused {
+    fn from(denied: ServiceError) -> Self {
         Self { id: None, denied }
     }
 }
@@ -212,7 +212,7 @@ impl Incoming {
     }
 }
 
-fn refused(event: Event, denied: Denied) -> Refused {
+fn refused(event: Event, denied: ServiceError) -> Refused {
     Refused {
         id: Some(event.id),
         denied,
@@ -220,14 +220,14 @@ fn refused(event: Event, denied: Denied) -> Refused {
 }
 
 /// An event has no key, where events with one key are kept in order.
-pub(crate) fn lacks_key() -> Denied {
+pub(crate) fn lacks_key() -> ServiceError {
     let detail = "events with one key are kept in order here: set `partitionkey`";
-    Denied::problem("/partitionkey", "missing_partition_key", detail)
+    ServiceError::problem("/partitionkey", "missing_partition_key", detail)
 }
 
 /// Why an event with this delay cannot go to a queue: the queue would drop it before anybody could
 /// receive it.
-pub(crate) fn outlives(queue: &Queue, delay_ms: Option<u64>) -> Option<Denied> {
+pub(crate) fn outlives(queue: &Queue, delay_ms: Option<u64>) -> Option<ServiceError> {
     let kept = queue.settings.config.retention_seconds?;
     if !queue.drops_before(delay_ms?) {
         return None;
@@ -237,13 +237,13 @@ pub(crate) fn outlives(queue: &Queue, delay_ms: Option<u64>) -> Option<Denied> {
          `retention_seconds`",
         queue.name
     );
-    Some(Denied::problem("/deliverat", "out_of_range", detail))
+    Some(ServiceError::problem("/deliverat", "out_of_range", detail))
 }
 
 /// The refusal of an event that has `bytes` bytes, where the limit is `most`.
-pub(crate) fn too_large(bytes: usize, most: usize) -> Denied {
+pub(crate) fn too_large(bytes: usize, most: usize) -> ServiceError {
     let detail = format!("the event has {bytes} bytes, and may have {most}");
-    Denied::problem("", "message_too_large", detail)
+    ServiceError::problem("", "message_too_large", detail)
 }
 
 /// The size of an event as it was published: the JSON text, or attributes and data.

@@ -17,7 +17,7 @@ use millrace_model::{
 use crate::explanation::{Explanation, Place, Told, Whereabouts};
 use crate::peek::PeekRequest;
 use crate::room::Listed;
-use crate::{Denied, Principal, Service, catalog};
+use crate::{Principal, Service, ServiceError, catalog};
 
 /// Most bytes of data that are read again for the reasons of filters. Further filters that refused
 /// the event are told without a reason.
@@ -39,7 +39,7 @@ impl Service {
         principal: Principal,
         name: &str,
         sequence: u64,
-    ) -> Result<Explanation, Denied> {
+    ) -> Result<Explanation, ServiceError> {
         let event = self.topic_event(principal, name, sequence).await?;
         let catalog = self.ledger().catalog();
         let route = catalog::topic(&catalog, name)?;
@@ -51,7 +51,7 @@ impl Service {
         });
         let decisions = decisions.await??.ok_or_else(|| {
             let detail = format!("topic {name} has dropped the event in this moment");
-            Denied::problem("", "event_not_kept", detail)
+            ServiceError::problem("", "event_not_kept", detail)
         })?;
         let published = event.items.first().map(|(_, stored)| stored.clone());
         let to_come = self.still_to_come(route, sequence).await?;
@@ -122,7 +122,7 @@ type Made = Vec<(Decision, Vec<(QueueId, u64)>, Option<u64>)>;
 impl Teller<'_> {
     /// Tells what was decided at the publish, and what a redrive from a parked list came to, which
     /// counts in place of the subscription's first decision.
-    async fn tell(&mut self, all: Vec<Decisions>) -> Result<(), Denied> {
+    async fn tell(&mut self, all: Vec<Decisions>) -> Result<(), ServiceError> {
         let redriven = all.iter().skip(1);
         let redriven = redriven.filter_map(|later| Some(later.made.first()?.subscription));
         let redriven: Vec<SubscriptionId> = redriven.collect();
@@ -183,7 +183,7 @@ impl Teller<'_> {
         revision: Revision,
         mut made: BTreeMap<SubscriptionId, Made>,
         tells_filtered: &(dyn Fn(&SubscriptionId) -> bool + Sync),
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let mut at = 0;
         while let Some(stop) = self.stops.get(at).cloned() {
             at += 1;
@@ -258,7 +258,7 @@ impl Teller<'_> {
         stop: &Stop,
         subscription: Option<&Subscription>,
         (made, entries, parked): (Decision, Vec<(QueueId, u64)>, Option<u64>),
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let mut to = Vec::with_capacity(entries.len() + made.topics.len() + 1);
         for entry in entries {
             to.push(self.entry(subscription, entry).await?);
@@ -300,7 +300,7 @@ impl Teller<'_> {
         &self,
         subscription: Option<&Subscription>,
         (id, sequence): (QueueId, u64),
-    ) -> Result<Place, Denied> {
+    ) -> Result<Place, ServiceError> {
         let queue = subscription.and_then(|one| queue(self.catalog, one, id));
         let is_there = |name: &&Name| self.catalog.queues.get(*name).is_some_and(|it| it.id == id);
         if queue.as_ref().is_some_and(|name| name.account().is_some()) {
@@ -322,7 +322,7 @@ impl Teller<'_> {
                 let found = match self.service.entries(name.as_str(), request).await {
                     Ok((_, found)) => found,
                     // It was deleted in this moment.
-                    Err(Denied::Refused(Refusal::QueueNotFound(_))) => Vec::new(),
+                    Err(ServiceError::Refused(Refusal::QueueNotFound(_))) => Vec::new(),
                     Err(denied) => return Err(denied),
                 };
                 let found = found.first().filter(|entry| entry.sequence == sequence);
@@ -338,7 +338,11 @@ impl Teller<'_> {
     }
 
     /// The present place of an event that a subscription parked.
-    async fn parked_place(&self, list: SubscriptionId, sequence: u64) -> Result<Place, Denied> {
+    async fn parked_place(
+        &self,
+        list: SubscriptionId,
+        sequence: u64,
+    ) -> Result<Place, ServiceError> {
         let state = if sequence == 0 {
             Whereabouts::Carried
         } else {

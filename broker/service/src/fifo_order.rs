@@ -13,7 +13,7 @@ use millrace_model::ledger::Relay;
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{Catalog, Command, GroupId, Name, QueueId, QueueKind};
 
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 impl Service {
     /// What the response to `command` in group `home` must wait for. Call it before the commit.
@@ -52,7 +52,7 @@ impl Service {
 
     /// Waits for the deliveries of an earlier publish to `topic` that is now repeated. Its plan is
     /// not known any more, so every FIFO queue that the topic leads to counts.
-    pub(crate) async fn await_repeated_publish(&self, topic: &Topic) -> Result<(), Denied> {
+    pub(crate) async fn await_repeated_publish(&self, topic: &Topic) -> Result<(), ServiceError> {
         if self.ledger().data_groups().len() == 1 {
             return Ok(());
         }

@@ -15,7 +15,7 @@ use millrace_model::watch::{Past, Range};
 use millrace_model::{Account, Catalog, GroupId, Name, Refusal, Timestamp, limit, with_figures};
 
 use crate::access::{Action, Resource};
-use crate::{Denied, Principal, Service, catalog};
+use crate::{Principal, Service, ServiceError, catalog};
 use subject::Subject;
 
 /// How long the past is when nobody says, in milliseconds.
@@ -71,7 +71,7 @@ impl Service {
         &self,
         principal: Principal,
         request: HistoryRequest<'_>,
-    ) -> Result<History, Denied> {
+    ) -> Result<History, ServiceError> {
         check_count(request.objects.len(), limit::HISTORY_OBJECTS_MAX, "object")?;
         let range = past_range(self.clock().now(), &request)?;
         let (mut from, mut step, mut objects) = (range.from, range.step, Vec::new());
@@ -81,7 +81,7 @@ impl Service {
             let past = tokio::task::spawn_blocking(move || subject.past(service.watch(), range));
             let past = past
                 .await
-                .map_err(|_| Denied::bug("the past could not be told"))?;
+                .map_err(|_| ServiceError::bug("the past could not be told"))?;
             let lines = with_figures!(object, F => lines::<F>(request.series, &past));
             objects.push(((*name).to_owned(), lines?));
             (from, step) = (past.from, past.step);
@@ -104,13 +104,13 @@ impl Service {
         principal: Principal,
         objects: &[&str],
         is_first: bool,
-    ) -> Result<Vec<Option<Look>>, Denied> {
+    ) -> Result<Vec<Option<Look>>, ServiceError> {
         check_count(objects.len(), limit::LIVE_OBJECTS_MAX, "watch")?;
         let mut looks = Vec::with_capacity(objects.len());
         for name in objects {
             looks.push(match self.look_at(principal, name).await {
                 Ok(look) => Some(look),
-                Err(Denied::Refused(
+                Err(ServiceError::Refused(
                     Refusal::QueueNotFound(_)
                     | Refusal::TopicNotFound(_)
                     | Refusal::SubscriptionNotFound(_)
@@ -122,7 +122,7 @@ impl Service {
         Ok(looks)
     }
 
-    async fn look_at(&self, principal: Principal, object: &str) -> Result<Look, Denied> {
+    async fn look_at(&self, principal: Principal, object: &str) -> Result<Look, ServiceError> {
         let subject = self.subject(principal, object).await?;
         let (now, at) = (subject.now(self.watch()), self.clock().now().0 / 1_000);
         Ok(match (subject.object(), now) {
@@ -142,7 +142,7 @@ impl Service {
         principal: Principal,
         matches: &str,
         most: usize,
-    ) -> Result<(Vec<(String, F)>, usize), Denied> {
+    ) -> Result<(Vec<(String, F)>, usize), ServiceError> {
         self.authorize(principal, Action::Get, F::all()).await?;
         let status = self.ledger().status();
         let leads = |group| {
@@ -166,7 +166,7 @@ impl Service {
     }
 
     /// What a name like `queue:orders` or `queues` stands for, for whoever may see it.
-    async fn subject(&self, principal: Principal, object: &str) -> Result<Subject, Denied> {
+    async fn subject(&self, principal: Principal, object: &str) -> Result<Subject, ServiceError> {
         let thing = self.thing(principal, object).await?;
         // The broker's own sums count all accounts.
         let sees_all = || {
@@ -192,7 +192,7 @@ impl Service {
     }
 
     /// The thing of a name like `queue:orders`, for whoever may see it.
-    async fn thing(&self, principal: Principal, object: &str) -> Result<Thing, Denied> {
+    async fn thing(&self, principal: Principal, object: &str) -> Result<Thing, ServiceError> {
         match object.split_once(':').unwrap_or((object, "")) {
             ("queues", "") => {
                 self.authorize(principal, Action::Get, Resource::Queue("*"))
@@ -225,7 +225,11 @@ impl Service {
         }
     }
 
-    async fn subscription_thing(&self, principal: Principal, path: &str) -> Result<Thing, Denied> {
+    async fn subscription_thing(
+        &self,
+        principal: Principal,
+        path: &str,
+    ) -> Result<Thing, ServiceError> {
         let (topic, name) = path.split_once('/').unwrap_or((path, ""));
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Get, resource).await?;
@@ -239,7 +243,7 @@ impl Service {
         Ok(Thing::Subscription(id))
     }
 
-    async fn plugin_thing(&self, principal: Principal, path: &str) -> Result<Thing, Denied> {
+    async fn plugin_thing(&self, principal: Principal, path: &str) -> Result<Thing, ServiceError> {
         let (name, version) = path.split_once('@').unwrap_or((path, ""));
         let resource = Resource::Plugin(name);
         self.authorize(principal, Action::Get, resource).await?;
@@ -253,7 +257,11 @@ impl Service {
         }
     }
 
-    async fn cluster_thing(&self, principal: Principal, object: &str) -> Result<Thing, Denied> {
+    async fn cluster_thing(
+        &self,
+        principal: Principal,
+        object: &str,
+    ) -> Result<Thing, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Cluster)
             .await?;
         let groups = self.groups().map(Thing::Group);
@@ -267,17 +275,17 @@ impl Service {
     }
 }
 
-fn invalid_object(detail: String) -> Denied {
-    Denied::problem("object", "invalid_object", detail)
+fn invalid_object(detail: String) -> ServiceError {
+    ServiceError::problem("object", "invalid_object", detail)
 }
 
 /// The time that is wanted.
-fn past_range(now: Timestamp, request: &HistoryRequest<'_>) -> Result<Range, Denied> {
+fn past_range(now: Timestamp, request: &HistoryRequest<'_>) -> Result<Range, ServiceError> {
     let until = request.until.unwrap_or(now);
     let from = request
         .from
         .unwrap_or(Timestamp(until.0.saturating_sub(SPAN_MS)));
-    let invalid = |detail: String| Err(Denied::problem("from", "invalid_range", detail));
+    let invalid = |detail: String| Err(ServiceError::problem("from", "invalid_range", detail));
     if from >= until {
         return invalid(format!("`from` ({from}) must be before `to` ({until})"));
     }
@@ -298,12 +306,12 @@ fn past_range(now: Timestamp, request: &HistoryRequest<'_>) -> Result<Range, Den
     })
 }
 
-fn check_count(count: usize, most: usize, parameter: &str) -> Result<(), Denied> {
+fn check_count(count: usize, most: usize, parameter: &str) -> Result<(), ServiceError> {
     if (1..=most).contains(&count) {
         return Ok(());
     }
     let detail = format!("name 1 to {most} objects, not {count}");
-    Err(Denied::problem(parameter, "too_many_objects", detail))
+    Err(ServiceError::problem(parameter, "too_many_objects", detail))
 }
 
 /// Things with figures and names.
@@ -428,7 +436,7 @@ fn values<F: Figures>(figures: &F, at: u64) -> Look {
 }
 
 /// The lines of some series, or of all.
-fn lines<F: Figures>(wanted: &[&str], past: &Past) -> Result<Vec<Line>, Denied> {
+fn lines<F: Figures>(wanted: &[&str], past: &Past) -> Result<Vec<Line>, ServiceError> {
     let series: Vec<_> = match wanted {
         [] => named::<F>().collect(),
         _ => wanted
@@ -447,7 +455,7 @@ fn lines<F: Figures>(wanted: &[&str], past: &Past) -> Result<Vec<Line>, Denied> 
     Ok(series.into_iter().map(line).collect())
 }
 
-fn find<F: Figures>(name: &str) -> Result<&'static Metric<F>, Denied> {
+fn find<F: Figures>(name: &str) -> Result<&'static Metric<F>, ServiceError> {
     F::series(name).ok_or_else(|| {
         let names: Vec<_> = named::<F>().map(|series| series.name).collect();
         let detail = format!(
@@ -455,6 +463,6 @@ fn find<F: Figures>(name: &str) -> Result<&'static Metric<F>, Denied> {
             F::KIND,
             names.join(", ")
         );
-        Denied::problem("series", "unknown_metric", detail)
+        ServiceError::problem("series", "unknown_metric", detail)
     })
 }

@@ -6,7 +6,7 @@ use millrace_model::digest::Digester;
 use millrace_model::{Command, DeduplicationKey, Feature, GroupId, KeyScope, Outcome, Proposal};
 
 use crate::ask::Answered;
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 /// A client's key together with its request. The same key with another request is another key:
 /// clients of release 0.1.0, which ignored the key here, may use one key for several requests.
@@ -64,17 +64,17 @@ pub(crate) enum Execution<T> {
 
 impl<T> Execution<T> {
     /// The result of a command that had no key.
-    pub(crate) fn first(self) -> Result<T, Denied> {
+    pub(crate) fn first(self) -> Result<T, ServiceError> {
         match self {
             Self::First(result) => Ok(result),
-            Self::Repeat(_) => Err(Denied::bug("a command without a key was repeated")),
+            Self::Repeat(_) => Err(ServiceError::bug("a command without a key was repeated")),
         }
     }
 }
 
 impl Execution<u64> {
     /// The result of a command that counts what it did.
-    pub(crate) fn count(self) -> Result<u64, Denied> {
+    pub(crate) fn count(self) -> Result<u64, ServiceError> {
         match self {
             Self::First(count) => Ok(count),
             Self::Repeat(record) => Ok(numbers::<1>(&record)?[0]),
@@ -83,9 +83,9 @@ impl Execution<u64> {
 }
 
 /// The numbers of a record whose length is known.
-pub(crate) fn numbers<const N: usize>(record: &[u64]) -> Result<[u64; N], Denied> {
+pub(crate) fn numbers<const N: usize>(record: &[u64]) -> Result<[u64; N], ServiceError> {
     let numbers = record.try_into();
-    numbers.map_err(|_| Denied::bug("a key has the record of another command"))
+    numbers.map_err(|_| ServiceError::bug("a key has the record of another command"))
 }
 
 impl Service {
@@ -154,7 +154,7 @@ impl Service {
         &self,
         target: Target,
         context: Vec<u64>,
-    ) -> Result<Vec<u64>, Denied> {
+    ) -> Result<Vec<u64>, ServiceError> {
         let Some(once) = target.once else {
             return Ok(context);
         };
@@ -169,7 +169,10 @@ impl Service {
     }
 
     /// The record that a topic has under the key, if any.
-    pub(crate) async fn earlier_record(&self, target: Target) -> Result<Option<Vec<u64>>, Denied> {
+    pub(crate) async fn earlier_record(
+        &self,
+        target: Target,
+    ) -> Result<Option<Vec<u64>>, ServiceError> {
         Ok(self.record_in(target.group, target, false).await??)
     }
 

@@ -12,7 +12,7 @@ use millrace_model::command::{CatalogCommand, CloseIf, Expect, Receive};
 use millrace_model::{Answer, Proposal, Query, QueueConfig, QueueId, Timestamp};
 
 use crate::detach::{leading_only_to, sources, unchanged};
-use crate::{Denied, Principal, Service};
+use crate::{Principal, Service, ServiceError};
 
 /// How often the node looks for queues whose time is over.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ impl Service {
     }
 
     /// Deletes a queue, or tells when its time is over.
-    async fn end_if_idle(&self, queue: &Queue, now: Timestamp) -> Result<Timestamp, Denied> {
+    async fn end_if_idle(&self, queue: &Queue, now: Timestamp) -> Result<Timestamp, ServiceError> {
         let used_at = self.ask(
             queue.group,
             Query::LastUse(queue.id),

@@ -13,7 +13,7 @@ use millrace_model::{Catalog, Event, Feature, Name, Proposal, QueueId, Stamp, Ti
 
 use crate::access::{Action, Resource};
 use crate::event::{key_of, outlives, too_large};
-use crate::{Denied, Incoming, ParkedList, Principal, Service, catalog};
+use crate::{Incoming, ParkedList, Principal, Service, ServiceError, catalog};
 
 /// The longest name of an origin, in bytes.
 const ORIGIN_BYTES_MAX: u64 = 1_024;
@@ -27,7 +27,7 @@ pub struct ImportEntry<T> {
     /// Its sequence in the origin. The sequences of a request ascend, from 1.
     pub sequence: u64,
     /// Its event, or why this broker cannot read the event.
-    pub event: Result<Event, Denied>,
+    pub event: Result<Event, ServiceError>,
     /// Its state in the origin.
     pub state: T,
 }
@@ -62,21 +62,21 @@ pub struct ImportResult {
     /// What the group did.
     pub imported: Imported,
     /// The sequences of the request that this broker does not take, each with the reason.
-    pub refusals: Vec<(u64, Denied)>,
+    pub refusals: Vec<(u64, ServiceError)>,
 }
 
 /// The items of a command while they are checked.
 struct Draft<T> {
     items: Vec<ImportItem<T>>,
     payloads: Vec<Bytes>,
-    refusals: Vec<(u64, Denied)>,
+    refusals: Vec<(u64, ServiceError)>,
 }
 
 impl<T> Draft<T> {
     /// Makes the item of each entry with `copy`, which gets the ordinal of the event's payload.
     fn new<S>(
         entries: &[ImportEntry<S>],
-        copy: impl Fn(&Event, &S, u32) -> Result<T, Denied>,
+        copy: impl Fn(&Event, &S, u32) -> Result<T, ServiceError>,
     ) -> Self {
         let (mut items, mut payloads, mut refusals) = (Vec::new(), Vec::new(), Vec::new());
         for entry in entries {
@@ -116,7 +116,7 @@ impl Service {
         &self,
         principal: Principal,
         queue: &str,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         for action in [Action::Send, Action::Put] {
             self.authorize(principal, action, Resource::Queue(queue))
                 .await?;
@@ -134,7 +134,7 @@ impl Service {
         &self,
         principal: Principal,
         list: ParkedList<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let topic = Resource::Topic(list.topic);
         let subscription = Resource::Subscription(list.topic, list.subscription);
         self.authorize(principal, Action::Publish, topic).await?;
@@ -154,13 +154,13 @@ impl Service {
         queue: &str,
         origin: &str,
         messages: &[ImportEntry<MessageState>],
-    ) -> Result<ImportResult, Denied> {
+    ) -> Result<ImportResult, ServiceError> {
         self.may_import_messages(principal, queue).await?;
         self.check_import(origin, messages).await?;
         // A redrive sends dead letters to the queues that they name.
         for name in letter_queues(messages) {
             let name = Name::new(name)
-                .map_err(|why| Denied::problem("/items", "invalid_name", why.to_string()))?;
+                .map_err(|why| ServiceError::problem("/items", "invalid_name", why.to_string()))?;
             self.authorize(principal, Action::Send, Resource::Queue(name.as_str()))
                 .await?;
         }
@@ -168,7 +168,7 @@ impl Service {
         let imported = self.located(queue, |catalog, queue| async move {
             if queue.settings.config.transactions.is_some() {
                 let detail = "a queue with `transactions` takes no imported messages";
-                return Err(Denied::problem("", "conflicting_settings", detail));
+                return Err(ServiceError::problem("", "conflicting_settings", detail));
             }
             let draft = Draft::new(messages, |event, state, payload| {
                 self.copy_message(&catalog, &queue, (event, payload), state)
@@ -194,7 +194,7 @@ impl Service {
         list: ParkedList<'_>,
         origin: &str,
         events: &[ImportEntry<ParkedState>],
-    ) -> Result<ImportResult, Denied> {
+    ) -> Result<ImportResult, ServiceError> {
         self.may_import_parked(principal, list).await?;
         let catalog = self.check_import(origin, events).await?;
         let route = catalog::topic(&catalog, list.topic)?;
@@ -224,14 +224,14 @@ impl Service {
         &self,
         origin: &str,
         entries: &[ImportEntry<S>],
-    ) -> Result<Arc<Catalog>, Denied> {
-        Denied::check_range("/origin", origin.len() as u64, 1, ORIGIN_BYTES_MAX)?;
+    ) -> Result<Arc<Catalog>, ServiceError> {
+        ServiceError::check_range("/origin", origin.len() as u64, 1, ORIGIN_BYTES_MAX)?;
         let max = limit::REQUEST_EVENTS_MAX as u64;
-        Denied::check_range("/items", entries.len() as u64, 0, max)?;
+        ServiceError::check_range("/items", entries.len() as u64, 0, max)?;
         let mut last = 0;
         for (at, entry) in entries.iter().enumerate() {
             let pointer = format!("/items/{at}/sequence");
-            Denied::check_range(&pointer, entry.sequence, last + 1, (1 << 53) - 1)?;
+            ServiceError::check_range(&pointer, entry.sequence, last + 1, (1 << 53) - 1)?;
             last = entry.sequence;
         }
         let catalog = self.fresh().await?;
@@ -241,7 +241,7 @@ impl Service {
                 Feature::Import.since(),
                 catalog.version
             );
-            return Err(Denied::problem("", "upgrade_first", detail));
+            return Err(ServiceError::problem("", "upgrade_first", detail));
         }
         if !entries.is_empty() {
             self.check_stored()?;
@@ -257,7 +257,7 @@ impl Service {
         queue: &Queue,
         (event, payload): (&Event, u32),
         state: &MessageState,
-    ) -> Result<CopiedMessage, Denied> {
+    ) -> Result<CopiedMessage, ServiceError> {
         let now = self.clock().now();
         if let Some(denied) = outlives(queue, state.deliver_at.map(|at| at.since(now))) {
             return Err(denied);

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::access::{Action, Resource};
 use crate::room::{Listed, answer_bytes, cut};
-use crate::{Denied, Principal, Service, catalog};
+use crate::{Principal, Service, ServiceError, catalog};
 
 /// Most tries to read events that the topic drops meanwhile.
 const ATTEMPTS_MAX: usize = 3;
@@ -52,7 +52,7 @@ impl Service {
         topic: &str,
         wanted: Wanted<'_>,
         limit: u32,
-    ) -> Result<Listed<KeptEvent>, Denied> {
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
         self.authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
         let catalog = self.fresh().await?;
@@ -71,7 +71,7 @@ impl Service {
     }
 
     /// The first and the last sequence that a topic keeps.
-    pub(crate) async fn kept_range(&self, topic: &Topic) -> Result<(u64, u64), Denied> {
+    pub(crate) async fn kept_range(&self, topic: &Topic) -> Result<(u64, u64), ServiceError> {
         let question = Query::Events {
             topic: topic.id,
             wanted: EventsWanted::From(u64::MAX),
@@ -90,7 +90,7 @@ impl Service {
         &self,
         topic: &Topic,
         count: u32,
-    ) -> Result<Listed<KeptEvent>, Denied> {
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
         let (_, last) = self.kept_range(topic).await?;
         let from = (last + 1).saturating_sub(count.into());
         self.read_kept(topic, EventsWanted::From(from), count).await
@@ -105,7 +105,7 @@ impl Service {
         principal: Principal,
         name: &str,
         sequence: u64,
-    ) -> Result<Listed<KeptEvent>, Denied> {
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
         let found = self.topic_events(principal, name, Wanted::From(sequence), 1);
         let found = found.await?;
         let first = found.items.first().map(|(event, _)| event.sequence);
@@ -116,7 +116,7 @@ impl Service {
             Some(first) => format!("the oldest event that topic {name} keeps is {first}"),
             None => format!("topic {name} keeps no event from {sequence} on"),
         };
-        Err(Denied::problem("", "event_not_kept", detail))
+        Err(ServiceError::problem("", "event_not_kept", detail))
     }
 
     /// Looks for an id from new to old.
@@ -126,7 +126,7 @@ impl Service {
         id: &str,
         mut before: u64,
         limit: u32,
-    ) -> Result<Listed<KeptEvent>, Denied> {
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
         let (until, id_crc) = (Instant::now() + SEARCH_MAX, id_crc(id));
         loop {
             let wanted = EventsWanted::WithId { id_crc, before };
@@ -145,7 +145,7 @@ impl Service {
         topic: &Topic,
         wanted: EventsWanted,
         limit: u32,
-    ) -> Result<Listed<KeptEvent>, Denied> {
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -160,7 +160,8 @@ impl Service {
             });
             match self.with_events(topic, wanted, page.await??).await {
                 // The topic may have dropped some of them meanwhile.
-                Err(Denied::Unavailable(Unavailable::Fault(_))) if attempt < ATTEMPTS_MAX => {}
+                Err(ServiceError::Unavailable(Unavailable::Fault(_))) if attempt < ATTEMPTS_MAX => {
+                }
                 listed => return listed,
             }
         }
@@ -172,7 +173,7 @@ impl Service {
         topic: &Topic,
         wanted: EventsWanted,
         page: KeptEvents,
-    ) -> Result<Listed<KeptEvent>, Denied> {
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
         let KeptEvents {
             mut events, next, ..
         } = page;

@@ -2,7 +2,7 @@
 //!
 //! A protocol (HTTP today) reads a request, calls one verb of [`Service`], and writes the answer in
 //! its own words. Each verb takes who asks and a typed request, and gives a typed answer or one
-//! [`Denied`], which keeps its cause. A verb asks `Service::authorize` for each resource that the
+//! [`ServiceError`], which keeps its cause. A verb asks `Service::authorize` for each resource that the
 //! request names; then it asks the two seams of the model: [`millrace_model::Router`] decides where
 //! events go, and [`millrace_model::Ledger`] commits and reads.
 //!
@@ -22,12 +22,12 @@ mod clock;
 mod close;
 mod cursor;
 mod dead_letters;
-mod denied;
 mod deployments;
 mod detach;
 mod diagnosis;
 mod effects;
 mod entropy;
+mod error;
 mod event;
 mod explain;
 mod explanation;
@@ -89,9 +89,9 @@ pub use catalog::{Put, Span};
 pub use clock::Clock;
 pub use cursor::{ReplayOrder, StatePage};
 pub use dead_letters::RedriveRequest;
-pub use denied::Denied;
 pub use deployments::{Deployed, Ended, Which};
 pub use entropy::Entropy;
+pub use error::ServiceError;
 pub use event::{Incoming, Options, Refused};
 pub use explanation::{Explanation, Place, Told, Whereabouts};
 pub use history::{History, HistoryRequest, Line, Look, Named};

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::ask::Answered;
 use crate::publish::wait;
-use crate::{Denied, Service, catalog};
+use crate::{Service, ServiceError, catalog};
 
 /// How long a request waits for a queue that moves. The group that it leaves may have to elect a
 /// leader first, which takes two seconds.
@@ -43,7 +43,7 @@ impl Service {
         &self,
         name: &str,
         work: impl Fn(Arc<Catalog>, Arc<Queue>) -> F,
-    ) -> impl Future<Output = Result<T, Denied>>
+    ) -> impl Future<Output = Result<T, ServiceError>>
     where
         F: Future<Output = Answered<T>>,
     {
@@ -56,7 +56,7 @@ impl Service {
         name: &str,
         mut binding: Binding,
         work: impl Fn(Arc<Catalog>, Arc<Queue>) -> F,
-    ) -> Result<T, Denied>
+    ) -> Result<T, ServiceError>
     where
         F: Future<Output = Answered<T>>,
     {

@@ -13,7 +13,7 @@ use millrace_model::{Catalog, Name, Timestamp};
 use tokio::sync::watch;
 
 use crate::access::{There, enabled, may_by, may_user};
-use crate::{Denied, Service, Who};
+use crate::{Service, ServiceError, Who};
 
 /// Somebody who has proved who it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,7 +134,7 @@ impl Service {
     ///
     /// # Errors
     /// `invalid_credentials`, or what keeps the node from telling.
-    pub async fn confirm_login(&self, id: LoginId) -> Result<Who, Denied> {
+    pub async fn confirm_login(&self, id: LoginId) -> Result<Who, ServiceError> {
         self.renew_authority().await?;
         if self.is_good_login(&self.whole(), id) {
             return Ok(Who::Login(id));
@@ -148,7 +148,7 @@ impl Service {
             Some(Identity::Subject(_)) => "the token has expired".to_owned(),
             None => "the certificate was revoked, or the token has expired".to_owned(),
         };
-        Err(Denied::problem("", "invalid_credentials", detail))
+        Err(ServiceError::problem("", "invalid_credentials", detail))
     }
 
     /// What somebody has logged in with.

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use millrace_model::limit;
 
-use crate::{Denied, Principal, Service};
+use crate::{Principal, Service, ServiceError};
 
 /// Most streams of one user: others find room, whatever somebody does.
 const OF_A_USER_MAX: usize = limit::LIVE_STREAMS_MAX / 2;
@@ -41,7 +41,7 @@ impl Service {
     ///
     /// # Errors
     /// `too_many_streams`.
-    pub fn begin_looking(&self, principal: Principal) -> Result<Looking, Denied> {
+    pub fn begin_looking(&self, principal: Principal) -> Result<Looking, ServiceError> {
         let me = self.me(principal);
         let user = me.user.map(|user| user.name.full(me.account).to_string());
         let who = user.or_else(|| me.subject.map(|subject| subject.name.clone()));
@@ -51,7 +51,7 @@ impl Service {
         if all.len() >= limit::LIVE_STREAMS_MAX || (who.is_some() && own >= OF_A_USER_MAX) {
             let detail = "this node keeps as many streams of figures and tasks open as it may, or \
                           as one user may have: try another one";
-            return Err(Denied::problem("", "too_many_streams", detail));
+            return Err(ServiceError::problem("", "too_many_streams", detail));
         }
         all.push(who.clone());
         drop(all);

@@ -3,7 +3,7 @@
 use millrace_model::ledger::{MemberChange, Status};
 
 use crate::access::{Action, Resource};
-use crate::{Denied, Principal, Service};
+use crate::{Principal, Service, ServiceError};
 
 /// Longest address of a node, in bytes: the longest name of a host, and a port.
 const ADDRESS_BYTES_MAX: usize = 260;
@@ -28,7 +28,7 @@ impl Service {
     ///
     /// # Errors
     /// None: what is not known is left out.
-    pub async fn cluster(&self, principal: Principal) -> Result<Status, Denied> {
+    pub async fn cluster(&self, principal: Principal) -> Result<Status, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Cluster)
             .await?;
         Ok(self.ledger().cluster().await)
@@ -43,14 +43,14 @@ impl Service {
         &self,
         principal: Principal,
         change: MemberChange,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let (action, node) = match &change {
             MemberChange::Add { node, .. } => (Action::AddMember, *node),
             MemberChange::Remove { node } => (Action::RemoveMember, *node),
             MemberChange::Transfer { node, .. } => (Action::Transfer, *node),
         };
         self.authorize(principal, action, Resource::Cluster).await?;
-        Denied::check_range("/node", node, 1, NODE_MAX)?;
+        ServiceError::check_range("/node", node, 1, NODE_MAX)?;
         if let MemberChange::Add { address, .. } = &change {
             check_address(address)?;
         }
@@ -59,7 +59,7 @@ impl Service {
     }
 }
 
-fn check_address(address: &str) -> Result<(), Denied> {
+fn check_address(address: &str) -> Result<(), ServiceError> {
     let parts = address.rsplit_once(':');
     let is_address =
         parts.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
@@ -67,5 +67,5 @@ fn check_address(address: &str) -> Result<(), Denied> {
         return Ok(());
     }
     let detail = "the address must be HOST:PORT, such as node4.example:7441";
-    Err(Denied::problem("/address", "invalid_address", detail))
+    Err(ServiceError::problem("/address", "invalid_address", detail))
 }

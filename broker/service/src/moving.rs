@@ -12,7 +12,7 @@ use crate::access::{Action, Resource};
 use crate::publish::wait;
 use crate::queues::counters;
 use crate::transactions::transaction_queue;
-use crate::{Denied, Principal, Put, Service, catalog};
+use crate::{Principal, Put, Service, ServiceError, catalog};
 
 /// How long the request that begins to move a queue of transactions waits for its arrival.
 const ARRIVAL_MAX: Duration = Duration::from_secs(20);
@@ -39,7 +39,7 @@ impl Service {
         principal: Principal,
         name: Name,
         to: GroupId,
-    ) -> Result<Placed, Denied> {
+    ) -> Result<Placed, ServiceError> {
         self.authorize(principal, Action::MoveQueue, Resource::Cluster)
             .await?;
         // The cluster is that of all accounts.
@@ -52,7 +52,7 @@ impl Service {
         principal: Principal,
         name: Name,
         to: GroupId,
-    ) -> Result<Placed, Denied> {
+    ) -> Result<Placed, ServiceError> {
         let mut catalog = self.fresh().await?;
         let before = catalog::queue(&catalog, name.as_str())?;
         if before.target() != to {
@@ -84,7 +84,7 @@ impl Service {
         principal: Principal,
         name: &Name,
         to: GroupId,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let name = name.clone();
         let command = CatalogCommand::MoveQueue { name, to };
         let _: Put<Queue> = self.put(principal, command).await?;
@@ -98,7 +98,7 @@ impl Service {
         name: &Name,
         to: GroupId,
         transactions: &Queue,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let from = transactions.target();
         if self.whole().topics.is_empty() {
             return self.begin_move(principal, name, to).await;
@@ -135,17 +135,17 @@ impl Service {
     }
 
     /// Whether queues can move here, and to that group.
-    fn check_target(&self, to: GroupId) -> Result<(), Denied> {
+    fn check_target(&self, to: GroupId) -> Result<(), ServiceError> {
         let groups = self.ledger().data_groups();
         if groups.len() < 2 {
             let detail = "there is one data group, so a queue has nowhere to go: a cluster that is \
                           created with --groups 2 or more has several";
-            return Err(Denied::problem("", "single_group", detail));
+            return Err(ServiceError::problem("", "single_group", detail));
         }
         if !groups.contains(&to) {
             let last = groups.len();
             let detail = format!("there is no data group {to}: they are 1 to {last}");
-            return Err(Denied::problem("/group", "unknown_group", detail));
+            return Err(ServiceError::problem("/group", "unknown_group", detail));
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ use crate::idempotency::{Execution, numbers};
 use crate::publish::wait;
 use crate::replan::{delay_until, failed, readable, replanned};
 use crate::room::{Listed, answer_bytes, cut};
-use crate::{Denied, IdempotencyKey, Principal, Service, across, catalog};
+use crate::{IdempotencyKey, Principal, Service, ServiceError, across, catalog};
 
 /// The parked list of a subscription.
 #[derive(Clone, Copy, Debug)]
@@ -89,7 +89,7 @@ pub struct ParkedRedrive {
 }
 
 impl ParkedRedrive {
-    fn recorded(record: &[u64]) -> Result<Self, Denied> {
+    fn recorded(record: &[u64]) -> Result<Self, ServiceError> {
         let [passed_over, next, redriven, parked] = numbers(record)?;
         Ok(Self {
             redriven,
@@ -122,7 +122,10 @@ impl ParkedList<'_> {
         Resource::Subscription(self.topic, self.subscription)
     }
 
-    fn find(self, catalog: &Catalog) -> Result<(&Arc<TopicRoute>, &Arc<Subscription>), Denied> {
+    fn find(
+        self,
+        catalog: &Catalog,
+    ) -> Result<(&Arc<TopicRoute>, &Arc<Subscription>), ServiceError> {
         let route = catalog::topic(catalog, self.topic)?;
         Ok((route, catalog::subscription(route, self.subscription)?))
     }
@@ -140,7 +143,7 @@ impl Service {
         list: ParkedList<'_>,
         wanted: &ParkedWanted,
         key: Option<IdempotencyKey>,
-    ) -> Result<(u64, Option<u64>), Denied> {
+    ) -> Result<(u64, Option<u64>), ServiceError> {
         self.authorize(principal, Action::Discard, list.resource())
             .await?;
         self.note(principal, Action::Discard, list.resource())
@@ -191,7 +194,7 @@ impl Service {
         list: ParkedList<'_>,
         sequence: Option<u64>,
         key: Option<IdempotencyKey>,
-    ) -> Result<u64, Denied> {
+    ) -> Result<u64, ServiceError> {
         self.authorize(principal, Action::Discard, list.resource())
             .await?;
         self.note(principal, Action::Discard, list.resource())
@@ -210,7 +213,7 @@ impl Service {
         };
         if let (0, Some(sequence)) = (count, sequence) {
             let detail = format!("no event with the sequence {sequence} is parked");
-            return Err(Denied::problem("", "parked_event_not_found", detail));
+            return Err(ServiceError::problem("", "parked_event_not_found", detail));
         }
         self.flow().discarded(count);
         Ok(count)
@@ -227,7 +230,7 @@ impl Service {
         list: ParkedList<'_>,
         wanted: &ParkedWanted,
         limit: u32,
-    ) -> Result<Listed<ParkedEvent>, Denied> {
+    ) -> Result<Listed<ParkedEvent>, ServiceError> {
         self.authorize(principal, Action::Peek, list.resource())
             .await?;
         let catalog = self.fresh().await?;
@@ -246,7 +249,7 @@ impl Service {
         principal: Principal,
         list: ParkedList<'_>,
         sequence: u64,
-    ) -> Result<(Listed<ParkedEvent>, Vec<(u64, LogLine)>), Denied> {
+    ) -> Result<(Listed<ParkedEvent>, Vec<(u64, LogLine)>), ServiceError> {
         let wanted = ParkedWanted {
             sequences: Some(BTreeSet::from([sequence])),
             ..ParkedWanted::default()
@@ -254,7 +257,7 @@ impl Service {
         let found = self.parked(principal, list, &wanted, 1).await?;
         let Some((parked, stored)) = found.items.first() else {
             let detail = format!("no event with the sequence {sequence} is parked");
-            return Err(Denied::problem("", "parked_event_not_found", detail));
+            return Err(ServiceError::problem("", "parked_event_not_found", detail));
         };
         let event = Event::from_json(stored.clone()).ok();
         let plugin = parked.plugin.clone();
@@ -282,7 +285,7 @@ impl Service {
         subscription: SubscriptionId,
         wanted: &ParkedWanted,
         max: u32,
-    ) -> Result<(Vec<ParkedEvent>, Option<u64>), Denied> {
+    ) -> Result<(Vec<ParkedEvent>, Option<u64>), ServiceError> {
         let page = if wanted.has_no_filter() {
             max
         } else {
@@ -321,7 +324,7 @@ impl Service {
         subscription: SubscriptionId,
         wanted: &ParkedWanted,
         max: u32,
-    ) -> Result<Listed<ParkedEvent>, Denied> {
+    ) -> Result<Listed<ParkedEvent>, ServiceError> {
         let found = self.find_parked(group, subscription, wanted, max);
         let (mut parked, mut next) = found.await?;
         if cut(&mut parked, |event| event.payload) {
@@ -351,14 +354,14 @@ impl Service {
         wanted: &ParkedWanted,
         max: u32,
         key: Option<IdempotencyKey>,
-    ) -> Result<ParkedRedrive, Denied> {
+    ) -> Result<ParkedRedrive, ServiceError> {
         self.authorize(principal, Action::Redrive, list.resource())
             .await?;
         self.check_stored()?;
         self.note(principal, Action::Redrive, list.resource())
             .await?;
         let most = limit::REDRIVE_MESSAGES_MAX;
-        Denied::check_range("/max", max.into(), 1, most.into())?;
+        ServiceError::check_range("/max", max.into(), 1, most.into())?;
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -406,7 +409,7 @@ impl Service {
         route: &Arc<TopicRoute>,
         subscription: &Arc<Subscription>,
         (wanted, max): (&ParkedWanted, u32),
-    ) -> Result<Drive, Denied> {
+    ) -> Result<Drive, ServiceError> {
         let group = route.topic.group;
         let found = self
             .read_parked(group, subscription.id, wanted, max)

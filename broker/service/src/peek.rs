@@ -5,7 +5,7 @@ use millrace_model::{Answer, GroupId, PayloadRef, Query};
 
 use crate::access::{Action, Resource};
 use crate::room::{Listed, answer_bytes, cut};
-use crate::{Denied, Principal, Service};
+use crate::{Principal, Service, ServiceError};
 
 /// Which entries are wanted.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ impl Service {
         principal: Principal,
         queue: &str,
         request: PeekRequest,
-    ) -> Result<Listed<Peeked>, Denied> {
+    ) -> Result<Listed<Peeked>, ServiceError> {
         self.authorize(principal, Action::Peek, Resource::Queue(queue))
             .await?;
         let (group, mut entries) = self.entries(queue, request).await?;
@@ -54,7 +54,7 @@ impl Service {
         &self,
         queue: &str,
         request: PeekRequest,
-    ) -> Result<(GroupId, Vec<Peeked>), Denied> {
+    ) -> Result<(GroupId, Vec<Peeked>), ServiceError> {
         let found = self.located(queue, |_, queue| async move {
             let question = Query::Peek {
                 queue: queue.id,

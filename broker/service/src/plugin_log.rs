@@ -9,7 +9,7 @@ use millrace_model::{Name, Timestamp, Unavailable};
 use tokio::time::Instant;
 
 use crate::access::{Action, Resource};
-use crate::{Denied, Principal, Service};
+use crate::{Principal, Service, ServiceError};
 
 /// Most readers that wait for new lines at one time.
 pub(crate) const FOLLOWERS_MAX: usize = 64;
@@ -60,7 +60,7 @@ impl Service {
         (name, version): (&Name, &str),
         request: LogRequest<'_>,
         left: impl Future<Output = ()>,
-    ) -> Result<PluginLines, Denied> {
+    ) -> Result<PluginLines, ServiceError> {
         let plugin = Resource::Plugin(name.as_str());
         self.authorize(principal, Action::Get, plugin).await?;
         // While the catalog has no leader, logs are wanted more than ever.

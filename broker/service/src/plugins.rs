@@ -15,7 +15,7 @@ use millrace_model::{
 
 use crate::access::{Action, Resource};
 use crate::room::Charge;
-use crate::{Denied, Principal, Put, Service, Span, schema};
+use crate::{Principal, Put, Service, ServiceError, Span, schema};
 
 /// A plugin with its versions, in order of their text.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<PluginVersions>, Denied> {
+    ) -> Result<Vec<PluginVersions>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Plugin(span.prefix))
             .await?;
         let catalog = self.fresh().await?;
@@ -65,7 +65,11 @@ impl Service {
     ///
     /// # Errors
     /// `plugin_not_found`, or what keeps the node from telling.
-    pub async fn plugin(&self, principal: Principal, name: Name) -> Result<PluginVersions, Denied> {
+    pub async fn plugin(
+        &self,
+        principal: Principal,
+        name: Name,
+    ) -> Result<PluginVersions, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
             .await?;
         let catalog = self.fresh().await?;
@@ -87,7 +91,7 @@ impl Service {
         principal: Principal,
         name: &Name,
         version: &str,
-    ) -> Result<Arc<PluginVersion>, Denied> {
+    ) -> Result<Arc<PluginVersion>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
             .await?;
         check_version(version)?;
@@ -102,7 +106,7 @@ impl Service {
         &self,
         principal: Principal,
         version: &PluginVersion,
-    ) -> Result<(Vec<u8>, Charge), Denied> {
+    ) -> Result<(Vec<u8>, Charge), ServiceError> {
         let plugin = Resource::Plugin(version.name.as_str());
         self.authorize(principal, Action::Get, plugin).await?;
         let bytes = usize::try_from(version.bytes).unwrap_or(usize::MAX);
@@ -126,7 +130,7 @@ impl Service {
         name: Name,
         version: &str,
         component: Bytes,
-    ) -> Result<Put<PluginVersion>, Denied> {
+    ) -> Result<Put<PluginVersion>, ServiceError> {
         self.authorize(principal, Action::Put, Resource::Plugin(name.as_str()))
             .await?;
         check_version(version)?;
@@ -146,7 +150,7 @@ impl Service {
     }
 
     /// Hands over a component but for its last part, which goes with the version.
-    async fn put_parts(&self, digest: &str, mut component: Bytes) -> Result<Bytes, Denied> {
+    async fn put_parts(&self, digest: &str, mut component: Bytes) -> Result<Bytes, ServiceError> {
         let mut offset = 0;
         while component.len() > limit::COMPONENT_PART_BYTES {
             let part = component.split_to(limit::COMPONENT_PART_BYTES);
@@ -173,7 +177,7 @@ impl Service {
         &self,
         principal: Principal,
         component: Bytes,
-    ) -> Result<Checked, Denied> {
+    ) -> Result<Checked, ServiceError> {
         self.authorize(principal, Action::Check, Resource::Plugin(""))
             .await?;
         let bytes = component.len() as u64;
@@ -191,7 +195,7 @@ impl Service {
         principal: Principal,
         name: Name,
         version: &str,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Delete, Resource::Plugin(name.as_str()))
             .await?;
         check_version(version)?;
@@ -208,11 +212,11 @@ impl Service {
         &self,
         version: &Arc<PluginVersion>,
         config: &JsonDocument,
-    ) -> Result<Vec<Problem>, Denied> {
+    ) -> Result<Vec<Problem>, ServiceError> {
         schema::config_problems(self.account(), Arc::clone(version), config.0.clone()).await
     }
 
-    async fn inspect(&self, component: Bytes) -> Result<Inspection, Denied> {
+    async fn inspect(&self, component: Bytes) -> Result<Inspection, ServiceError> {
         let inspection = self.router().inspect(component).await?;
         let config_schema = inspection.description.config_schema.0.clone();
         match schema::problem(self.account(), config_schema, self.whole().version).await? {
@@ -230,15 +234,15 @@ impl Service {
 ///
 /// # Errors
 /// `invalid_version`.
-pub fn check_version(version: &str) -> Result<(), Denied> {
+pub fn check_version(version: &str) -> Result<(), ServiceError> {
     if is_version(version) {
         return Ok(());
     }
     let detail = "a version must be 1 to 64 letters, digits, '.', '_', '+' or '-'";
-    Err(Denied::problem("version", "invalid_version", detail))
+    Err(ServiceError::problem("version", "invalid_version", detail))
 }
 
-fn find(catalog: &Catalog, name: &Name, version: &str) -> Result<Arc<PluginVersion>, Denied> {
+fn find(catalog: &Catalog, name: &Name, version: &str) -> Result<Arc<PluginVersion>, ServiceError> {
     let found = catalog.plugin(name, version).cloned();
     found.ok_or_else(|| Refusal::PluginNotFound(format!("{name}@{version}")).into())
 }

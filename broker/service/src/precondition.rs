@@ -3,7 +3,7 @@
 use millrace_model::command::Expect;
 use millrace_model::{Refusal, Revision};
 
-use crate::Denied;
+use crate::ServiceError;
 
 /// A version that a client names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl Precondition {
 
     /// The condition in the form that the catalog checks again, for a thing whose version is
     /// `present` if it exists.
-    pub(crate) fn expect(&self, present: Option<Revision>) -> Result<Expect, Denied> {
+    pub(crate) fn expect(&self, present: Option<Revision>) -> Result<Expect, ServiceError> {
         let failed = || Err(Refusal::PreconditionFailed(present).into());
         if !self.matches_none.is_empty() {
             return match self.expect_none(present) {
@@ -65,7 +65,7 @@ impl Precondition {
     }
 
     /// Refuses a thing of this version unless it is as the client expects.
-    pub(crate) fn check(&self, present: Revision) -> Result<(), Denied> {
+    pub(crate) fn check(&self, present: Revision) -> Result<(), ServiceError> {
         match self.expect(Some(present))? {
             Expect::Any | Expect::Present => Ok(()),
             Expect::Version(version) if version == present => Ok(()),

@@ -17,7 +17,7 @@ use millrace_model::{Event, KeyScope, Refusal, limit};
 use crate::access::{Action, Resource};
 use crate::event::Taken;
 use crate::rates::Limited;
-use crate::{Denied, Incoming, Options, Permit, Principal, Refused, Service, catalog};
+use crate::{Incoming, Options, Permit, Principal, Refused, Service, ServiceError, catalog};
 
 pub(crate) use commit::{late, routed, wait};
 pub(crate) use fate::{deduplication, fates, refused, results};
@@ -26,7 +26,7 @@ pub(crate) use fate::{deduplication, fates, refused, results};
 #[derive(Debug)]
 pub struct EventResult {
     /// Its place in the topic or queue, or why it was refused.
-    pub result: Result<Accepted, Denied>,
+    pub result: Result<Accepted, ServiceError>,
     /// What each subscription did, if that was asked.
     pub explained: Vec<Explained>,
     /// How many parked lists it went to.
@@ -37,7 +37,7 @@ impl EventResult {
     /// Converts the outcome that the state machine gave for an event.
     pub(crate) fn of(result: Result<Accepted, Refusal>) -> Self {
         Self {
-            result: result.map_err(Denied::from),
+            result: result.map_err(ServiceError::from),
             explained: Vec::new(),
             parked: 0,
         }
@@ -53,9 +53,9 @@ pub struct Published {
 
 impl Published {
     /// Joins the results with the events of `request`.
-    pub(crate) fn new(request: Request, results: Vec<EventResult>) -> Result<Self, Denied> {
+    pub(crate) fn new(request: Request, results: Vec<EventResult>) -> Result<Self, ServiceError> {
         if results.len() != request.slots.len() {
-            return Err(Denied::bug("there is not one result for each event"));
+            return Err(ServiceError::bug("there is not one result for each event"));
         }
         Ok(Self { request, results })
     }
@@ -135,7 +135,7 @@ impl Service {
         &self,
         principal: Principal,
         name: &str,
-    ) -> Result<Arc<Topic>, Denied> {
+    ) -> Result<Arc<Topic>, ServiceError> {
         self.authorize(principal, Action::Publish, Resource::Topic(name))
             .await?;
         self.check_stored()?;
@@ -156,7 +156,7 @@ impl Service {
         options: Options,
         explain: bool,
         permit: &mut Permit,
-    ) -> Result<Published, Denied> {
+    ) -> Result<Published, ServiceError> {
         let count = events.len() as u64;
         let published = self.take_in(topic, events, options, explain, permit).await;
         self.note_refused(topic, count, &published);
@@ -170,7 +170,7 @@ impl Service {
         options: Options,
         explain: bool,
         permit: &mut Permit,
-    ) -> Result<Published, Denied> {
+    ) -> Result<Published, ServiceError> {
         self.take_bytes(events.iter().flatten())?;
         let config = &topic.settings.config;
         // With an admission plugin, the topic's rules are checked later, after the plugin has run.
@@ -207,7 +207,7 @@ impl Service {
     }
 
     /// Counts the events for which the publisher gets an error.
-    fn note_refused(&self, topic: &Topic, count: u64, published: &Result<Published, Denied>) {
+    fn note_refused(&self, topic: &Topic, count: u64, published: &Result<Published, ServiceError>) {
         let errors: Vec<_> = match published {
             Ok(published) => {
                 let results = published.results.iter();
@@ -227,7 +227,7 @@ impl Service {
         &self,
         topic: &Topic,
         options: Options,
-    ) -> Result<Option<Vec<EventResult>>, Denied> {
+    ) -> Result<Option<Vec<EventResult>>, ServiceError> {
         let Some(key) = options.deduplication else {
             return Ok(None);
         };

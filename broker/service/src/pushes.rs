@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_model::catalog::Queue;
 use millrace_model::{GroupId, QueueConfig, Revision};
 
-use crate::{Denied, Precondition, Principal, Service, Tag};
+use crate::{Precondition, Principal, Service, ServiceError, Tag};
 
 /// Everything that decides for which queues a node pushes. While the scope is equal, so are the
 /// queues.
@@ -62,7 +62,11 @@ impl Service {
     ///
     /// # Errors
     /// As [`Service::put_queue`].
-    pub async fn pause_push(&self, principal: Principal, queue: &Queue) -> Result<(), Denied> {
+    pub async fn pause_push(
+        &self,
+        principal: Principal,
+        queue: &Queue,
+    ) -> Result<(), ServiceError> {
         let mut config = queue.settings.config.clone();
         if let Some(push) = &mut config.push {
             push.paused = true;

@@ -10,7 +10,7 @@ use millrace_model::{Answer, Catalog, Feature, GroupId, Name, Push, Query, Queue
 
 use crate::access::{Action, Resource};
 use crate::ask::Answered;
-use crate::{Denied, Precondition, Principal, Put, Service, Span, catalog};
+use crate::{Precondition, Principal, Put, Service, ServiceError, Span, catalog};
 
 /// A queue with what is in it.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Arc<Queue>>, Denied> {
+    ) -> Result<Vec<Arc<Queue>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Queue(span.prefix))
             .await?;
         Ok(span.of(&self.fresh().await?.queues))
@@ -43,7 +43,11 @@ impl Service {
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn queue(&self, principal: Principal, name: &str) -> Result<Arc<Queue>, Denied> {
+    pub async fn queue(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Arc<Queue>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Queue(name))
             .await?;
         Ok(Arc::clone(catalog::queue(&*self.fresh().await?, name)?))
@@ -59,7 +63,11 @@ impl Service {
     ///
     /// # Errors
     /// As [`Service::queue`]; `queue_moving`, or what keeps the queue's group from answering.
-    pub async fn counted_queue(&self, principal: Principal, name: &str) -> Result<Counted, Denied> {
+    pub async fn counted_queue(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Counted, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Queue(name))
             .await?;
         let counted = self.located(name, |_, queue| async move {
@@ -117,7 +125,7 @@ impl Service {
         name: Name,
         mut config: QueueConfig,
         precondition: &Precondition,
-    ) -> Result<Put<Queue>, Denied> {
+    ) -> Result<Put<Queue>, ServiceError> {
         self.authorize(principal, Action::Put, Resource::Queue(name.as_str()))
             .await?;
         if let Some(dead_letter) = &config.dead_letter {
@@ -129,7 +137,7 @@ impl Service {
             let queue = Resource::Queue(name.as_str());
             self.authorize(principal, Action::Receive, queue).await?;
         }
-        Denied::check(config.problems())?;
+        ServiceError::check(config.problems())?;
         let catalog = self.fresh().await?;
         self.authorize_queue_effects(principal, &catalog, &name, &config)
             .await?;
@@ -158,7 +166,7 @@ impl Service {
         name: Name,
         if_empty: bool,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Delete, Resource::Queue(name.as_str()))
             .await?;
         let expect = precondition.expect(version(&*self.fresh().await?, &name))?;
@@ -171,7 +179,7 @@ impl Service {
 }
 
 /// Refuses a push whose headers would lack a value, or that the cluster's format cannot store.
-fn check_push(catalog: &Catalog, name: &Name, push: &mut Push) -> Result<(), Denied> {
+fn check_push(catalog: &Catalog, name: &Name, push: &mut Push) -> Result<(), ServiceError> {
     if !catalog.has(Feature::PushCredentials) {
         // There are none to remove, and older nodes do not know the field.
         push.headers.take_if(|headers| headers.is_empty());
@@ -182,12 +190,12 @@ fn check_push(catalog: &Catalog, name: &Name, push: &mut Push) -> Result<(), Den
                 Feature::PushCredentials.since(),
                 catalog.version
             );
-            return Err(Denied::problem("/push", "upgrade_first", detail));
+            return Err(ServiceError::problem("/push", "upgrade_first", detail));
         }
     }
     let before = catalog.queues.get(name);
     let before = before.and_then(|queue| queue.settings.config.push.as_deref());
-    Denied::check(push.missing_header_values(before))
+    ServiceError::check(push.missing_header_values(before))
 }
 
 /// How many entries a queue has.

@@ -12,7 +12,7 @@ use millrace_model::{Account, Catalog, Name, Problem};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::{Denied, Pace};
+use crate::{Pace, ServiceError};
 
 /// Each time the node counts so many more holders, it forgets the idle ones.
 const SWEEP_EVERY: usize = 1_024;
@@ -102,7 +102,7 @@ impl Quotas {
         self: &Arc<Self>,
         limited: Limited,
         connection: &ClientConnection,
-    ) -> Result<Flight, Denied> {
+    ) -> Result<Flight, ServiceError> {
         let mut counted = lock(&connection.counted);
         let is_new = |holder: &Holder| counted.iter().all(|(_, known)| known != holder);
         let new: Vec<_> = limited.iter().filter(|it| is_new(&it.0)).collect();
@@ -130,7 +130,7 @@ impl Used {
         self.0.entry(holder.clone()).or_default()
     }
 
-    fn begin(&mut self, limited: &Limited) -> Result<(), Denied> {
+    fn begin(&mut self, limited: &Limited) -> Result<(), ServiceError> {
         for (holder, limits) in limited {
             let usage = self.of(holder);
             let most = limits.requests_in_flight;
@@ -166,7 +166,12 @@ impl Rate {
     }
 
     /// Refuses whoever is ahead of the limit. A changed limit counts from now on.
-    fn check(&mut self, holder: &Holder, field: &str, most: Option<u32>) -> Result<(), Denied> {
+    fn check(
+        &mut self,
+        holder: &Holder,
+        field: &str,
+        most: Option<u32>,
+    ) -> Result<(), ServiceError> {
         if self.0.as_ref().map(|(known, _)| *known) != most {
             self.0 = most.map(|most| (most, Pace::of_seconds(most)));
         }
@@ -176,7 +181,7 @@ impl Rate {
         };
         let detail = format!("`{field}` of {holder} is {most} at each node: send more slowly");
         let problem = Problem::new("", "rate_limited", detail);
-        Err(Denied::Later(problem, wait))
+        Err(ServiceError::Later(problem, wait))
     }
 
     fn spend(&mut self, count: u32) {
@@ -186,12 +191,17 @@ impl Rate {
     }
 }
 
-fn check_room(holder: &Holder, field: &str, used: u32, most: Option<u32>) -> Result<(), Denied> {
+fn check_room(
+    holder: &Holder,
+    field: &str,
+    used: u32,
+    most: Option<u32>,
+) -> Result<(), ServiceError> {
     let Some(most) = most.filter(|most| used >= *most) else {
         return Ok(());
     };
     let detail = format!("`{field}` of {holder} is {most} at each node, and all are in use");
-    Err(Denied::problem("", "quota_exceeded", detail))
+    Err(ServiceError::problem("", "quota_exceeded", detail))
 }
 
 impl Flight {
@@ -199,7 +209,7 @@ impl Flight {
     ///
     /// # Errors
     /// `rate_limited`.
-    pub(crate) fn take_bytes(&self, bytes: usize) -> Result<(), Denied> {
+    pub(crate) fn take_bytes(&self, bytes: usize) -> Result<(), ServiceError> {
         let mut used = lock(&self.quotas.0);
         for (holder, limits) in &self.limited {
             let rate = &mut used.of(holder).bytes;

@@ -9,7 +9,7 @@ use millrace_model::catalog::Queue;
 use millrace_model::{Problem, QueueId, TopicId};
 use tokio::time::Instant;
 
-use crate::{Denied, Pace};
+use crate::{Pace, ServiceError};
 use receives::{ReceiveLimit, Reservation};
 
 /// With more limits than this in use, the node forgets those that delay nobody at the moment.
@@ -42,7 +42,7 @@ impl Rates {
         limited: Limited,
         per_second: Option<u32>,
         events: usize,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let Some(per_second) = per_second else {
             return Ok(());
         };
@@ -50,7 +50,7 @@ impl Rates {
             let wait = pace.next().saturating_duration_since(Instant::now());
             if !wait.is_zero() {
                 let detail = format!("this node takes {per_second} events a second: send fewer");
-                return Err(Denied::Later(
+                return Err(ServiceError::Later(
                     Problem::new("", "rate_limited", detail),
                     wait,
                 ));
@@ -111,7 +111,7 @@ mod tests {
         let take = |events| rates.take(SENT, Some(10), events).is_ok();
         assert!(take(20) && !take(1));
         let refused = rates.take(SENT, Some(10), 1).expect_err("too early");
-        assert!(matches!(refused, Denied::Later(_, wait) if wait.as_millis() == 1_100));
+        assert!(matches!(refused, ServiceError::Later(_, wait) if wait.as_millis() == 1_100));
         tokio::time::advance(Duration::from_millis(1_000)).await;
         assert!(!take(1));
         tokio::time::advance(Duration::from_millis(200)).await;

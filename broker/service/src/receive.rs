@@ -20,7 +20,7 @@ use crate::ask::Answered;
 use crate::located::Binding;
 use crate::room::shares::{Holder, Share};
 use crate::room::{Charge, answer_bytes};
-use crate::{Attempt, Denied, Principal, Service, spans};
+use crate::{Attempt, Principal, Service, ServiceError, spans};
 
 /// What is asked of a receive.
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +78,7 @@ impl Service {
         queue: &str,
         request: ReceiveRequest,
         left: impl Fn() -> L,
-    ) -> impl Future<Output = Result<Received, Denied>> {
+    ) -> impl Future<Output = Result<Received, ServiceError>> {
         self.receive_bound(Binding::First, principal, queue, request, left)
     }
 
@@ -90,7 +90,7 @@ impl Service {
         queue: &str,
         request: ReceiveRequest,
         left: impl Fn() -> L,
-    ) -> impl Future<Output = Result<Received, Denied>> {
+    ) -> impl Future<Output = Result<Received, ServiceError>> {
         let nonce = self.entropy().number() & !Receive::AGAIN;
         self.receive_with(nonce, binding, principal, queue, request, left)
     }
@@ -107,7 +107,7 @@ impl Service {
         queue: &str,
         request: ReceiveRequest,
         left: impl Fn() -> L,
-    ) -> Result<Received, Denied> {
+    ) -> Result<Received, ServiceError> {
         self.authorize(*principal, Action::Receive, Resource::Queue(queue))
             .await?;
         request.check()?;
@@ -134,7 +134,7 @@ impl Service {
         queue: &str,
         request: ReceiveRequest,
         left: impl Fn() -> L,
-    ) -> impl Future<Output = Result<Received, Denied>> {
+    ) -> impl Future<Output = Result<Received, ServiceError>> {
         let received = self.receive_freely(nonce, binding, principal, queue, request, left);
         match principal.who.is_revocable() {
             true => Either::Right(Box::pin(async {
@@ -157,7 +157,7 @@ impl Service {
         queue: &str,
         request: ReceiveRequest,
         left: impl Fn() -> L,
-    ) -> Result<Received, Denied> {
+    ) -> Result<Received, ServiceError> {
         self.authorize(*principal, Action::Receive, Resource::Queue(queue))
             .await?;
         request.check()?;
@@ -224,7 +224,11 @@ impl Service {
     /// Reserves memory for the messages and reads their events. If that fails, the messages are
     /// returned to the queue before the error is reported.
     /// `share` is the queue's part of that memory, if the caller has taken it already.
-    async fn hand_out(&self, mut leased: Leased, share: Option<Share>) -> Result<Received, Denied> {
+    async fn hand_out(
+        &self,
+        mut leased: Leased,
+        share: Option<Share>,
+    ) -> Result<Received, ServiceError> {
         match self.fill(&mut leased, share).await {
             Ok((charge, bytes)) => {
                 let messages = std::mem::take(&mut leased.messages);
@@ -248,7 +252,7 @@ impl Service {
         &self,
         leased: &mut Leased,
         share: Option<Share>,
-    ) -> Result<(Charge, usize), Denied> {
+    ) -> Result<(Charge, usize), ServiceError> {
         let messages = &mut leased.messages;
         let bytes = answer_bytes(messages.iter().map(|one| one.lease.payload));
         let charge = match share {
@@ -280,11 +284,11 @@ impl Service {
 }
 
 impl ReceiveRequest {
-    fn check(&self) -> Result<(), Denied> {
+    fn check(&self) -> Result<(), ServiceError> {
         let (max, wait) = (limit::RECEIVE_MESSAGES_MAX, limit::WAIT_SECONDS_MAX);
-        Denied::check_range("/max", self.max.into(), 1, max.into())?;
+        ServiceError::check_range("/max", self.max.into(), 1, max.into())?;
         let wait_seconds = self.wait_seconds.unwrap_or(0);
-        Denied::check_range("/wait_seconds", wait_seconds.into(), 0, wait.into())?;
+        ServiceError::check_range("/wait_seconds", wait_seconds.into(), 0, wait.into())?;
         check_visibility(self.visibility_seconds.unwrap_or(0))
     }
 
@@ -305,7 +309,7 @@ impl ReceiveRequest {
 }
 
 /// Refuses leases that are too long.
-pub(crate) fn check_visibility(seconds: u32) -> Result<(), Denied> {
+pub(crate) fn check_visibility(seconds: u32) -> Result<(), ServiceError> {
     let most = limit::VISIBILITY_SECONDS_MAX;
-    Denied::check_range("/visibility_seconds", seconds.into(), 0, most.into())
+    ServiceError::check_range("/visibility_seconds", seconds.into(), 0, most.into())
 }

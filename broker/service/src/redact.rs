@@ -7,7 +7,7 @@ use millrace_model::{Account, Name, Refusal};
 
 use crate::access::{Action, Resource};
 use crate::explanation::Told;
-use crate::{Denied, Principal, Published, Service};
+use crate::{Principal, Published, Service, ServiceError};
 
 /// Stands for a name that the caller may not see.
 const HIDDEN: &str = "(hidden)";
@@ -38,18 +38,18 @@ impl Service {
     }
 
     /// Within one account the names stay: a publisher must be able to report what blocks it.
-    fn redact_refusal(&self, principal: Principal, topic: &Topic, denied: &mut Denied) {
+    fn redact_refusal(&self, principal: Principal, topic: &Topic, denied: &mut ServiceError) {
         if self.home(principal) == self.account() {
             return;
         }
         match denied {
-            Denied::Refused(Refusal::QueueFull(queue)) => {
+            ServiceError::Refused(Refusal::QueueFull(queue)) => {
                 let name = self.account().short(queue).into_owned();
                 if !self.may_get(principal, Resource::Queue(&name)) {
                     HIDDEN.clone_into(queue);
                 }
             }
-            Denied::Rejected(Rejection::ByPlugin { subscription, .. }) => {
+            ServiceError::Rejected(Rejection::ByPlugin { subscription, .. }) => {
                 let all = Resource::Subscription(topic.name.as_str(), "*");
                 if !self.may_get(principal, all) {
                     HIDDEN.clone_into(subscription);

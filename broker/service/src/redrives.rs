@@ -7,7 +7,7 @@ use millrace_model::{Answer, Name, Proposal, Query, Refusal, limit};
 
 use crate::access::{Action, Resource};
 use crate::idempotency::{Execution, numbers};
-use crate::{Denied, IdempotencyKey, Principal, Service, catalog};
+use crate::{IdempotencyKey, Principal, Service, ServiceError, catalog};
 
 /// The order for a redrive that goes on by itself.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ impl Service {
         principal: Principal,
         queue: &str,
         order: &RedriveOrder,
-    ) -> Result<RedriveTask, Denied> {
+    ) -> Result<RedriveTask, ServiceError> {
         self.start_redrive_once(principal, queue, order, None).await
     }
 
@@ -45,15 +45,15 @@ impl Service {
         queue: &str,
         order: &RedriveOrder,
         key: Option<IdempotencyKey>,
-    ) -> Result<RedriveTask, Denied> {
+    ) -> Result<RedriveTask, ServiceError> {
         self.authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         if let Some(to) = &order.to {
             self.authorize_moving(principal, queue, to).await?;
         }
         let most = limit::REDRIVES_PER_SECOND_MAX.into();
-        Denied::check_range("/per_second", order.per_second.unwrap_or(1).into(), 1, most)?;
-        Denied::check_range("/max", order.max.unwrap_or(1), 1, u64::MAX)?;
+        ServiceError::check_range("/per_second", order.per_second.unwrap_or(1).into(), 1, most)?;
+        ServiceError::check_range("/max", order.max.unwrap_or(1), 1, u64::MAX)?;
         self.note(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         self.fresh().await?;
@@ -100,7 +100,7 @@ impl Service {
         principal: Principal,
         queue: &str,
         id: u64,
-    ) -> Result<RedriveTask, Denied> {
+    ) -> Result<RedriveTask, ServiceError> {
         self.authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         self.note(principal, Action::Redrive, Resource::Queue(queue))
@@ -124,7 +124,7 @@ impl Service {
         &self,
         principal: Principal,
         queue: &str,
-    ) -> Result<Vec<RedriveTask>, Denied> {
+    ) -> Result<Vec<RedriveTask>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Queue(queue))
             .await?;
         let found = self.located(queue, |_, queue| {
@@ -149,7 +149,7 @@ impl Service {
         principal: Principal,
         queue: &str,
         id: u64,
-    ) -> Result<RedriveTask, Denied> {
+    ) -> Result<RedriveTask, ServiceError> {
         let mut redrives = self.redrives(principal, queue).await?.into_iter();
         let found = redrives.find(|redrive| redrive.id == id);
         Ok(found.ok_or(Refusal::RedriveNotFound(id))?)
@@ -157,7 +157,7 @@ impl Service {
 }
 
 /// Refuses to redrive from one kind of queue to another.
-pub(crate) fn to_same_kind(from: &Queue, to: &Queue) -> Result<(), Denied> {
+pub(crate) fn to_same_kind(from: &Queue, to: &Queue) -> Result<(), ServiceError> {
     if from.settings.config.kind == to.settings.config.kind {
         return Ok(());
     }

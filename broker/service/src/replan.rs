@@ -10,7 +10,7 @@ use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
 use millrace_model::{Event, SubscriptionId, Timestamp};
 
 use crate::publish::late;
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 impl Service {
     /// New plans of stored events, one each.
@@ -23,7 +23,7 @@ impl Service {
         scope: Scope,
         (events, accepted_at): (Arc<[Event]>, Timestamp),
         memory: Option<Arc<dyn Memory>>,
-    ) -> Result<Vec<Plan>, Denied> {
+    ) -> Result<Vec<Plan>, ServiceError> {
         let count = events.len();
         if count == 0 {
             return Ok(Vec::new());
@@ -40,7 +40,7 @@ impl Service {
         let plans = self.router().plan(request).await?;
         match plans.len() == count {
             true => Ok(plans),
-            false => Err(Denied::bug("there is not one plan for each event")),
+            false => Err(ServiceError::bug("there is not one plan for each event")),
         }
     }
 }

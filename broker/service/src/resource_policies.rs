@@ -8,7 +8,7 @@ use millrace_model::command::CatalogCommand;
 use millrace_model::{Catalog, Feature, Refusal};
 
 use crate::access::Action;
-use crate::{Denied, Precondition, Principal, Put, Service, catalog};
+use crate::{Precondition, Principal, Put, Service, ServiceError, catalog};
 
 impl Service {
     /// Shows the policy of a queue or topic, for whoever may see that.
@@ -20,7 +20,7 @@ impl Service {
         &self,
         principal: Principal,
         of: &PolicyOwner,
-    ) -> Result<Arc<ResourcePolicy>, Denied> {
+    ) -> Result<Arc<ResourcePolicy>, ServiceError> {
         self.authorize(principal, Action::Get, of.resource())
             .await?;
         let found = policy(&*self.fresh().await?, of)?;
@@ -35,7 +35,7 @@ impl Service {
         &self,
         principal: Principal,
         of: &PolicyOwner,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize_rights(principal, Action::PutPolicy, of.resource())
             .await
     }
@@ -44,7 +44,7 @@ impl Service {
     ///
     /// # Errors
     /// `upgrade_first`.
-    pub fn check_policy_format(&self, config: &ResourcePolicyConfig) -> Result<(), Denied> {
+    pub fn check_policy_format(&self, config: &ResourcePolicyConfig) -> Result<(), ServiceError> {
         let format = self.format();
         if format.has(Feature::PolicyConditions) || !config.has_conditions() {
             return Ok(());
@@ -54,7 +54,7 @@ impl Service {
              the cluster is at format {format}: finish its upgrade",
             Feature::PolicyConditions.since()
         );
-        Err(Denied::problem("", "upgrade_first", detail))
+        Err(ServiceError::problem("", "upgrade_first", detail))
     }
 
     /// Sets the policy of a queue or topic. No node honours the withdrawn rights once this returns,
@@ -69,9 +69,9 @@ impl Service {
         of: PolicyOwner,
         config: ResourcePolicyConfig,
         precondition: &Precondition,
-    ) -> Result<Put<ResourcePolicy>, Denied> {
+    ) -> Result<Put<ResourcePolicy>, ServiceError> {
         self.may_put_policy(principal, &of).await?;
-        Denied::check(config.problems(&of))?;
+        ServiceError::check(config.problems(&of))?;
         let present = policy(&*self.fresh().await?, &of)?;
         self.check_policy_format(&config)?;
         // A document of AWS may deny users whose names cannot exist here.
@@ -79,7 +79,7 @@ impl Service {
             .as_ref()
             .is_none_or(|it| it.settings.config != config);
         if is_new && config.document.is_none() {
-            Denied::check(config.void_denies(&of, self.account()))?;
+            ServiceError::check(config.void_denies(&of, self.account()))?;
         }
         let expect = precondition.expect(present.map(|it| it.settings.version))?;
         let takes_away = config.denies();
@@ -103,7 +103,7 @@ impl Service {
         principal: Principal,
         of: PolicyOwner,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.may_put_policy(principal, &of).await?;
         let present = policy(&*self.fresh().await?, &of)?;
         let expect = precondition.expect(present.map(|it| it.settings.version))?;
@@ -114,7 +114,10 @@ impl Service {
     }
 }
 
-fn policy(catalog: &Catalog, of: &PolicyOwner) -> Result<Option<Arc<ResourcePolicy>>, Denied> {
+fn policy(
+    catalog: &Catalog,
+    of: &PolicyOwner,
+) -> Result<Option<Arc<ResourcePolicy>>, ServiceError> {
     Ok(match of {
         PolicyOwner::Queue(name) => catalog::queue(catalog, name.as_str())?.policy.clone(),
         PolicyOwner::Topic(name) => {

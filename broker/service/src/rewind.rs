@@ -6,7 +6,7 @@ use millrace_model::{Proposal, Refusal, Timestamp};
 
 use crate::access::{Action, Resource};
 use crate::idempotency::{Execution, numbers};
-use crate::{Denied, IdempotencyKey, Principal, Service};
+use crate::{IdempotencyKey, Principal, Service, ServiceError};
 
 /// Which acked messages come back.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ impl Service {
         principal: Principal,
         queue: &str,
         to: RewindTo,
-    ) -> Result<u64, Denied> {
+    ) -> Result<u64, ServiceError> {
         self.rewind_once(principal, queue, to, None).await
     }
 
@@ -43,7 +43,7 @@ impl Service {
         queue: &str,
         to: RewindTo,
         key: Option<IdempotencyKey>,
-    ) -> Result<u64, Denied> {
+    ) -> Result<u64, ServiceError> {
         self.authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         self.note(principal, Action::Redrive, Resource::Queue(queue))
@@ -59,7 +59,7 @@ impl Service {
             let step = self.located(queue, |_, queue| async move {
                 if queue.settings.config.rewind_seconds == 0 {
                     let detail = "the queue keeps no acked messages: set its `rewind_seconds`";
-                    return Err(Denied::problem("", "rewind_off", detail));
+                    return Err(ServiceError::problem("", "rewind_off", detail));
                 }
                 let rewind = Rewind {
                     queue: queue.id,
@@ -87,7 +87,7 @@ impl Service {
     }
 }
 
-fn recorded_step(record: &[u64]) -> Result<Rewound, Denied> {
+fn recorded_step(record: &[u64]) -> Result<Rewound, ServiceError> {
     if let [moved] = *record {
         return Ok(Rewound { moved, next: None });
     }

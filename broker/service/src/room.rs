@@ -13,7 +13,7 @@ use bytes::Bytes;
 use millrace_model::{PayloadRef, limit};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::Denied;
+use crate::ServiceError;
 use shares::{Holder, Share, Shares};
 
 /// Room is counted in units of so many bytes, since a semaphore counts to 2^32 only.
@@ -74,7 +74,11 @@ impl Room {
 
     /// Like [`Room::take`], within the part of the budget that one queue may hold. Responses that
     /// a socket buffer can take whole are not counted against that part.
-    pub(crate) async fn take_for(&self, holder: Holder, bytes: usize) -> Result<Charge, Denied> {
+    pub(crate) async fn take_for(
+        &self,
+        holder: Holder,
+        bytes: usize,
+    ) -> Result<Charge, ServiceError> {
         if bytes as u64 <= limit::RECEIVE_ALONG_BYTES_MAX {
             return self.take(bytes).await;
         }
@@ -84,16 +88,16 @@ impl Room {
         };
         // Boxed, to keep the future of a long poll small.
         let taken = Box::pin(tokio::time::timeout(ROOM_WAIT_MAX, taking)).await;
-        taken.unwrap_or(Err(Denied::Overloaded(ANSWERS_FULL)))
+        taken.unwrap_or(Err(ServiceError::Overloaded(ANSWERS_FULL)))
     }
 
     /// Fails if no room is free. Called before doing work whose answer would find no room.
     ///
     /// # Errors
     /// `overloaded`.
-    pub fn check(&self) -> Result<(), Denied> {
+    pub fn check(&self) -> Result<(), ServiceError> {
         match self.units.available_permits() {
-            0 => Err(Denied::Overloaded(ANSWERS_FULL)),
+            0 => Err(ServiceError::Overloaded(ANSWERS_FULL)),
             _ => Ok(()),
         }
     }
@@ -103,13 +107,13 @@ impl Room {
     ///
     /// # Errors
     /// `overloaded` when there is none in time.
-    pub async fn take(&self, bytes: usize) -> Result<Charge, Denied> {
+    pub async fn take(&self, bytes: usize) -> Result<Charge, ServiceError> {
         if let Ok(charge) = self.try_take(bytes) {
             return Ok(charge);
         }
         let units = Arc::clone(&self.units).acquire_many_owned(units(bytes).min(self.units_max));
         let taken = tokio::time::timeout(ROOM_WAIT_MAX, units).await;
-        let permit = taken.map_err(|_| Denied::Overloaded(ANSWERS_FULL))?;
+        let permit = taken.map_err(|_| ServiceError::Overloaded(ANSWERS_FULL))?;
         let _units = permit.expect("the semaphore is never closed");
         Ok(Charge {
             _units,
@@ -121,10 +125,10 @@ impl Room {
     ///
     /// # Errors
     /// `overloaded`.
-    pub fn try_take(&self, bytes: usize) -> Result<Charge, Denied> {
+    pub fn try_take(&self, bytes: usize) -> Result<Charge, ServiceError> {
         let units = units(bytes).min(self.units_max);
         let taken = Arc::clone(&self.units).try_acquire_many_owned(units);
-        let _units = taken.map_err(|_| Denied::Overloaded(ANSWERS_FULL))?;
+        let _units = taken.map_err(|_| ServiceError::Overloaded(ANSWERS_FULL))?;
         Ok(Charge {
             _units,
             share: None,
@@ -172,19 +176,20 @@ impl Admission {
     }
 
     /// Lets a request in.
-    pub(crate) fn admit(&self) -> Result<Permit, Denied> {
+    pub(crate) fn admit(&self) -> Result<Permit, ServiceError> {
         self.admit_to(&self.bytes)
     }
 
     /// Lets a request in that brings a component.
-    pub(crate) fn admit_component(&self) -> Result<Permit, Denied> {
+    pub(crate) fn admit_component(&self) -> Result<Permit, ServiceError> {
         self.admit_to(&self.components)
     }
 
-    fn admit_to(&self, room: &Arc<Semaphore>) -> Result<Permit, Denied> {
+    fn admit_to(&self, room: &Arc<Semaphore>) -> Result<Permit, ServiceError> {
         let request = Arc::clone(&self.requests).try_acquire_owned();
-        let request = request
-            .map_err(|_| Denied::Overloaded("too many requests are in flight: try again later"))?;
+        let request = request.map_err(|_| {
+            ServiceError::Overloaded("too many requests are in flight: try again later")
+        })?;
         Ok(Permit {
             bounds: Some((Arc::clone(room), request)),
             taken: None,
@@ -214,14 +219,16 @@ impl Permit {
     ///
     /// # Errors
     /// `overloaded`; the share stays as it was.
-    pub fn grow_to(&mut self, bytes: usize) -> Result<(), Denied> {
+    pub fn grow_to(&mut self, bytes: usize) -> Result<(), ServiceError> {
         if bytes <= self.bytes {
             return Ok(());
         }
         if let Some((room, _)) = &self.bounds {
             let more = u32::try_from(bytes - self.bytes).unwrap_or(u32::MAX);
             let more = Arc::clone(room).try_acquire_many_owned(more).map_err(|_| {
-                Denied::Overloaded("too many bytes of requests are in memory: try again later")
+                ServiceError::Overloaded(
+                    "too many bytes of requests are in memory: try again later",
+                )
             })?;
             match &mut self.taken {
                 Some(taken) => taken.merge(more),

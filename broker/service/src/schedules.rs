@@ -14,7 +14,7 @@ use millrace_model::{Catalog, Feature, Name, Refusal, Revision, Timestamp};
 
 use crate::access::{Action, Resource};
 use crate::transactions::checked;
-use crate::{Denied, Incoming, Precondition, Principal, Put, Service, Span, catalog};
+use crate::{Incoming, Precondition, Principal, Put, Service, ServiceError, Span, catalog};
 use times::Times;
 
 /// A schedule, and when its next event is published: never if there is no time.
@@ -29,7 +29,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Scheduled>, Denied> {
+    ) -> Result<Vec<Scheduled>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Schedule(span.prefix))
             .await?;
         let found = span.of(&self.fresh().await?.schedules);
@@ -44,7 +44,11 @@ impl Service {
     ///
     /// # Errors
     /// `schedule_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn schedule(&self, principal: Principal, name: &str) -> Result<Scheduled, Denied> {
+    pub async fn schedule(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Scheduled, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Schedule(name))
             .await?;
         let catalog = self.fresh().await?;
@@ -64,20 +68,20 @@ impl Service {
         name: Name,
         config: ScheduleConfig,
         precondition: &Precondition,
-    ) -> Result<Put<Schedule>, Denied> {
+    ) -> Result<Put<Schedule>, ServiceError> {
         self.authorize(principal, Action::Put, Resource::Schedule(name.as_str()))
             .await?;
         self.authorize_for(principal, config.to.as_ref()).await?;
-        Denied::check(config.problems())?;
+        ServiceError::check(config.problems())?;
         let catalog = self.fresh().await?;
         // A schedule may keep a stored expression that exceeds the limits for new ones.
         let stored = catalog.schedules.get(&name);
         if stored.is_none_or(|stored| stored.settings.config.cron != config.cron) {
             let problem = config.cron.as_deref().and_then(times::length_problem);
-            Denied::check(problem.into_iter().collect())?;
+            ServiceError::check(problem.into_iter().collect())?;
         }
         let times = Times::read(self.account(), &config).await;
-        let times = times.map_err(|problem| Denied::Problems(vec![problem]))?;
+        let times = times.map_err(|problem| ServiceError::Problems(vec![problem]))?;
         let has_open_step = config.cron.as_deref().is_some_and(times::has_open_step);
         if has_open_step && !self.whole().has(Feature::CronSteps) {
             let detail = format!(
@@ -85,12 +89,12 @@ impl Service {
                  upgrade of the cluster",
                 Feature::CronSteps.since()
             );
-            return Err(Denied::problem("/cron", "invalid_schedule", detail));
+            return Err(ServiceError::problem("/cron", "invalid_schedule", detail));
         }
         let now = self.clock().now();
         if times.after(now).is_none() {
             let detail = "no day has this date: the schedule would never publish";
-            return Err(Denied::problem("/cron", "invalid_schedule", detail));
+            return Err(ServiceError::problem("/cron", "invalid_schedule", detail));
         }
         let event = event::at(&name, &config.event, now);
         let event = event.and_then(|event| checked(&catalog, &config.to, Incoming::new(event)));
@@ -112,7 +116,7 @@ impl Service {
         principal: Principal,
         name: Name,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Delete, Resource::Schedule(name.as_str()))
             .await?;
         let expect = precondition.expect(version(&*self.fresh().await?, &name))?;

@@ -21,7 +21,7 @@ use millrace_model::{
 };
 use serde_json::Value;
 
-use crate::Denied;
+use crate::ServiceError;
 use compiled::Origin;
 
 pub(crate) use compiled::{Budget, Schema};
@@ -49,7 +49,7 @@ impl Schemas {
         &self,
         catalog: &Catalog,
         topic: &Arc<Topic>,
-    ) -> Result<Option<Arc<Schema>>, Denied> {
+    ) -> Result<Option<Arc<Schema>>, ServiceError> {
         if topic.settings.config.schema.is_none() {
             return Ok(None);
         }
@@ -66,7 +66,7 @@ impl Schemas {
         let compiled = compiled.ok().flatten();
         compiled
             .map(Some)
-            .ok_or_else(|| Denied::bug("a stored schema does not compile"))
+            .ok_or_else(|| ServiceError::bug("a stored schema does not compile"))
     }
 
     fn known(&self, topic: &Topic) -> Option<Arc<Schema>> {
@@ -135,9 +135,9 @@ pub(crate) fn owner(topic: &Topic, viewer: Account) -> Account {
 pub(crate) async fn in_lane<R: Send + 'static>(
     account: Account,
     check: impl FnOnce() -> R + Send + 'static,
-) -> Result<R, Denied> {
+) -> Result<R, ServiceError> {
     let checked = CHECKS.run(account, check).await;
-    checked.map_err(|_| Denied::bug("a check of data panicked"))
+    checked.map_err(|_| ServiceError::bug("a check of data panicked"))
 }
 
 /// What is wrong with a new schema of `account`, if anything. The pointer is into the schema.
@@ -148,10 +148,10 @@ pub(crate) async fn problem(
     account: Account,
     schema: Value,
     format: FormatVersion,
-) -> Result<Option<Problem>, Denied> {
+) -> Result<Option<Problem>, ServiceError> {
     let check = move || Schema::check_new(&schema, format).err();
     let problem = COMPILATIONS.run(account, check).await;
-    problem.map_err(|_| Denied::bug("the compilation of a schema panicked"))
+    problem.map_err(|_| ServiceError::bug("the compilation of a schema panicked"))
 }
 
 /// How a configuration of `account` breaks the schema of a plugin version.
@@ -162,17 +162,17 @@ pub(crate) async fn config_problems(
     account: Account,
     version: Arc<PluginVersion>,
     config: Value,
-) -> Result<Vec<Problem>, Denied> {
+) -> Result<Vec<Problem>, ServiceError> {
     let check = move || {
         let text = version.description.config_schema.0.clone();
         let schema = Schema::compile(text, Origin::Stored).map_err(|problem| {
             let (plugin, detail) = (&version.name, problem.detail);
             tracing::warn!(%plugin, detail, "a stored config_schema does not compile");
-            Denied::bug("a stored config_schema does not compile")
+            ServiceError::bug("a stored config_schema does not compile")
         })?;
         let bytes = config.to_string().len();
         Ok(schema.violations(&config, bytes, true, &mut Budget::new(bytes)))
     };
     let problems = COMPILATIONS.run(account, check).await;
-    problems.map_err(|_| Denied::bug("a check of a configuration panicked"))?
+    problems.map_err(|_| ServiceError::bug("a check of a configuration panicked"))?
 }

@@ -16,11 +16,12 @@ use crate::located::moving;
 use crate::publish::{Request, deduplication, fates, refused, results};
 use crate::rates::Limited;
 use crate::{
-    Denied, EventResult, Incoming, Options, Principal, Published, Refused, Service, catalog, spans,
+    EventResult, Incoming, Options, Principal, Published, Refused, Service, ServiceError, catalog,
+    spans,
 };
 
 /// A condition on the queue that a send goes to.
-type Check<'a> = dyn Fn(&Queue) -> Result<(), Denied> + Sync + 'a;
+type Check<'a> = dyn Fn(&Queue) -> Result<(), ServiceError> + Sync + 'a;
 
 /// Events on their way to a queue.
 #[derive(Clone, Copy)]
@@ -41,7 +42,7 @@ impl Service {
         &self,
         principal: Principal,
         name: &str,
-    ) -> Result<Arc<Queue>, Denied> {
+    ) -> Result<Arc<Queue>, ServiceError> {
         self.authorize(principal, Action::Send, Resource::Queue(name))
             .await?;
         self.check_stored()?;
@@ -65,7 +66,7 @@ impl Service {
         queue: &Queue,
         events: Vec<Result<Incoming, Refused>>,
         options: Options,
-    ) -> impl Future<Output = Result<Published, Denied>> {
+    ) -> impl Future<Output = Result<Published, ServiceError>> {
         self.send_if(queue, events, options, &|_| Ok(()))
     }
 
@@ -76,7 +77,7 @@ impl Service {
         events: Vec<Result<Incoming, Refused>>,
         options: Options,
         check: &Check<'_>,
-    ) -> Result<Published, Denied> {
+    ) -> Result<Published, ServiceError> {
         self.take_bytes(events.iter().flatten())?;
         let config = &queue.settings.config;
         let (limited, rate) = (Limited::Sent(queue.id), config.max_sent_per_second);

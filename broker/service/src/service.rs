@@ -22,7 +22,7 @@ use crate::room::{Admission, Permit, Room};
 use crate::schema::Schemas;
 use crate::space::Space;
 use crate::stored::Stored;
-use crate::{Clock, Denied, Entropy, Incoming, Principal};
+use crate::{Clock, Entropy, Incoming, Principal, ServiceError};
 
 /// How much a node takes on at one time. The defaults serve; each can be lowered.
 #[derive(Clone, Copy, Debug)]
@@ -199,7 +199,7 @@ impl Service {
     pub(crate) fn take_bytes<'e>(
         &self,
         events: impl Iterator<Item = &'e Incoming>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         match &self.handle.flight {
             Some(flight) => flight.take_bytes(events.map(Incoming::bytes).sum()),
             None => Ok(()),
@@ -305,7 +305,7 @@ impl Service {
     ///
     /// # Errors
     /// `overloaded`.
-    pub fn admit(&self) -> Result<Permit, Denied> {
+    pub fn admit(&self) -> Result<Permit, ServiceError> {
         self.handle.parts.admission.admit()
     }
 
@@ -313,7 +313,7 @@ impl Service {
     ///
     /// # Errors
     /// `overloaded`.
-    pub fn admit_component(&self) -> Result<Permit, Denied> {
+    pub fn admit_component(&self) -> Result<Permit, ServiceError> {
         self.handle.parts.admission.admit_component()
     }
 

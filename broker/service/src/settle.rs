@@ -9,7 +9,7 @@ use crate::access::{Action, Resource};
 use crate::located::{MOVE_MAX, moving};
 use crate::publish::wait;
 use crate::receive::check_visibility;
-use crate::{Denied, Principal, Service, catalog};
+use crate::{Principal, Service, ServiceError, catalog};
 
 /// What becomes of the leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,17 +65,17 @@ impl Settling {
         }
     }
 
-    fn check(&self) -> Result<(), Denied> {
+    fn check(&self) -> Result<(), ServiceError> {
         match self {
             Self::Ack { .. } | Self::Return | Self::Succeed => Ok(()),
             Self::Nack(seconds) => {
                 let most = limit::DURATION_SECONDS_MAX;
-                Denied::check_range("/delay_seconds", seconds.unwrap_or(0), 0, most)
+                ServiceError::check_range("/delay_seconds", seconds.unwrap_or(0), 0, most)
             }
             Self::Reject(_) | Self::Fail { .. } => {
                 let bytes = self.reason().map_or(0, String::len) as u64;
                 let most = limit::REJECT_REASON_BYTES_MAX as u64;
-                Denied::check_range("/reason", bytes, 0, most)
+                ServiceError::check_range("/reason", bytes, 0, most)
             }
             Self::Extend { seconds, .. } => check_visibility(*seconds),
         }
@@ -121,7 +121,7 @@ impl Service {
         queue: &str,
         receipts: Vec<Option<Receipt>>,
         settling: Settling,
-    ) -> Result<Settled, Denied> {
+    ) -> Result<Settled, ServiceError> {
         self.authorize(principal, settling.action(), Resource::Queue(queue))
             .await?;
         settling.check()?;
@@ -129,7 +129,11 @@ impl Service {
         if receipts.len() > most as usize {
             let detail =
                 format!("a request may have at most {most} receipts: send several requests");
-            return Err(Denied::problem("/receipts", "batch_too_large", detail));
+            return Err(ServiceError::problem(
+                "/receipts",
+                "batch_too_large",
+                detail,
+            ));
         }
         let (mut open, mut settled) = (Vec::with_capacity(receipts.len()), Settled::default());
         for (place, receipt) in (0..).zip(receipts) {
@@ -183,7 +187,7 @@ impl Service {
         mut open: Vec<(u32, Receipt)>,
         settling: &Settling,
         all: &mut Settled,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let until = Instant::now() + MOVE_MAX;
         let mut attempt = 0;
         loop {
@@ -220,7 +224,7 @@ impl Service {
         queue: &str,
         open: &[(u32, Receipt)],
         settling: &Settling,
-    ) -> Result<Settled, Denied> {
+    ) -> Result<Settled, ServiceError> {
         let settled = self.located(queue, |catalog, queue| async move {
             let receipts = open.iter().map(|(_, receipt)| *receipt);
             let mut settle = Settle::all(queue.id, receipts, settling.verb(catalog.version));

@@ -13,7 +13,7 @@ use millrace_model::metric::{Figures, QueueFigures, TopicFigures};
 use millrace_model::{Account, Name};
 use tokio::time::Instant;
 
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 /// How long a count is good.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
@@ -39,12 +39,12 @@ impl Service {
     ///
     /// # Errors
     /// `account_full`.
-    pub(crate) fn check_stored(&self) -> Result<(), Denied> {
+    pub(crate) fn check_stored(&self) -> Result<(), ServiceError> {
         self.check_stored_in(self.account())
     }
 
     /// The same for any account: the broker's own jobs run in none.
-    pub(crate) fn check_stored_in(&self, account: Account) -> Result<(), Denied> {
+    pub(crate) fn check_stored_in(&self, account: Account) -> Result<(), ServiceError> {
         let Some((Usage { total, .. }, most)) = self.usage_and_limit(account) else {
             return Ok(());
         };
@@ -54,7 +54,7 @@ impl Service {
         let detail = format!(
             "the queues and topics of account {account} hold {total} bytes, and may hold {most}"
         );
-        Err(Denied::problem("", FULL, detail))
+        Err(ServiceError::problem("", FULL, detail))
     }
 
     /// Why a job must wait before it delivers more events of the topic with this full name.

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::access::{Action, Resource};
 use crate::located::Binding;
 use crate::receive::check_visibility;
-use crate::{Denied, Principal, ReceiveRequest, Received, Service, Settling, catalog};
+use crate::{Principal, ReceiveRequest, Received, Service, ServiceError, Settling, catalog};
 
 /// How long a stream is silent at most. Proxies and clients that hear nothing for longer may take a
 /// connection for dead.
@@ -62,9 +62,9 @@ impl Service {
         principal: Principal,
         queue: &str,
         request: StreamRequest,
-    ) -> Result<MessageStream, Denied> {
+    ) -> Result<MessageStream, ServiceError> {
         let most = u64::from(limit::RECEIVE_MESSAGES_MAX);
-        Denied::check_range("max_in_flight", request.in_flight_max.into(), 1, most)?;
+        ServiceError::check_range("max_in_flight", request.in_flight_max.into(), 1, most)?;
         check_visibility(request.visibility_seconds.unwrap_or(0))?;
         self.authorize(principal, Action::Receive, Resource::Queue(queue))
             .await?;
@@ -79,7 +79,7 @@ impl Service {
         if lease_seconds == 0 {
             // The stream would send the same message without end.
             let detail = "a stream needs leases of a second or more: set `visibility_seconds`";
-            return Err(Denied::problem(
+            return Err(ServiceError::problem(
                 "visibility_seconds",
                 "out_of_range",
                 detail,
@@ -88,7 +88,7 @@ impl Service {
         let place = self.streams().clone().try_acquire_owned();
         let place = place.map_err(|_| {
             let detail = "this node keeps as many streams open as it may: try another node";
-            Denied::problem("", "too_many_streams", detail)
+            ServiceError::problem("", "too_many_streams", detail)
         })?;
         let mut stream = MessageStream {
             service: self.clone(),
@@ -122,7 +122,7 @@ impl MessageStream {
     pub async fn next<L: Future<Output = ()>>(
         &mut self,
         left: impl Fn() -> L,
-    ) -> Result<Option<Received>, Denied> {
+    ) -> Result<Option<Received>, ServiceError> {
         if self.service.is_stopping() {
             return Ok(None);
         }
@@ -170,7 +170,7 @@ impl MessageStream {
         &mut self,
         wait_seconds: u32,
         left: impl Fn() -> L,
-    ) -> Result<Received, Denied> {
+    ) -> Result<Received, ServiceError> {
         let request = ReceiveRequest {
             max: self.room().min(MESSAGES_AT_ONCE_MAX),
             wait_seconds: Some(wait_seconds),
@@ -196,7 +196,7 @@ impl MessageStream {
 
     /// Forgets the messages that the client has settled, through whatever node, or whose leases
     /// have ended.
-    async fn forget_settled(&mut self) -> Result<(), Denied> {
+    async fn forget_settled(&mut self) -> Result<(), ServiceError> {
         let service = &self.service;
         let leased = service.located_as(&self.queue, Binding::Id(self.id), |_, queue| {
             let question = Query::Leased {
@@ -212,7 +212,7 @@ impl MessageStream {
         Ok(())
     }
 
-    async fn ack(&mut self) -> Result<(), Denied> {
+    async fn ack(&mut self) -> Result<(), ServiceError> {
         let receipts: Vec<_> = self.in_flight.drain(..).map(Some).collect();
         if !receipts.is_empty() {
             let settled = self

@@ -12,8 +12,8 @@ use millrace_model::{Catalog, Name, Refusal, Revision, SubscriptionConfig};
 
 use crate::access::{Action, Resource};
 use crate::cursor::check_memory;
-use crate::denied::in_plugin_config;
-use crate::{Denied, Precondition, Principal, Put, Service, Span, Subscribed, catalog};
+use crate::error::in_plugin_config;
+use crate::{Precondition, Principal, Put, Service, ServiceError, Span, Subscribed, catalog};
 
 impl Service {
     /// Lists the subscriptions of a topic by name, one more than [`Span::limit`] if there is one.
@@ -25,7 +25,7 @@ impl Service {
         principal: Principal,
         topic: &str,
         span: Span<'_>,
-    ) -> Result<Vec<Subscribed>, Denied> {
+    ) -> Result<Vec<Subscribed>, ServiceError> {
         let resource = Resource::Subscription(topic, span.prefix);
         self.authorize(principal, Action::List, resource).await?;
         let catalog = self.fresh().await?;
@@ -44,7 +44,7 @@ impl Service {
         principal: Principal,
         topic: &str,
         name: &str,
-    ) -> Result<Arc<Subscription>, Denied> {
+    ) -> Result<Arc<Subscription>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let catalog = self.fresh().await?;
@@ -63,7 +63,7 @@ impl Service {
         principal: Principal,
         topic: &str,
         name: &str,
-    ) -> Result<Name, Denied> {
+    ) -> Result<Name, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let is_there = |catalog: &Catalog| {
@@ -76,7 +76,11 @@ impl Service {
             Destinations::Queue(queue) => Ok(queue.clone()),
             _ => {
                 let detail = "the subscription does not lead to one queue: receive from its queues";
-                Err(Denied::problem("subscription", "invalid_value", detail))
+                Err(ServiceError::problem(
+                    "subscription",
+                    "invalid_value",
+                    detail,
+                ))
             }
         }
     }
@@ -93,7 +97,7 @@ impl Service {
         name: Name,
         config: SubscriptionConfig,
         precondition: &Precondition,
-    ) -> Result<Put<Subscription>, Denied> {
+    ) -> Result<Put<Subscription>, ServiceError> {
         let names = (topic, name);
         let found = self.check_subscription(principal, &names, &config, precondition);
         let found = found.await?;
@@ -111,7 +115,7 @@ impl Service {
         names: (Name, Name),
         (config, cause): (SubscriptionConfig, Cause),
         precondition: &Precondition,
-    ) -> Result<Put<Subscription>, Denied> {
+    ) -> Result<Put<Subscription>, ServiceError> {
         let found = self.check_subscription(principal, &names, &config, precondition);
         let found = found.await?;
         self.write_subscription(principal, names, (config, cause), found)
@@ -126,7 +130,7 @@ impl Service {
         (topic, name): &(Name, Name),
         config: &SubscriptionConfig,
         precondition: &Precondition,
-    ) -> Result<(Option<Arc<Subscription>>, Expect), Denied> {
+    ) -> Result<(Option<Arc<Subscription>>, Expect), ServiceError> {
         let resource = Resource::Subscription(topic.as_str(), name.as_str());
         self.authorize(principal, Action::Put, resource).await?;
         self.authorize_destinations(principal, topic.as_str(), config)
@@ -135,7 +139,7 @@ impl Service {
             let plugin = Resource::Plugin(binding.name.as_str());
             self.authorize(principal, Action::Use, plugin).await?;
         }
-        Denied::check(config.problems())?;
+        ServiceError::check(config.problems())?;
         let catalog = self.fresh().await?;
         let route = catalog::topic(&catalog, topic.as_str())?;
         self.authorize_subscription_effects(principal, route, name, config)
@@ -144,7 +148,7 @@ impl Service {
         let stored = route.subscriptions.get(name);
         if stored.is_none_or(|stored| stored.settings.config.filter != config.filter) {
             let problem = config.filter.as_ref().and_then(FilterConfig::path_problem);
-            Denied::check(problem.into_iter().collect())?;
+            ServiceError::check(problem.into_iter().collect())?;
         }
         let expect = precondition.expect(version(&catalog, topic, name))?;
         for (_, binding) in config.plugins() {
@@ -161,7 +165,7 @@ impl Service {
         principal: Principal,
         topic: &str,
         config: &SubscriptionConfig,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let destinations = config.to.iter().map(|(_, to)| to);
         let dead_letter = config.dead_letter().map(DestinationRef::Queue);
         let destinations: Vec<_> = destinations.chain(dead_letter).collect();
@@ -178,7 +182,7 @@ impl Service {
         (topic, name): (Name, Name),
         (config, cause): (SubscriptionConfig, Cause),
         (present, expect): (Option<Arc<Subscription>>, Expect),
-    ) -> Result<Put<Subscription>, Denied> {
+    ) -> Result<Put<Subscription>, ServiceError> {
         let ends = present.filter(|it| it.settings.config.canary != config.canary);
         let score = match ends {
             Some(present) => self.score(&present).await,
@@ -208,7 +212,7 @@ impl Service {
         topic: Name,
         name: Name,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let resource = Resource::Subscription(topic.as_str(), name.as_str());
         self.authorize(principal, Action::Delete, resource).await?;
         let present = version(&*self.fresh().await?, &topic, &name);
@@ -232,7 +236,7 @@ impl Service {
         catalog: &Catalog,
         binding: &PluginBinding,
         to: Option<&Destinations>,
-    ) -> Result<Permissions, Denied> {
+    ) -> Result<Permissions, ServiceError> {
         let name = format!("{}@{}", binding.name, binding.version);
         let version = catalog.plugin(&binding.name, &binding.version);
         let version = version.ok_or_else(|| Refusal::PluginNotFound(name.clone()))?;
@@ -242,11 +246,11 @@ impl Service {
                 "{name} is a plugin of the world {world}: `admission` is for topics, and the \
                  others are for subscriptions"
             );
-            return Err(Denied::problem("/plugin", "wrong_world", detail));
+            return Err(ServiceError::problem("/plugin", "wrong_world", detail));
         }
-        Denied::check(binding.problem("/plugin").into_iter().collect())?;
+        ServiceError::check(binding.problem("/plugin").into_iter().collect())?;
         let problems = self.config_problems(version, &binding.config).await?;
-        Denied::check(in_plugin_config(problems))?;
+        ServiceError::check(in_plugin_config(problems))?;
         let (own, binding) = (Arc::clone(version), binding.clone());
         let destinations = to.map(Destinations::names).unwrap_or_default();
         let configured = self.router().configure(own, binding, destinations);

@@ -8,7 +8,7 @@ use millrace_model::subscription::PluginBinding;
 use millrace_model::{Catalog, Name, Revision, TopicConfig, problem};
 
 use crate::access::{Action, Resource};
-use crate::{Denied, Precondition, Principal, Put, Service, Span, catalog, schema};
+use crate::{Precondition, Principal, Put, Service, ServiceError, Span, catalog, schema};
 
 impl Service {
     /// Lists topics by name, one more than [`Span::limit`] if there is one.
@@ -19,7 +19,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Arc<TopicRoute>>, Denied> {
+    ) -> Result<Vec<Arc<TopicRoute>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Topic(span.prefix))
             .await?;
         Ok(span.of(&self.fresh().await?.topics))
@@ -29,7 +29,11 @@ impl Service {
     ///
     /// # Errors
     /// `topic_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn topic(&self, principal: Principal, name: &str) -> Result<Arc<Topic>, Denied> {
+    pub async fn topic(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Arc<Topic>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Topic(name))
             .await?;
         let catalog = self.fresh().await?;
@@ -64,7 +68,7 @@ impl Service {
         name: Name,
         config: TopicConfig,
         precondition: &Precondition,
-    ) -> Result<Put<Topic>, Denied> {
+    ) -> Result<Put<Topic>, ServiceError> {
         self.authorize(principal, Action::Put, Resource::Topic(name.as_str()))
             .await?;
         let admission = config.admission.as_ref().map(|admission| &admission.plugin);
@@ -72,7 +76,7 @@ impl Service {
             let plugin = Resource::Plugin(plugin.name.as_str());
             self.authorize(principal, Action::Use, plugin).await?;
         }
-        Denied::check(config.problems())?;
+        ServiceError::check(config.problems())?;
         self.check_new_schema(&name, &config).await?;
         let catalog = self.fresh().await?;
         if let Some(plugin) = admission {
@@ -91,7 +95,11 @@ impl Service {
 
     /// Checks the schema of a configuration. A topic may keep a stored schema that exceeds the
     /// limits for new ones.
-    async fn check_new_schema(&self, name: &Name, config: &TopicConfig) -> Result<(), Denied> {
+    async fn check_new_schema(
+        &self,
+        name: &Name,
+        config: &TopicConfig,
+    ) -> Result<(), ServiceError> {
         let Some(document) = &config.schema else {
             return Ok(());
         };
@@ -101,7 +109,7 @@ impl Service {
         }
         let found =
             schema::problem(self.account(), document.0.clone(), self.whole().version).await?;
-        Denied::check(problem::below("/schema", found.into_iter().collect()))
+        ServiceError::check(problem::below("/schema", found.into_iter().collect()))
     }
 
     /// Checks the plugin that is to admit events to a topic, and its purity if it is another one
@@ -112,7 +120,7 @@ impl Service {
         catalog: &Catalog,
         topic: &Name,
         plugin: &PluginBinding,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.check_plugin(catalog, plugin, None).await?;
         let Some(route) = catalog.topics.get(topic) else {
             return Ok(());
@@ -136,7 +144,7 @@ impl Service {
         name: Name,
         cascade: bool,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Delete, Resource::Topic(name.as_str()))
             .await?;
         let catalog = self.fresh().await?;

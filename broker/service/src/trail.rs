@@ -6,7 +6,7 @@ use millrace_model::trail::{Actor, Linked};
 use millrace_model::{Account, Answer, Command, GroupId, Proposal, Query};
 
 use crate::access::{Action, Resource, Who};
-use crate::{Denied, Principal, Service, catalog};
+use crate::{Principal, Service, ServiceError, catalog};
 
 impl Service {
     /// The records of changes with a smaller number than `before`, the newest first.
@@ -18,7 +18,7 @@ impl Service {
         principal: Principal,
         before: Option<u64>,
         limit: u32,
-    ) -> Result<Vec<Linked>, Denied> {
+    ) -> Result<Vec<Linked>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Audit)
             .await?;
         let question = Query::Trail { before, limit };
@@ -52,7 +52,7 @@ impl Service {
         principal: Principal,
         action: Action,
         resource: Resource<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         if !principal.who.is_operator() && !principal.who.is_user() {
             return Ok(());
         }
@@ -72,7 +72,7 @@ impl Service {
 
     /// Refuses a resource that does not exist, so that nobody can fill the trail with made-up
     /// names.
-    async fn check_there(&self, resource: Resource<'_>) -> Result<(), Denied> {
+    async fn check_there(&self, resource: Resource<'_>) -> Result<(), ServiceError> {
         match resource {
             Resource::Queue(name) => {
                 let known = self.catalog_with(|it| it.queues.contains_key(name));

@@ -31,7 +31,7 @@ use crate::kept::id_crc;
 use crate::located::moving;
 use crate::publish::{late, routed};
 use crate::{
-    Denied, EventResult, Incoming, Options, PeekRequest, Principal, Service, across, catalog,
+    EventResult, Incoming, Options, PeekRequest, Principal, Service, ServiceError, across, catalog,
 };
 
 pub(crate) use moves::transaction_queue;
@@ -68,7 +68,7 @@ impl Service {
         principal: Principal,
         queue: &str,
         sequence: u64,
-    ) -> Result<Vec<Accepted>, Denied> {
+    ) -> Result<Vec<Accepted>, ServiceError> {
         self.authorize(principal, Action::Send, Resource::Queue(queue))
             .await?;
         let Some((id, holder)) = self.held(queue, sequence).await? else {
@@ -108,7 +108,7 @@ impl Service {
         principal: Principal,
         queue: &str,
         sequence: u64,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Send, Resource::Queue(queue))
             .await?;
         // Without an entry nothing is proposed: another message may have its sequence by then.
@@ -131,7 +131,11 @@ impl Service {
 
     /// The event that holds a transaction, if it still waits, and the id of its queue. A queue
     /// never reuses a sequence, so the two name this event for good.
-    async fn held(&self, name: &str, sequence: u64) -> Result<Option<(QueueId, Event)>, Denied> {
+    async fn held(
+        &self,
+        name: &str,
+        sequence: u64,
+    ) -> Result<Option<(QueueId, Event)>, ServiceError> {
         let held = self.located(name, |_, before| async move {
             match Box::pin(self.peeked(name, sequence)).await? {
                 Some(holder) => Ok(Ok(Some((before.id, holder)))),
@@ -153,7 +157,7 @@ impl Service {
     }
 
     /// The event of an entry, if the group of the queue has the entry.
-    async fn peeked(&self, queue: &str, sequence: u64) -> Result<Option<Event>, Denied> {
+    async fn peeked(&self, queue: &str, sequence: u64) -> Result<Option<Event>, ServiceError> {
         let request = PeekRequest {
             states: States {
                 ready: true,
@@ -167,7 +171,7 @@ impl Service {
         let mut found = found.items.into_iter();
         let found = found.find(|(entry, _)| entry.sequence == sequence);
         let event = found.map(|(_, stored)| Event::from_json(stored));
-        event.transpose().map_err(Denied::Problems)
+        event.transpose().map_err(ServiceError::Problems)
     }
 
     /// The result of a transaction that has ended.
@@ -176,7 +180,7 @@ impl Service {
         queue: &str,
         sequence: u64,
         is_commit: bool,
-    ) -> Result<Vec<Accepted>, Denied> {
+    ) -> Result<Vec<Accepted>, ServiceError> {
         let results = self.located(queue, |_, queue| async move {
             let scope = KeyScope::Queue(queue.id);
             let results = self.remembered(queue.group, scope, key(sequence, is_commit), false);
@@ -203,7 +207,7 @@ impl Service {
         principal: Principal,
         (catalog, home): (&Arc<Catalog>, &Queue),
         held: &Held<'_>,
-    ) -> Result<Vec<Ready>, Denied> {
+    ) -> Result<Vec<Ready>, ServiceError> {
         let (mut all, mut bytes) = (Vec::with_capacity(held.messages.len()), 0);
         for message in &held.messages {
             self.authorize_for(principal, message.to.as_ref()).await?;
@@ -224,9 +228,9 @@ impl Service {
         catalog: &Arc<Catalog>,
         home: &Queue,
         message: &HeldEvent<'_>,
-    ) -> Result<Ready, Denied> {
+    ) -> Result<Ready, ServiceError> {
         let text = Bytes::copy_from_slice(message.event.get().as_bytes());
-        let event = Event::from_json(text).map_err(Denied::Problems)?;
+        let event = Event::from_json(text).map_err(ServiceError::Problems)?;
         match &message.to {
             Destination::Queue(name) => {
                 let queue = catalog::queue(catalog, name.as_str())?;
@@ -251,7 +255,7 @@ impl Service {
         catalog: &Arc<Catalog>,
         name: &Name,
         event: Event,
-    ) -> Result<Ready, Denied> {
+    ) -> Result<Ready, ServiceError> {
         let route = catalog::topic(catalog, name.as_str())?;
         let topic = &route.topic;
         let config = &topic.settings.config;
@@ -273,7 +277,7 @@ impl Service {
         let mut plan = self.router().plan(request).await?.pop();
         let plan = plan
             .take()
-            .ok_or_else(|| Denied::bug("an event has a plan"))?;
+            .ok_or_else(|| ServiceError::bug("an event has a plan"))?;
         if let Some(rejection) = plan.rejection {
             return Err(rejection.into());
         }
@@ -310,13 +314,13 @@ fn unless_arriving(queue: &Queue, refusal: Refusal) -> Refusal {
 }
 
 /// The refusal of a topic outside `group`, which is that of the transaction's queue.
-fn groups_differ(topic: &Topic, home: &Queue, group: GroupId) -> Denied {
+fn groups_differ(topic: &Topic, home: &Queue, group: GroupId) -> ServiceError {
     let detail = format!(
         "topic {} is in group {}, and queue {} in group {group}: `millrace cluster move` moves the \
          queue",
         topic.name, topic.group, home.name
     );
-    Denied::problem("", "groups_differ", detail)
+    ServiceError::problem("", "groups_differ", detail)
 }
 
 /// The event, if its destination is there and takes events of its form and size.
@@ -324,7 +328,7 @@ pub(crate) fn checked(
     catalog: &Catalog,
     to: &Destination,
     incoming: Incoming,
-) -> Result<Taken, Denied> {
+) -> Result<Taken, ServiceError> {
     let taken = match to {
         Destination::Queue(name) => {
             let config = &catalog::queue(catalog, name.as_str())?.settings.config;

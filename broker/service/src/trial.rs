@@ -18,7 +18,7 @@ use serde_json::{Map, Value};
 
 use crate::access::{Action, Resource};
 use crate::cursor::StepMemory;
-use crate::{Charge, Denied, Principal, Service, Wanted};
+use crate::{Charge, Principal, Service, ServiceError, Wanted};
 
 /// How long a trial may take.
 const TRIAL_MAX: Duration = Duration::from_secs(5);
@@ -51,14 +51,14 @@ impl Service {
         principal: Principal,
         (name, version): (&Name, &str),
         trial: Trial,
-    ) -> Result<Vec<TrialResult>, Denied> {
+    ) -> Result<Vec<TrialResult>, ServiceError> {
         self.authorize(principal, Action::Use, Resource::Plugin(name.as_str()))
             .await?;
         let version = self.plugin_version(principal, name, version).await?;
         let config = trial.config.clone();
         let config = config.unwrap_or_else(|| JsonDocument(Value::Object(Map::new())));
         let problems = self.config_problems(&version, &config).await?;
-        Denied::check(problem::below("/config", problems))?;
+        ServiceError::check(problem::below("/config", problems))?;
         let destinations: Vec<_> = trial.destinations.iter().map(Name::to_string).collect();
         let binding = PluginBinding {
             name: name.clone(),
@@ -84,7 +84,8 @@ impl Service {
         };
         let tried = tokio::time::timeout(TRIAL_MAX, router.trial(request)).await;
         let too_long = "the events took the plugin longer than 5 seconds: give fewer";
-        let tried = tried.map_err(|_| Denied::problem("/cases", "out_of_range", too_long))??;
+        let tried =
+            tried.map_err(|_| ServiceError::problem("/cases", "out_of_range", too_long))??;
         let results = tried.into_iter().zip(events).zip(cases);
         Ok(results
             .map(|((tried, event), case)| judge(tried, event, case))
@@ -97,11 +98,11 @@ impl Service {
         principal: Principal,
         trial: Trial,
         now: Timestamp,
-    ) -> Result<(Timestamp, Events, Option<Charge>), Denied> {
+    ) -> Result<(Timestamp, Events, Option<Charge>), ServiceError> {
         let (pointer, code) = ("/accepted_at", "invalid_value");
         let read = |text: &str| {
             let wrong =
-                || Denied::problem(pointer, code, "must be a time like 2026-01-31T12:00:00Z");
+                || ServiceError::problem(pointer, code, "must be a time like 2026-01-31T12:00:00Z");
             Timestamp::read(text).ok_or_else(wrong)
         };
         let given = trial.accepted_at.as_deref().map(read).transpose()?;
@@ -112,11 +113,11 @@ impl Service {
             }
             Some(_) => {
                 let detail = "a trial has cases or stored events, and not both";
-                Err(Denied::problem("/stored", "invalid_value", detail))
+                Err(ServiceError::problem("/stored", "invalid_value", detail))
             }
             None => {
                 let most = u64::from(limit::PAGE_ITEMS_MAX);
-                Denied::check_range("/cases", trial.cases.len() as u64, 1, most)?;
+                ServiceError::check_range("/cases", trial.cases.len() as u64, 1, most)?;
                 let events = trial.cases.into_iter().enumerate().map(read_case);
                 Ok((
                     given.unwrap_or(now),
@@ -132,9 +133,9 @@ impl Service {
         &self,
         principal: Principal,
         stored: &StoredEvents,
-    ) -> Result<(Option<Timestamp>, Events, Charge), Denied> {
+    ) -> Result<(Option<Timestamp>, Events, Charge), ServiceError> {
         let limit = stored.limit.unwrap_or(limit::PAGE_ITEMS_DEFAULT);
-        Denied::check_range(
+        ServiceError::check_range(
             "/stored/limit",
             limit.into(),
             1,
@@ -148,17 +149,17 @@ impl Service {
             let event = Event::from_json(text);
             event
                 .map(|event| (event, None))
-                .map_err(|_| Denied::bug("a stored event cannot be read"))
+                .map_err(|_| ServiceError::bug("a stored event cannot be read"))
         });
         Ok((accepted_at, events.collect::<Result<_, _>>()?, found.charge))
     }
 }
 
 /// What the version has to migrate before its events come.
-fn old_state(description: &Description, trial: &Trial) -> Result<Vec<Entry>, Denied> {
+fn old_state(description: &Description, trial: &Trial) -> Result<Vec<Entry>, ServiceError> {
     if !trial.old_state.is_empty() && !description.migrates {
         let detail = "the version has no `migrate`";
-        return Err(Denied::problem(
+        return Err(ServiceError::problem(
             "/old_state",
             "conflicting_settings",
             detail,
@@ -175,7 +176,7 @@ fn old_state(description: &Description, trial: &Trial) -> Result<Vec<Entry>, Den
 }
 
 /// A plugin that does not take its configuration, in the words of a trial.
-fn refused(error: ConfigureError) -> Denied {
+fn refused(error: ConfigureError) -> ServiceError {
     let ConfigureError::Refused(problems) = error else {
         return error.into();
     };
@@ -184,16 +185,16 @@ fn refused(error: ConfigureError) -> Denied {
         format!("{}: {}", one.pointer, one.detail)
     });
     let detail = format!("the plugin refuses its configuration: {detail}");
-    Denied::problem("/config", "plugin_refused_config", detail)
+    ServiceError::problem("/config", "plugin_refused_config", detail)
 }
 
 /// The event of a case. The attributes that every event has need not be written.
-fn read_case((at, case): (usize, TrialCase)) -> Result<(Event, Option<TrialCase>), Denied> {
+fn read_case((at, case): (usize, TrialCase)) -> Result<(Event, Option<TrialCase>), ServiceError> {
     let pointer = format!("/cases/{at}/event");
     let text = lossless::compact(case.event.get());
     let Ok(mut event) = serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(&text) else {
         let detail = "an event is a JSON object, with its data as the member `data`";
-        return Err(Denied::problem(&pointer, "invalid_value", detail));
+        return Err(ServiceError::problem(&pointer, "invalid_value", detail));
     };
     let id = at.to_string();
     let defaults = [
@@ -208,8 +209,9 @@ fn read_case((at, case): (usize, TrialCase)) -> Result<(Event, Option<TrialCase>
     }
     let event = serde_json::to_vec(&event).expect("all member names are strings");
     let event = Event::from_json(Bytes::from(event));
-    let event = event
-        .map_err(|problems: Vec<Problem>| Denied::Problems(problem::below(&pointer, problems)))?;
+    let event = event.map_err(|problems: Vec<Problem>| {
+        ServiceError::Problems(problem::below(&pointer, problems))
+    })?;
     Ok((event, Some(case)))
 }
 

@@ -16,7 +16,7 @@ use millrace_model::{Answer, Catalog, GroupId, Query, limit};
 
 use crate::access::{Action, Resource};
 use crate::ask::Answered;
-use crate::{Denied, Principal, Service, Span};
+use crate::{Principal, Service, ServiceError, Span};
 
 /// Most questions that a list asks at one time.
 const QUESTIONS_MAX: usize = 64;
@@ -43,7 +43,7 @@ impl Service {
         principal: Principal,
         prefix: &str,
         queues: &[Arc<Queue>],
-    ) -> Result<Vec<Option<QueueCounters>>, Denied> {
+    ) -> Result<Vec<Option<QueueCounters>>, ServiceError> {
         let all = format!("{prefix}*");
         self.authorize(principal, Action::Get, Resource::Queue(&all))
             .await?;
@@ -60,7 +60,7 @@ impl Service {
         principal: Principal,
         prefix: &str,
         topics: &[Arc<Topic>],
-    ) -> Result<Vec<Option<TopicUsage>>, Denied> {
+    ) -> Result<Vec<Option<TopicUsage>>, ServiceError> {
         let all = format!("{prefix}*");
         self.authorize(principal, Action::Get, Resource::Topic(&all))
             .await?;
@@ -76,12 +76,12 @@ impl Service {
         &self,
         principal: Principal,
         name: &str,
-    ) -> Result<TopicUsage, Denied> {
+    ) -> Result<TopicUsage, ServiceError> {
         let topic = self.topic(principal, name).await?;
         self.events_of(&topic).await
     }
 
-    async fn events_of(&self, topic: &Topic) -> Result<TopicUsage, Denied> {
+    async fn events_of(&self, topic: &Topic) -> Result<TopicUsage, ServiceError> {
         let (first, last) = self.kept_range(topic).await?;
         Ok(TopicUsage {
             published: last,
@@ -100,7 +100,7 @@ impl Service {
         topic: Option<&str>,
         prefix: &str,
         subscriptions: &[Subscribed],
-    ) -> Result<Vec<Option<u64>>, Denied> {
+    ) -> Result<Vec<Option<u64>>, ServiceError> {
         let names = format!("{prefix}*");
         let resource = match topic {
             Some(topic) => Resource::Subscription(topic, &names),
@@ -131,7 +131,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Subscribed>, Denied> {
+    ) -> Result<Vec<Subscribed>, ServiceError> {
         let topics = format!("{}*", span.prefix);
         self.authorize(principal, Action::List, Resource::Subscription(&topics, ""))
             .await?;

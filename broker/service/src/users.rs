@@ -18,7 +18,9 @@ use millrace_model::{Account, Name, Refusal, Revision, Timestamp, Versioned, dig
 
 use crate::access::{Action, Resource, There, Who, enabled, may_user, token};
 use crate::ask::Kept;
-use crate::{Denied, Identity, Precondition, Principal, Put, Service, Span, Subject, catalog};
+use crate::{
+    Identity, Precondition, Principal, Put, Service, ServiceError, Span, Subject, catalog,
+};
 
 /// The identity of the caller.
 #[derive(Clone, Debug, Default)]
@@ -76,7 +78,7 @@ impl Service {
     ///
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
-    pub async fn may_measure(&self, principal: Principal) -> Result<(), Denied> {
+    pub async fn may_measure(&self, principal: Principal) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Get, Resource::Cluster)
             .await
     }
@@ -89,7 +91,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Arc<User>>, Denied> {
+    ) -> Result<Vec<Arc<User>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::User(span.prefix))
             .await?;
         Ok(span.of(&self.fresh().await?.users))
@@ -99,7 +101,7 @@ impl Service {
     ///
     /// # Errors
     /// `forbidden`, `user_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn user(&self, principal: Principal, name: &str) -> Result<Arc<User>, Denied> {
+    pub async fn user(&self, principal: Principal, name: &str) -> Result<Arc<User>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::User(name))
             .await?;
         let found = self.fresh().await?.users.get(name).cloned();
@@ -117,10 +119,10 @@ impl Service {
         name: &str,
         (action, thing): (&str, &str),
         from: Option<IpAddr>,
-    ) -> Result<bool, Denied> {
+    ) -> Result<bool, ServiceError> {
         let user = self.user(principal, name).await?;
         let deed = Deed::parse(action, thing)
-            .map_err(|why| Denied::problem("action", "invalid_parameter", why))?;
+            .map_err(|why| ServiceError::problem("action", "invalid_parameter", why))?;
         let deed = deed.from(from).within(self.account());
         let (whole, name) = (self.whole(), user.name.full(self.account()));
         let user = enabled(&whole, &name);
@@ -139,10 +141,10 @@ impl Service {
         name: Name,
         config: UserConfig,
         precondition: &Precondition,
-    ) -> Result<Put<User>, Denied> {
+    ) -> Result<Put<User>, ServiceError> {
         self.authorize_rights(principal, Action::Put, Resource::User(name.as_str()))
             .await?;
-        Denied::check(config.problems())?;
+        ServiceError::check(config.problems())?;
         let present = version(&self.fresh().await?.users, &name);
         let expect = precondition.expect(present)?;
         self.put_rights(
@@ -166,7 +168,7 @@ impl Service {
         principal: Principal,
         name: Name,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize_rights(principal, Action::Delete, Resource::User(name.as_str()))
             .await?;
         let present = version(&self.fresh().await?.users, &name);
@@ -179,7 +181,11 @@ impl Service {
     ///
     /// # Errors
     /// Those of [`Service::user`].
-    pub async fn keys(&self, principal: Principal, user: &str) -> Result<Vec<Arc<Key>>, Denied> {
+    pub async fn keys(
+        &self,
+        principal: Principal,
+        user: &str,
+    ) -> Result<Vec<Arc<Key>>, ServiceError> {
         self.user(principal, user).await?;
         let catalog = self.ledger().catalog();
         Ok(catalog.keys_of(user).cloned().collect())
@@ -195,13 +201,13 @@ impl Service {
         principal: Principal,
         user: Name,
         config: KeyConfig,
-    ) -> Result<NewKey, Denied> {
+    ) -> Result<NewKey, ServiceError> {
         self.authorize_rights(principal, Action::CreateKey, Resource::User(user.as_str()))
             .await?;
         check_end(&config, self.clock().now())?;
         if let Some(restriction) = &config.restriction {
-            Denied::check(problem::below("/restriction", restriction.problems()))?;
-            Denied::check(problem::below("/restriction", restriction.void_denies()))?;
+            ServiceError::check(problem::below("/restriction", restriction.problems()))?;
+            ServiceError::check(problem::below("/restriction", restriction.void_denies()))?;
         }
         let secret = match config.access {
             Some(salt) => self.shared_secrets().make(salt)?,
@@ -230,7 +236,7 @@ impl Service {
         principal: Principal,
         user: Name,
         key: KeyId,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize_rights(principal, Action::DeleteKey, Resource::User(user.as_str()))
             .await?;
         self.delete_rights(principal, CatalogCommand::DeleteKey { user, key })
@@ -246,7 +252,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Arc<Policy>>, Denied> {
+    ) -> Result<Vec<Arc<Policy>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Policy(span.prefix))
             .await?;
         let mut all = self.fresh().await?.policies.clone();
@@ -261,7 +267,11 @@ impl Service {
     ///
     /// # Errors
     /// `forbidden`, `policy_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn policy(&self, principal: Principal, name: &str) -> Result<Arc<Policy>, Denied> {
+    pub async fn policy(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Arc<Policy>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Policy(name))
             .await?;
         let catalog = self.fresh().await?;
@@ -280,15 +290,15 @@ impl Service {
         name: Name,
         config: PolicyConfig,
         precondition: &Precondition,
-    ) -> Result<Put<Policy>, Denied> {
+    ) -> Result<Put<Policy>, ServiceError> {
         self.authorize_rights(principal, Action::Put, Resource::Policy(name.as_str()))
             .await?;
         check_own(&name)?;
-        Denied::check(config.problems())?;
+        ServiceError::check(config.problems())?;
         let catalog = self.fresh().await?;
         let stored = catalog.policies.get(&name);
         if stored.is_none_or(|it| it.settings.config != config) {
-            Denied::check(config.void_denies())?;
+            ServiceError::check(config.void_denies())?;
         }
         let expect = precondition.expect(version(&catalog.policies, &name))?;
         let denies = config.statements.iter().any(|it| it.effect == Effect::Deny);
@@ -315,7 +325,7 @@ impl Service {
         principal: Principal,
         name: Name,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize_rights(principal, Action::Delete, Resource::Policy(name.as_str()))
             .await?;
         check_own(&name)?;
@@ -332,13 +342,13 @@ impl Service {
         principal: Principal,
         action: Action,
         resource: Resource<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, action, resource).await?;
         let key = self.me(principal).key;
         if key.is_some_and(|key| key.config.restriction.is_some()) {
             let detail = "a key with a restriction cannot change users, keys or policies: it \
                           could make a key without one";
-            return Err(Denied::problem("", "forbidden", detail));
+            return Err(ServiceError::problem("", "forbidden", detail));
         }
         Ok(())
     }
@@ -348,7 +358,7 @@ impl Service {
         &self,
         principal: Principal,
         command: CatalogCommand,
-    ) -> Result<Put<T>, Denied> {
+    ) -> Result<Put<T>, ServiceError> {
         let put = self.put(principal, command).await?;
         // An earlier request, whose answer was lost, may have made the change that this one
         // confirms.
@@ -363,7 +373,7 @@ impl Service {
         &self,
         principal: Principal,
         command: CatalogCommand,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.delete(principal, command).await?;
         self.outlast_old_rights().await;
         Ok(())
@@ -387,7 +397,7 @@ fn own(name: &str) -> Option<Arc<Policy>> {
     Some(Arc::new(Policy { name, settings }))
 }
 
-fn check_own(name: &Name) -> Result<(), Denied> {
+fn check_own(name: &Name) -> Result<(), ServiceError> {
     if !shipped().contains_key(name.as_str()) {
         return Ok(());
     }
@@ -395,10 +405,10 @@ fn check_own(name: &Name) -> Result<(), Denied> {
     Err(Refusal::AlreadyExists(detail).into())
 }
 
-fn check_end(config: &KeyConfig, now: Timestamp) -> Result<(), Denied> {
+fn check_end(config: &KeyConfig, now: Timestamp) -> Result<(), ServiceError> {
     if config.expires_at.is_none_or(|end| end > now) {
         return Ok(());
     }
     let detail = "the key would have ended already: give a time to come";
-    Err(Denied::problem("/expires_at", "out_of_range", detail))
+    Err(ServiceError::problem("/expires_at", "out_of_range", detail))
 }

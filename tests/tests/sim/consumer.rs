@@ -5,7 +5,7 @@ use std::future::pending;
 use millrace_model::Refusal;
 use millrace_model::ledger::Message;
 use millrace_model::receipt::Receipt;
-use millrace_service::{Denied, ReceiveRequest, Received, Settling};
+use millrace_service::{ReceiveRequest, Received, ServiceError, Settling};
 use millrace_tests::Fact;
 
 use crate::client::{CLIENT, Client, below, pause, percent};
@@ -51,7 +51,9 @@ impl Client {
                 messages
             }
             // Somebody cannot be reached for longer than a request waits.
-            Err(Denied::Refused(Refusal::QueueMoving(_)) | Denied::Unavailable(_)) => Vec::new(),
+            Err(ServiceError::Refused(Refusal::QueueMoving(_)) | ServiceError::Unavailable(_)) => {
+                Vec::new()
+            }
             Err(denied) => {
                 let what = format!("a receive from {queue} is refused: {denied}");
                 self.scene.report_wrong(what);

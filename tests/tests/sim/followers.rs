@@ -12,7 +12,7 @@ use millrace_model::{
     Command, GroupId, Ledger as _, PluginVersion, Proposal, Refusal, Timestamp, TopicConfig,
     Unavailable,
 };
-use millrace_service::{Denied, ReplayOrder};
+use millrace_service::{ReplayOrder, ServiceError};
 
 use crate::client::{CLIENT, Client, below, name, pause, percent};
 use crate::handled::End;
@@ -165,7 +165,7 @@ impl Client {
     }
 
     /// Notes what came of a replay up to the event `to`.
-    fn note_replay(&self, follower: &str, to: Option<u64>, ordered: Result<Cursor, Denied>) {
+    fn note_replay(&self, follower: &str, to: Option<u64>, ordered: Result<Cursor, ServiceError>) {
         let mut followed = self.scene.followed(follower);
         match ordered {
             Ok(Cursor { next, replay, .. }) => {
@@ -177,15 +177,15 @@ impl Client {
                 }
             }
             Err(
-                Denied::Refused(Refusal::StalePlan(_))
-                | Denied::Unavailable(
+                ServiceError::Refused(Refusal::StalePlan(_))
+                | ServiceError::Unavailable(
                     Unavailable::NoQuorum
                     | Unavailable::NotReady(_)
                     | Unavailable::Overloaded
                     | Unavailable::StorageFull,
                 ),
             ) => followed.doubts -= 1,
-            Err(Denied::Unavailable(_)) => {}
+            Err(ServiceError::Unavailable(_)) => {}
             Err(denied) => {
                 let what = format!("a replay of {follower} is refused: {denied}");
                 self.scene.report_wrong(what);

@@ -2,7 +2,7 @@
 
 use millrace_model::catalog::Catalog;
 use millrace_model::{GroupId, Refusal, SubscriptionId};
-use millrace_service::{Denied, ParkedList, ParkedRedrive, ParkedWanted, RedriveRequest};
+use millrace_service::{ParkedList, ParkedRedrive, ParkedWanted, RedriveRequest, ServiceError};
 
 use crate::client::{CLIENT, Client, below, name, pause};
 use crate::places::{AGAIN, DEAD, SUBSCRIPTION, TOPIC};
@@ -48,7 +48,7 @@ impl Client {
                 self.scene
                     .tell(format!("node {node}: {left} are parked no more"));
             }
-            Err(Denied::Refused(Refusal::StalePlan(_)) | Denied::Unavailable(_)) => {}
+            Err(ServiceError::Refused(Refusal::StalePlan(_)) | ServiceError::Unavailable(_)) => {}
             Err(other) => self
                 .scene
                 .report_wrong(format!("a redrive of parked events got {other:?}")),
@@ -61,8 +61,8 @@ impl Client {
             max: 1 + u32::try_from(below(10)).unwrap(),
         };
         match self.service.redrive(CLIENT, DEAD, &request, None).await {
-            Ok(0) | Err(Denied::Unavailable(_)) => {}
-            Err(Denied::Refused(Refusal::StalePlan(_) | Refusal::QueueMoving(_))) => {}
+            Ok(0) | Err(ServiceError::Unavailable(_)) => {}
+            Err(ServiceError::Refused(Refusal::StalePlan(_) | Refusal::QueueMoving(_))) => {}
             Ok(count) => {
                 let node = self.node;
                 self.scene

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millrace_model::outcome::Accepted;
 use millrace_model::{DeduplicationKey, Event, Ledger as _, Refusal, Unavailable};
-use millrace_service::{Denied, Incoming, Options, Permit, Refused};
+use millrace_service::{Incoming, Options, Permit, Refused, ServiceError};
 use millrace_store::simulation;
 use millrace_tests::History;
 
@@ -149,7 +149,7 @@ impl Client {
     }
 
     /// Publishes the event, or sends it to its queue.
-    async fn ask(&self, id: &str) -> Result<Accepted, Denied> {
+    async fn ask(&self, id: &str) -> Result<Accepted, ServiceError> {
         let (event, to, delay_ms, is_once) = {
             let published = self.scene.published.borrow();
             let event = &published[id];
@@ -172,7 +172,12 @@ impl Client {
         only(&published.await?)
     }
 
-    async fn send(&self, queue: &str, event: Bytes, options: Options) -> Result<Accepted, Denied> {
+    async fn send(
+        &self,
+        queue: &str,
+        event: Bytes,
+        options: Options,
+    ) -> Result<Accepted, ServiceError> {
         let queue = self.service.queue_for_events(CLIENT, queue).await?;
         let sent = self.service.send(&queue, vec![incoming(event)], options);
         only(&sent.await?)
@@ -187,24 +192,26 @@ impl Client {
     }
 
     /// Whether the attempt may have taken effect; `None` when it did not for certain.
-    fn understand(&self, id: &str, denied: &Denied) -> Option<bool> {
+    fn understand(&self, id: &str, denied: &ServiceError) -> Option<bool> {
         let is_expected = match denied {
-            Denied::Refused(
+            ServiceError::Refused(
                 Refusal::StalePlan(_)
                 | Refusal::QueueFull(_)
                 | Refusal::TransactionClosed(_)
                 | Refusal::TransactionNotFound(_),
             )
-            | Denied::Rejected(_)
-            | Denied::Unavailable(
+            | ServiceError::Rejected(_)
+            | ServiceError::Unavailable(
                 Unavailable::NoQuorum
                 | Unavailable::NotReady(_)
                 | Unavailable::Overloaded
                 | Unavailable::StorageFull,
             ) => true,
-            Denied::Refused(Refusal::Declined(declined)) => declined.code == "rejected_by_plugin",
-            Denied::Refused(Refusal::QueueMoving(_)) => self.scene.groups > 1,
-            Denied::Unavailable(_) => return Some(true),
+            ServiceError::Refused(Refusal::Declined(declined)) => {
+                declined.code == "rejected_by_plugin"
+            }
+            ServiceError::Refused(Refusal::QueueMoving(_)) => self.scene.groups > 1,
+            ServiceError::Unavailable(_) => return Some(true),
             _ => false,
         };
         if !is_expected {
@@ -309,13 +316,13 @@ impl Published {
 }
 
 /// What came of the one event of a request.
-fn only(published: &millrace_service::Published) -> Result<Accepted, Denied> {
+fn only(published: &millrace_service::Published) -> Result<Accepted, ServiceError> {
     let (_, event) = published.events().next().expect("one event");
     event.result.clone()
 }
 
 fn incoming(event: Bytes) -> Result<Incoming, Refused> {
-    let event = Event::from_json(event).map_err(Denied::Problems)?;
+    let event = Event::from_json(event).map_err(ServiceError::Problems)?;
     Ok(Incoming::new(event))
 }
 

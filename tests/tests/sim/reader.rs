@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millrace_model::query::KeptEvent;
 use millrace_model::{Answer, Ledger as _, Query};
-use millrace_service::{Denied, Wanted};
+use millrace_service::{ServiceError, Wanted};
 
 use crate::client::{CLIENT, Client, name, pause};
 use crate::places::TOPIC;
@@ -29,7 +29,7 @@ impl Client {
                     self.check_kept(listed.items);
                     self.check_decisions(events).await;
                 }
-                Err(Denied::Unavailable(_)) => {}
+                Err(ServiceError::Unavailable(_)) => {}
                 Err(denied) => {
                     let what = format!("the events of {TOPIC} are not shown: {denied}");
                     self.scene.report_wrong(what);

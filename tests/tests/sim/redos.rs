@@ -11,7 +11,7 @@ use millrace_model::subscription::PluginBinding;
 use millrace_model::{
     Command, Decision, Event, GroupId, Ledger as _, Plan, PlanRequest, Proposal, Refusal,
 };
-use millrace_service::{Denied, Wanted};
+use millrace_service::{ServiceError, Wanted};
 use millrace_tests::{Fact, History, Outcome};
 
 use crate::client::{CLIENT, Client, name, pause, percent};
@@ -137,7 +137,7 @@ impl Client {
         let redo = self.service.last_redo(CLIENT, (PAST, CORRECTED)).await;
         let task = match redo {
             Ok(redo) => redo.task,
-            Err(Denied::Refused(Refusal::RedoNotFound)) => return Some(1),
+            Err(ServiceError::Refused(Refusal::RedoNotFound)) => return Some(1),
             Err(_) => return None,
         };
         if task.state != RedriveState::Done || task.to != last {

@@ -5,7 +5,7 @@ use std::cell::RefMut;
 
 use millrace_model::query::States;
 use millrace_model::user::{KeyConfig, UserConfig};
-use millrace_service::{Denied, PeekRequest, Precondition, Principal, Tag};
+use millrace_service::{PeekRequest, Precondition, Principal, ServiceError, Tag};
 
 use crate::client::{CLIENT, Client, below, name, pause};
 use crate::places::FOUR;
@@ -68,7 +68,7 @@ impl Client {
         }
     }
 
-    async fn change(&self, changing: &Changing<'_>) -> Result<(), Denied> {
+    async fn change(&self, changing: &Changing<'_>) -> Result<(), ServiceError> {
         let service = &self.service;
         let has_token = changing.rights().token.is_some();
         if !has_token {

@@ -4,7 +4,7 @@ use std::future::pending;
 
 use millrace_model::subscription::Destination;
 use millrace_model::{Event, Refusal};
-use millrace_service::{Denied, Incoming, ReceiveRequest};
+use millrace_service::{Incoming, ReceiveRequest, ServiceError};
 
 use crate::client::{CLIENT, Client, name, pause, percent};
 use crate::places::{AGAIN, DEAD, FOUR, PENDING, THREE};
@@ -17,7 +17,7 @@ pub(crate) const BOTH: [&str; 2] = [FOUR, THREE];
 impl Client {
     /// Commits the transaction of an event, which is prepared before if that was not done, or was
     /// in vain.
-    pub(crate) async fn transact(&self, id: &str) -> Result<(), Denied> {
+    pub(crate) async fn transact(&self, id: &str) -> Result<(), ServiceError> {
         let sequence = match self.with(id, |event| event.transaction) {
             Some(sequence) => sequence,
             None => self.prepare(id).await?,
@@ -25,12 +25,12 @@ impl Client {
         self.with(id, |event| event.transaction = Some(sequence));
         let committed = self.service.commit_transaction(CLIENT, PENDING, sequence);
         let committed = committed.await.map(|_| ());
-        let outcome = committed.as_ref().map_err(Denied::code);
+        let outcome = committed.as_ref().map_err(ServiceError::code);
         self.scene.tell(format!(
             "node {}: transaction {sequence}: {outcome:?}",
             self.node
         ));
-        if let Err(Denied::Refused(
+        if let Err(ServiceError::Refused(
             Refusal::TransactionClosed(_) | Refusal::TransactionNotFound(_),
         )) = &committed
         {
@@ -40,9 +40,9 @@ impl Client {
         committed
     }
 
-    async fn prepare(&self, id: &str) -> Result<u64, Denied> {
+    async fn prepare(&self, id: &str) -> Result<u64, ServiceError> {
         let stored = self.with(id, |event| event.stored.clone());
-        let event = Event::from_json(stored).map_err(Denied::Problems)?;
+        let event = Event::from_json(stored).map_err(ServiceError::Problems)?;
         let messages = BOTH.map(|queue| {
             let to = Destination::Queue(name(queue));
             (to, Incoming::new(event.clone()))

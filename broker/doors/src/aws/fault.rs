@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use millrace_model::problem::excerpt;
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 
 use super::wording;
 
@@ -186,8 +186,8 @@ impl Fault {
     }
 }
 
-impl From<Denied> for Fault {
-    fn from(denied: Denied) -> Self {
+impl From<ServiceError> for Fault {
+    fn from(denied: ServiceError) -> Self {
         let told = denied.told();
         let kind = match told.code.as_str() {
             "queue_not_found" => {
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn codes_of_the_broker_become_those_that_sdks_know() {
-        let code = |denied: Denied| Fault::from(denied).query_error();
+        let code = |denied: ServiceError| Fault::from(denied).query_error();
         let missing = Refusal::QueueNotFound("q".to_owned().into());
         assert_eq!(
             code(missing.into()),
@@ -250,7 +250,7 @@ mod tests {
             "RequestThrottled;Sender"
         );
         assert_eq!(
-            code(Denied::problem("", "forbidden", "no")),
+            code(ServiceError::problem("", "forbidden", "no")),
             "AccessDenied;Sender"
         );
     }

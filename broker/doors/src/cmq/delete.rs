@@ -3,7 +3,7 @@
 
 use millrace_model::problem::excerpt;
 use millrace_model::{Receipt, Refusal};
-use millrace_service::{Denied, Settling};
+use millrace_service::{ServiceError, Settling};
 
 use super::call::{Call, Output};
 use super::fault::{Failed, Fault, Kind};
@@ -51,5 +51,5 @@ async fn settled(call: &Call, handles: &[&str]) -> Result<Vec<(u32, Refusal)>, F
 }
 
 fn refused_one(refusal: Refusal) -> Fault {
-    Denied::from(refusal).into()
+    ServiceError::from(refusal).into()
 }

@@ -1,7 +1,7 @@
 //! Errors as CMQ tells them: a code, and a message that begins with a second, finer one.
 
 use millrace_model::problem::excerpt;
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use serde::Serialize;
 
 /// A kind of error (<https://cloud.tencent.com/document/product/406/5903>).
@@ -205,8 +205,8 @@ impl Fault {
     }
 }
 
-impl From<Denied> for Fault {
-    fn from(denied: Denied) -> Self {
+impl From<ServiceError> for Fault {
+    fn from(denied: ServiceError) -> Self {
         let told = denied.told();
         let kind = match told.code.as_str() {
             // An invalid name is reported as a missing resource.
@@ -264,14 +264,14 @@ mod tests {
 
     #[test]
     fn codes_of_the_broker_become_those_of_cmq() {
-        let told = |denied: Denied| {
+        let told = |denied: ServiceError| {
             let fault = Fault::from(denied);
             (fault.kind.code, fault.message())
         };
         let missing = Refusal::QueueNotFound("q".to_owned().into());
         let expected = "(10100)queue is not existed, or deleted: there is no queue \"q\"";
         assert_eq!(told(missing.into()), (4440, expected.to_owned()));
-        let no_name = Denied::problem("topic", "invalid_name", "no");
+        let no_name = ServiceError::problem("topic", "invalid_name", "no");
         assert_eq!(told(no_name).0, 4440);
         assert_eq!(told(Unavailable::Overloaded.into()).0, 4480);
         assert_eq!(told(Unavailable::NoQuorum.into()).0, 6000);

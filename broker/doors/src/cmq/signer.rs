@@ -3,7 +3,7 @@
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use millrace_gateway::Visit;
-use millrace_service::{Denied, Principal, Service, Who};
+use millrace_service::{Principal, Service, ServiceError, Who};
 use millrace_trust::sigv4::{Request, Wrong};
 use millrace_trust::{qcloud, tc3};
 
@@ -100,13 +100,13 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
 fn verify_any<'a>(
     hosts: impl Iterator<Item = &'a str>,
     verify: impl FnMut(&'a str) -> Result<(), Wrong>,
-) -> Result<(), Denied> {
+) -> Result<(), ServiceError> {
     let mut results = hosts.map(verify);
     let decided = results.find(|result| *result != Err(Wrong::Mismatch));
     decided.unwrap_or(Err(Wrong::Mismatch)).map_err(denied)
 }
 
-fn check_time(service: &Service, signed_at: &str) -> Result<(), Denied> {
+fn check_time(service: &Service, signed_at: &str) -> Result<(), ServiceError> {
     let now = service.clock().now().0 / 1_000;
     let signed_at = signed_at.parse::<u64>().ok();
     if signed_at.is_some_and(|it| now.abs_diff(it) <= CLOCK_OFF_SECONDS_MAX) {
@@ -116,10 +116,14 @@ fn check_time(service: &Service, signed_at: &str) -> Result<(), Denied> {
         "Timestamp must be the present time in seconds since 1970, here {now}: set the clock of \
          the client"
     );
-    Err(Denied::problem("timestamp", "request_expired", detail))
+    Err(ServiceError::problem(
+        "timestamp",
+        "request_expired",
+        detail,
+    ))
 }
 
-fn denied(wrong: Wrong) -> Denied {
+fn denied(wrong: Wrong) -> ServiceError {
     let detail = match wrong {
         Wrong::Incomplete(why) => why,
         Wrong::Mismatch => {
@@ -127,5 +131,5 @@ fn denied(wrong: Wrong) -> Denied {
              host than the client has signed"
         }
     };
-    Denied::problem(AUTHORIZATION.as_str(), "invalid_credentials", detail)
+    ServiceError::problem(AUTHORIZATION.as_str(), "invalid_credentials", detail)
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::filter::FilterConfig;
 use millrace_model::{Name, QueueConfig, SubscriptionConfig};
-use millrace_service::{Denied, Precondition};
+use millrace_service::{Precondition, ServiceError};
 use serde_json::{Value, json};
 
 use super::attributes::label;
@@ -260,7 +260,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     }
     let topic = Name::new(call.parameters.required("topicName")?);
     let topic =
-        topic.map_err(|error| Denied::problem("topic", "invalid_name", error.to_string()))?;
+        topic.map_err(|error| ServiceError::problem("topic", "invalid_name", error.to_string()))?;
     let any = Precondition::default();
     let deleted = service.delete_subscription(principal, topic, subscription.name.clone(), &any);
     deleted.await?;

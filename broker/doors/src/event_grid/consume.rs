@@ -6,7 +6,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use millrace_gateway::Visit;
 use millrace_model::{Name, Receipt, Refusal, limit};
-use millrace_service::{Denied, Principal, ReceiveRequest, Settling};
+use millrace_service::{Principal, ReceiveRequest, ServiceError, Settling};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -30,7 +30,7 @@ struct Locks {
 }
 
 /// A number of the query.
-fn number(visit: &Visit, name: &str, least: u64, most: u64) -> Result<Option<u32>, Denied> {
+fn number(visit: &Visit, name: &str, least: u64, most: u64) -> Result<Option<u32>, ServiceError> {
     let query = visit.head.uri.query().unwrap_or_default().as_bytes();
     let mut parameters = form_urlencoded::parse(query);
     let Some((_, text)) = parameters.find(|(own, _)| own == name) else {
@@ -40,7 +40,7 @@ fn number(visit: &Visit, name: &str, least: u64, most: u64) -> Result<Option<u32
     let number = number.and_then(|it| u32::try_from(it).ok());
     number.map(Some).ok_or_else(|| {
         let detail = format!("must be {least} to {most}, got {text:?}");
-        Denied::problem(name, "out_of_range", detail)
+        ServiceError::problem(name, "out_of_range", detail)
     })
 }
 
@@ -49,7 +49,7 @@ pub(super) async fn receive(
     visit: &Visit,
     principal: Principal,
     queue: &Name,
-) -> Result<Bytes, Denied> {
+) -> Result<Bytes, ServiceError> {
     let wait = number(visit, "maxWaitTime", WAIT_SECONDS_MIN, WAIT_SECONDS_MAX)?;
     let longest = limit::WAIT_SECONDS_MAX;
     let request = ReceiveRequest {
@@ -89,12 +89,12 @@ pub(super) async fn settle(
     principal: Principal,
     queue: &Name,
     action: &str,
-) -> Result<Bytes, Denied> {
+) -> Result<Bytes, ServiceError> {
     let body = visit.read(false).await?;
     let locks = serde_json::from_slice::<Locks>(&body);
     let Locks { lock_tokens } = locks.map_err(|error| {
         let detail = format!("the body must be {{\"lockTokens\": [\"…\"]}}: {error}");
-        Denied::problem("", "invalid_value", detail)
+        ServiceError::problem("", "invalid_value", detail)
     })?;
     let service = visit.service();
     let settling = match action {

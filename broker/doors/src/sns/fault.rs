@@ -174,24 +174,24 @@ pub(super) fn told(fault: Fault) -> Fault {
 #[cfg(test)]
 mod tests {
     use millrace_model::{Refusal, Unavailable};
-    use millrace_service::Denied;
+    use millrace_service::ServiceError;
 
     use super::*;
 
     #[test]
     fn what_the_broker_says_has_the_codes_of_sns() {
-        let code = |denied: Denied| told(denied.into()).kind.code;
+        let code = |denied: ServiceError| told(denied.into()).kind.code;
         assert_eq!(
             code(Refusal::TopicNotFound("t".to_owned()).into()),
             "NotFound"
         );
         assert_eq!(code(Unavailable::Overloaded.into()), "Throttled");
         assert_eq!(
-            code(Denied::problem("", "forbidden", "no")),
+            code(ServiceError::problem("", "forbidden", "no")),
             "AuthorizationError"
         );
         assert_eq!(
-            code(Denied::problem("/push/url", "invalid_url", "no")),
+            code(ServiceError::problem("/push/url", "invalid_url", "no")),
             "InvalidParameter"
         );
         assert_eq!(told(no_resource()).kind.code, "ResourceNotFound");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::{Name, SubscriptionConfig, digest};
-use millrace_service::{Denied, Precondition, Principal, Span, Tag};
+use millrace_service::{Precondition, Principal, ServiceError, Span, Tag};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ struct Request {
 }
 
 /// Reports both a missing topic and a missing subscription as a missing subscription.
-pub(super) fn gone(denied: Denied) -> Fault {
+pub(super) fn gone(denied: ServiceError) -> Fault {
     match denied.code() {
         "topic_not_found" | "subscription_not_found" => fault::no_subscription(),
         _ => denied.into(),

@@ -9,7 +9,7 @@ use millrace_model::access::ResourcePolicyConfig;
 use millrace_model::catalog::Queue;
 use millrace_model::document;
 use millrace_model::{Name, QueueConfig, Refusal};
-use millrace_service::{Denied, Precondition, Span, Tag};
+use millrace_service::{Precondition, ServiceError, Span, Tag};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -160,8 +160,8 @@ fn has_policy(call: &Call, queue: &Queue, wanted: &str) -> bool {
 }
 
 /// Translates the broker's refusal of these attributes of `queue` to an AWS error.
-fn config_fault(denied: Denied, queue: &str, attributes: &Attributes) -> Fault {
-    let Denied::Refused(refusal) = &denied else {
+fn config_fault(denied: ServiceError, queue: &str, attributes: &Attributes) -> Fault {
+    let ServiceError::Refused(refusal) = &denied else {
         return denied.into();
     };
     let has_redrive = attributes.contains_key(REDRIVE);
@@ -202,7 +202,7 @@ pub(super) async fn find(call: &Call) -> Result<Output, Fault> {
 }
 
 /// Reports an invalid name as a missing queue.
-fn unnamed(denied: Denied) -> Fault {
+fn unnamed(denied: ServiceError) -> Fault {
     match denied.code() {
         "invalid_name" => missing_queue(),
         _ => denied.into(),

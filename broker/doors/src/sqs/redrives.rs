@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use millrace_model::Name;
 use millrace_model::access::{Action, Resource};
 use millrace_model::redrive::{RedriveState, RedriveTask};
-use millrace_service::{Denied, Principal, RedriveOrder};
+use millrace_service::{Principal, RedriveOrder, ServiceError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -160,7 +160,7 @@ fn not_found(parameter: &str) -> Fault {
 }
 
 /// Translates a refusal. These actions report a missing resource instead of a missing queue.
-fn resource(denied: Denied) -> Fault {
+fn resource(denied: ServiceError) -> Fault {
     match denied.code() {
         "queue_not_found" | "invalid_name" => no_queue(),
         "redrive_not_found" => Fault::new(&Kind::NOT_FOUND, "Task does not exist."),

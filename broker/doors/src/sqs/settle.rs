@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use millrace_model::{QueueKind, Receipt, Refusal, limit};
-use millrace_service::{Denied, Settling};
+use millrace_service::{ServiceError, Settling};
 use serde::Deserialize;
 
 use super::batch::{self, Failed, Id};
@@ -175,10 +175,10 @@ impl Entry {
         }
     }
 
-    fn fault(&self, denied: Denied) -> Fault {
+    fn fault(&self, denied: ServiceError) -> Fault {
         match denied {
-            Denied::Refused(Refusal::ReceiptInvalid) => self.malformed(),
-            Denied::Refused(Refusal::ReceiptExpired) => {
+            ServiceError::Refused(Refusal::ReceiptInvalid) => self.malformed(),
+            ServiceError::Refused(Refusal::ReceiptExpired) => {
                 self.invalid("The receipt handle has expired")
             }
             denied => denied.into(),
@@ -192,7 +192,7 @@ impl Entry {
         ))
     }
 
-    fn failed(self, denied: Denied) -> Failed {
+    fn failed(self, denied: ServiceError) -> Failed {
         let mut fault = self.fault(denied);
         if fault.kind == &Kind::RECEIPT {
             let handle = self.receipt_handle.unwrap_or_default();

@@ -4,7 +4,7 @@
 use http::StatusCode;
 use millrace_model::alarm::{HiddenUrl, NotifierConfig};
 use millrace_model::push::Secret;
-use millrace_service::{Denied, Service};
+use millrace_service::{Service, ServiceError};
 use millrace_trust::seal;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -64,13 +64,13 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
 ///
 /// # Errors
 /// `invalid_value` for a secret that says that it is encrypted already.
-fn sealed(service: &Service, mut config: NotifierConfig) -> Result<NotifierConfig, Denied> {
+fn sealed(service: &Service, mut config: NotifierConfig) -> Result<NotifierConfig, ServiceError> {
     let keys = service.sealing_keys();
     let webhook = config.webhook.as_mut().and_then(|it| it.secrets.as_mut());
     for secret in webhook.into_iter().flatten() {
         let key = secret.key().map_err(|_| {
             let detail = "a secret is `whsec_` and 24 to 64 random bytes in base64";
-            Denied::problem("/webhook/secrets", "invalid_value", detail)
+            ServiceError::problem("/webhook/secrets", "invalid_value", detail)
         })?;
         if let Some(sealing) = keys.first() {
             *secret = Secret::sealed(&seal(sealing, &key));
@@ -79,7 +79,7 @@ fn sealed(service: &Service, mut config: NotifierConfig) -> Result<NotifierConfi
     if let Some(url) = config.slack.as_mut().and_then(|slack| slack.url.as_mut()) {
         let text = url.text().map_err(|_| {
             let detail = "must be the URL that Slack gave you";
-            Denied::problem("/slack/url", "invalid_value", detail)
+            ServiceError::problem("/slack/url", "invalid_value", detail)
         })?;
         if let Some(sealing) = keys.first() {
             *url = HiddenUrl::sealed(&seal(sealing, text.as_bytes()));

@@ -7,7 +7,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
 use millrace_model::event::Attribute;
 use millrace_model::{Event, Problem, limit};
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 
 use super::data;
 use crate::config::HeaderEncoding;
@@ -20,7 +20,7 @@ pub(super) fn read(
     headers: &HeaderMap,
     body: Bytes,
     encoding: HeaderEncoding,
-) -> Result<Event, Denied> {
+) -> Result<Event, ServiceError> {
     let mut event = Event::default();
     let mut specversion = None;
     for (name, value) in headers {
@@ -49,7 +49,7 @@ pub(super) fn read(
         return Ok(event);
     }
     problems.iter_mut().for_each(point_to_header);
-    Err(Denied::Problems(problems))
+    Err(ServiceError::Problems(problems))
 }
 
 /// The media type of the body, as it came: a tab between its parts is as good as a space, and no
@@ -125,7 +125,7 @@ fn unquote(text: &str) -> Option<Cow<'_, str>> {
     Some(plain.into())
 }
 
-fn check_once(headers: &HeaderMap) -> Result<(), Denied> {
+fn check_once(headers: &HeaderMap) -> Result<(), ServiceError> {
     let repeated = headers
         .keys()
         .find(|name| name.as_str().starts_with("ce-") && headers.get_all(*name).iter().count() > 1);
@@ -139,7 +139,7 @@ fn check_once(headers: &HeaderMap) -> Result<(), Denied> {
     }
 }
 
-fn check_specversion(specversion: Option<&str>) -> Result<(), Denied> {
+fn check_specversion(specversion: Option<&str>) -> Result<(), ServiceError> {
     match specversion {
         Some("1.0") => Ok(()),
         Some(_) => Err(refused(
@@ -164,19 +164,19 @@ fn point_to_header(problem: &mut Problem) {
     }
 }
 
-fn undecodable(header: &str) -> Denied {
+fn undecodable(header: &str) -> ServiceError {
     let detail = "must be percent-encoded UTF-8, as the CloudEvents HTTP binding says";
     refused(header, "invalid_attribute", detail)
 }
 
-fn misplaced(header: &str) -> Denied {
+fn misplaced(header: &str) -> ServiceError {
     let detail = "is not a header of the binary mode: use Content-Type and the body in its place";
     refused(header, "invalid_attribute", detail)
 }
 
-fn refused(header: &str, code: &str, detail: &str) -> Denied {
+fn refused(header: &str, code: &str, detail: &str) -> ServiceError {
     let problem = Problem::new(header, code, format!("{header} {detail}"));
-    Denied::Problems(vec![problem])
+    ServiceError::Problems(vec![problem])
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use millrace_model::depth;
 use millrace_model::event::media_type;
 use millrace_model::{Data, limit};
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use serde_json::value::RawValue;
 
 use crate::json;
@@ -14,7 +14,7 @@ use crate::json;
 ///
 /// # Errors
 /// 400 `invalid_data`: JSON that no filter, schema or consumer could read.
-pub(super) fn read(content_type: Option<&str>, body: Bytes) -> Result<Data, Denied> {
+pub(super) fn read(content_type: Option<&str>, body: Bytes) -> Result<Data, ServiceError> {
     if body.is_empty() {
         return Ok(Data::None);
     }
@@ -30,7 +30,7 @@ pub(super) fn read(content_type: Option<&str>, body: Bytes) -> Result<Data, Deni
     Ok(Data::Binary(body))
 }
 
-fn read_json(body: Bytes) -> Result<Data, Denied> {
+fn read_json(body: Bytes) -> Result<Data, ServiceError> {
     let text = json::without_bom(body.clone());
     let Ok(json) = serde_json::from_slice::<&RawValue>(&text) else {
         return Ok(Data::Binary(body));
@@ -49,8 +49,8 @@ pub(super) fn is_too_deep(bytes: &[u8]) -> bool {
 }
 
 /// 400: the data at `pointer` is nested too deeply.
-pub(super) fn too_deep(pointer: &str) -> Denied {
+pub(super) fn too_deep(pointer: &str) -> ServiceError {
     let most = limit::DATA_LEVELS_MAX;
     let detail = format!("JSON data may be nested {most} levels deep: send deeper data as bytes");
-    Denied::problem(pointer, "invalid_data", detail)
+    ServiceError::problem(pointer, "invalid_data", detail)
 }

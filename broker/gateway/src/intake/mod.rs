@@ -14,7 +14,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use millrace_model::depth;
 use millrace_model::{Data, Event, limit};
-use millrace_service::{Denied, Incoming, Options, Refused};
+use millrace_service::{Incoming, Options, Refused, ServiceError};
 
 use crate::call::Call;
 use crate::json;
@@ -130,7 +130,7 @@ pub(crate) fn structured(text: Bytes) -> Result<Event, Refused> {
     if depth::is_deeper(&text, 1 + limit::DATA_LEVELS_MAX) {
         return Err(data::too_deep("/data").into());
     }
-    let event = Event::from_json(text).map_err(Denied::Problems)?;
+    let event = Event::from_json(text).map_err(ServiceError::Problems)?;
     match &event.data {
         Data::Binary(bytes) if event.says_json() && data::is_too_deep(bytes) => {
             Err(data::too_deep("/data_base64").into())

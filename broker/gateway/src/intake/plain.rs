@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millrace_model::event::media_type;
 use millrace_model::{Data, Event, digest, limit};
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use uuid::Uuid;
 
 use super::binary::content_type;
@@ -26,7 +26,7 @@ pub(super) fn read(
     place: &str,
     instructions: &Instructions,
     body: Bytes,
-) -> Result<Event, Denied> {
+) -> Result<Event, ServiceError> {
     let now = call.service().clock().now();
     // A malformed media type says nothing; the body is kept as it is.
     let content_type = content_type(&call.head.headers)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_model::{Problem, QueueConfig, QueueKind, TopicConfig};
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::{ObjectBuilder, Type};
@@ -53,7 +53,7 @@ pub(crate) fn check_fifo(body: &[u8]) -> Result<(), Failure> {
     if fields.fifo == Some(true) && fields.kind.is_none() {
         let detail = "`fifo` is deprecated: a FIFO queue has \"kind\": \"fifo\"";
         let problem = Problem::new("/fifo", "unsupported_value", detail);
-        return Err(Denied::Problems(vec![problem]).into());
+        return Err(ServiceError::Problems(vec![problem]).into());
     }
     Ok(())
 }

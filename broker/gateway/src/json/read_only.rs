@@ -3,7 +3,7 @@
 use std::fmt;
 
 use millrace_model::{Name, Problem};
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
@@ -42,7 +42,7 @@ fn other_name(name: &Name) -> Failure {
         name.as_str()
     );
     let problem = Problem::new("/name", "invalid_value", detail);
-    Denied::Problems(vec![problem]).into()
+    ServiceError::Problems(vec![problem]).into()
 }
 
 fn object<'a>(members: impl Iterator<Item = &'a (String, &'a RawValue)>) -> Vec<u8> {

@@ -10,7 +10,7 @@ use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, StatusCode};
 use millrace_model::Problem;
 use millrace_model::problem::excerpt;
-use millrace_service::Denied;
+use millrace_service::ServiceError;
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::schema::{Object, ObjectBuilder, Type};
@@ -68,14 +68,14 @@ pub(crate) struct ProblemDocument {
     errors: Vec<Problem>,
 }
 
-impl From<Denied> for Failure {
-    fn from(denied: Denied) -> Self {
-        if let Denied::Bug = denied {
+impl From<ServiceError> for Failure {
+    fn from(denied: ServiceError) -> Self {
+        if let ServiceError::Bug = denied {
             return Self::bug();
         }
         let told = denied.told();
         let mut failure = Self::new(told.code, told.detail);
-        if let Denied::Later(_, wait) = denied {
+        if let ServiceError::Later(_, wait) = denied {
             let started = u64::from(wait.subsec_nanos() > 0);
             failure.0.retry_seconds = Some(wait.as_secs() + started);
         }
@@ -167,9 +167,9 @@ impl Failure {
     }
 
     /// Converts the failure to the error type of the service.
-    pub(crate) fn into_denied(self) -> Denied {
+    pub(crate) fn into_denied(self) -> ServiceError {
         let Cause { code, detail, .. } = *self.0;
-        Denied::problem("", &code, detail)
+        ServiceError::problem("", &code, detail)
     }
 
     /// The status.

@@ -2,7 +2,7 @@
 
 use millrace_model::push::Secret;
 use millrace_model::{Push, limit};
-use millrace_service::{Denied, Service};
+use millrace_service::{Service, ServiceError};
 use millrace_trust::{ClientTls, seal};
 
 /// Turns the header values that a client gave into their stored form. Call it after the URL is set,
@@ -16,12 +16,12 @@ pub fn seal_push_headers(service: &Service, push: &mut Push) {
 ///
 /// # Errors
 /// `invalid_value` for a secret that claims to be encrypted already, and for an unusable `ca`.
-pub(super) fn prepare(service: &Service, push: &mut Push) -> Result<(), Denied> {
+pub(super) fn prepare(service: &Service, push: &mut Push) -> Result<(), ServiceError> {
     let keys = service.sealing_keys();
     for secret in push.secrets.iter_mut().flatten() {
         let key = secret.key().map_err(|_| {
             let detail = "a secret is `whsec_` and 24 to 64 random bytes in base64";
-            Denied::problem("/push/secrets", "invalid_value", detail)
+            ServiceError::problem("/push/secrets", "invalid_value", detail)
         })?;
         if let Some(sealing) = keys.first() {
             *secret = Secret::sealed(&seal(sealing, &key));
@@ -31,14 +31,19 @@ pub(super) fn prepare(service: &Service, push: &mut Push) -> Result<(), Denied> 
         && headers.has_stored_value()
     {
         let detail = "each value must be a string, or null to keep the stored value";
-        return Err(Denied::problem("/push/headers", "invalid_value", detail));
+        return Err(ServiceError::problem(
+            "/push/headers",
+            "invalid_value",
+            detail,
+        ));
     }
     seal_push_headers(service, push);
     // The service refuses a longer one.
     if let Some(ca) = &push.ca
         && ca.len() <= limit::PUSH_CA_BYTES_MAX
     {
-        ClientTls::from_pem(ca).map_err(|why| Denied::problem("/push/ca", "invalid_value", why))?;
+        ClientTls::from_pem(ca)
+            .map_err(|why| ServiceError::problem("/push/ca", "invalid_value", why))?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::stream;
 use http::Method;
 use millrace_model::limit;
-use millrace_service::{Denied, MessageStream, Received, StreamRequest};
+use millrace_service::{MessageStream, Received, ServiceError, StreamRequest};
 
 use super::receive::write_message;
 use crate::call::Call;
@@ -138,6 +138,6 @@ fn one_line(json: &mut [u8]) {
 }
 
 /// Why the stream ends.
-fn problem(denied: Denied) -> Bytes {
+fn problem(denied: ServiceError) -> Bytes {
     event("problem", &Failure::from(denied).text())
 }

@@ -13,7 +13,7 @@ use millrace_model::Revision;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 /// How long a copy of the catalog counts. An election of a leader takes about as long, so the users
 /// of other groups do not notice it.
@@ -31,7 +31,7 @@ pub(crate) struct Authority {
     /// Until when, in milliseconds since `began`.
     until: AtomicU64,
     /// When the last question began, and what came of it; held while one is asked.
-    asked: Mutex<Option<(Instant, Result<(), Denied>)>>,
+    asked: Mutex<Option<(Instant, Result<(), ServiceError>)>>,
     /// Whether somebody was asked for a token since the last look.
     is_used: AtomicBool,
     /// Told of whatever may have withdrawn rights.
@@ -96,7 +96,7 @@ impl Service {
     ///
     /// # Errors
     /// What keeps the node from telling.
-    pub(crate) async fn renew_authority(&self) -> Result<(), Denied> {
+    pub(crate) async fn renew_authority(&self) -> Result<(), ServiceError> {
         let authority = self.authority();
         let now = Instant::now();
         let mut asked = authority.asked.lock().await;
@@ -106,7 +106,7 @@ impl Service {
             return answer.clone();
         }
         let begun = Instant::now();
-        let answer = self.ledger().fresh().await.map_err(Denied::from);
+        let answer = self.ledger().fresh().await.map_err(ServiceError::from);
         if answer.is_ok() {
             let until = authority.millis(begun + LEASE);
             authority.until.store(until, Ordering::Release);

@@ -5,7 +5,7 @@ use millrace_model::subscription::DestinationRef;
 use millrace_model::{Name, Refusal};
 
 use super::{Principal, There};
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 impl Service {
     /// Authorizes sending events to a queue or topic.
@@ -16,7 +16,7 @@ impl Service {
         &self,
         principal: Principal,
         to: DestinationRef<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let (action, resource) = sending(to);
         self.authorize(principal, action, resource).await
     }
@@ -31,7 +31,7 @@ impl Service {
         principal: Principal,
         topic: &str,
         to: DestinationRef<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let (action, resource) = sending(to);
         let deed = Deed::new(action, resource).within(self.account());
         if deed.owner == self.account() {
@@ -53,7 +53,7 @@ impl Service {
         topic: &str,
         to: DestinationRef<'_>,
         deed: Deed<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let denied = match self.authorize_for(principal, to).await {
             Err(denied) if denied.code() == "forbidden" => denied,
             done => return done,
@@ -75,7 +75,7 @@ impl Service {
         principal: Principal,
         topic: &str,
         deed: Deed<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.renew_authority().await?;
         let whole = self.whole();
         let home = deed.read_by(self.account());
@@ -87,7 +87,7 @@ impl Service {
         }
         if !self.may_with(principal.acting(), &deed, There::Agrees) {
             let detail = format!("this needs {home}");
-            return Err(Denied::problem("", "forbidden", detail));
+            return Err(ServiceError::problem("", "forbidden", detail));
         }
         let topic = Name::new(&self.account().full(topic));
         let queue = whole.queues.get(&*deed.owner.full(&deed.name));
@@ -100,7 +100,7 @@ impl Service {
             "{thing} does not let the topic in: its policy must allow queue:send to \
              topic/{account}:TOPIC, and must not deny it to the account"
         );
-        Err(Denied::problem("", "forbidden", detail))
+        Err(ServiceError::problem("", "forbidden", detail))
     }
 }
 

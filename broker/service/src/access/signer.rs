@@ -10,7 +10,7 @@ use millrace_model::digest;
 use millrace_model::user::{AccessKeyId, AccessSalt};
 
 use super::Who;
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 /// Length of the secret of an access key, in characters: that of AWS. 160 random bits.
 const SECRET_CHARACTERS: usize = 40;
@@ -56,7 +56,7 @@ impl SharedSecrets {
     ///
     /// # Errors
     /// `secrets_missing`.
-    pub(crate) fn make(&self, salt: AccessSalt) -> Result<String, Denied> {
+    pub(crate) fn make(&self, salt: AccessSalt) -> Result<String, ServiceError> {
         let all = self.all();
         let newest = all.first().ok_or_else(missing)?;
         Ok(derived(newest, salt))
@@ -69,7 +69,7 @@ impl Service {
     ///
     /// # Errors
     /// `secrets_missing`.
-    pub fn stamp(&self, text: &str) -> Result<String, Denied> {
+    pub fn stamp(&self, text: &str) -> Result<String, ServiceError> {
         let all = self.shared_secrets().all();
         let newest = all.first().ok_or_else(missing)?;
         Ok(stamped(newest, &self.account().full(text)))
@@ -122,7 +122,7 @@ impl Service {
     ///
     /// # Errors
     /// `secrets_missing`.
-    pub fn sealing_key(&self) -> Result<[u8; 32], Denied> {
+    pub fn sealing_key(&self) -> Result<[u8; 32], ServiceError> {
         self.sealing_keys().first().copied().ok_or_else(missing)
     }
 
@@ -130,7 +130,7 @@ impl Service {
     ///
     /// # Errors
     /// `invalid_credentials`, `secrets_missing`, or what keeps the node from telling.
-    pub async fn signer(&self, access_key_id: &str) -> Result<Signer, Denied> {
+    pub async fn signer(&self, access_key_id: &str) -> Result<Signer, ServiceError> {
         let id = AccessKeyId::read(access_key_id).ok_or_else(unknown)?;
         if self.authority().is_current()
             && let Some(signer) = self.find_signer(id)
@@ -172,13 +172,13 @@ fn derived(shared: &[u8; 32], salt: AccessSalt) -> String {
 }
 
 /// One answer for whoever has a wrong id and whoever has a wrong secret.
-fn unknown() -> Denied {
+fn unknown() -> ServiceError {
     let detail = "the request is not signed with an access key of the broker, or the key has ended";
-    Denied::problem("authorization", "invalid_credentials", detail)
+    ServiceError::problem("authorization", "invalid_credentials", detail)
 }
 
-fn missing() -> Denied {
+fn missing() -> ServiceError {
     let detail = "access keys and sessions need a secret that all nodes share: start all nodes with \
                   --shared-secrets FILE, and the same file";
-    Denied::problem("", "secrets_missing", detail)
+    ServiceError::problem("", "secrets_missing", detail)
 }

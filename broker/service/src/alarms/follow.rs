@@ -20,7 +20,7 @@ use millrace_model::{
 use super::changes::Changes;
 use super::things::Things;
 use super::view::{self, View};
-use crate::{Denied, Principal, Service};
+use crate::{Principal, Service, ServiceError};
 
 /// How often the node looks whether a period has ended.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -78,7 +78,7 @@ impl Service {
         match self.look_at_alarm((alarm, most), catalog, end).await {
             Ok(true) => drop(done.insert(alarm.name.clone(), mark)),
             // Tried again in a second: the sample is late, or there is no majority.
-            Ok(false) | Err(Denied::Unavailable(_)) => {}
+            Ok(false) | Err(ServiceError::Unavailable(_)) => {}
             Err(denied) => {
                 let (alarm, code) = (&alarm.name, denied.code());
                 tracing::warn!(%alarm, code, %denied, "what an alarm says cannot be noted");
@@ -93,14 +93,17 @@ impl Service {
         (alarm, most): (&Arc<Alarm>, usize),
         catalog: &Arc<Catalog>,
         end: u64,
-    ) -> Result<bool, Denied> {
+    ) -> Result<bool, ServiceError> {
         let is_on_queues = alarm.settings.config.object() == Some(Object::Queue);
         let account = alarm.name.account().unwrap_or_default();
         let (service, alarm, catalog) = (self.clone(), Arc::clone(alarm), Arc::clone(catalog));
         // Many queues take a moment.
         let looking =
             tokio::task::spawn_blocking(move || service.said_by((&alarm, most), &catalog, end));
-        let Some(mut note) = looking.await.map_err(|_| Denied::bug("an alarm failed"))? else {
+        let Some(mut note) = looking
+            .await
+            .map_err(|_| ServiceError::bug("an alarm failed"))?
+        else {
             // What is not known long after the end of a period will never be.
             return Ok(self.clock().now().0 / 1_000 > end + LATE_MAX);
         };

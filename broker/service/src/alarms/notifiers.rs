@@ -13,7 +13,7 @@ use millrace_model::{Command, Event, GroupId, Name, Outcome, Proposal, Refusal, 
 use super::version;
 use crate::access::{Action, Resource};
 use crate::event::key_of;
-use crate::{Denied, Options, Precondition, Principal, Put, Service, Span, catalog};
+use crate::{Options, Precondition, Principal, Put, Service, ServiceError, Span, catalog};
 
 /// How long a trial waits until the notifier has answered.
 const TRIAL_MAX: Duration = Duration::from_secs(25);
@@ -34,7 +34,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Arc<Notifier>>, Denied> {
+    ) -> Result<Vec<Arc<Notifier>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Notifier(span.prefix))
             .await?;
         Ok(span.of(&self.fresh().await?.notifiers))
@@ -48,7 +48,7 @@ impl Service {
         &self,
         principal: Principal,
         name: &str,
-    ) -> Result<Arc<Notifier>, Denied> {
+    ) -> Result<Arc<Notifier>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Notifier(name))
             .await?;
         let found = self.fresh().await?.notifiers.get(name).cloned();
@@ -66,7 +66,7 @@ impl Service {
         name: Name,
         config: NotifierConfig,
         precondition: &Precondition,
-    ) -> Result<Put<Notifier>, Denied> {
+    ) -> Result<Put<Notifier>, ServiceError> {
         self.authorize(principal, Action::Put, Resource::Notifier(name.as_str()))
             .await?;
         if let Some(to) = config.inside() {
@@ -75,7 +75,7 @@ impl Service {
         let catalog = self.fresh().await?;
         let before = catalog.notifiers.get(&name);
         let before = before.map(|before| &before.settings.config);
-        Denied::check(config.clone().with_secrets_of(before).problems())?;
+        ServiceError::check(config.clone().with_secrets_of(before).problems())?;
         let command = CatalogCommand::PutNotifier {
             expect: precondition.expect(version(&catalog.notifiers, &name))?,
             name,
@@ -94,7 +94,7 @@ impl Service {
         principal: Principal,
         name: Name,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Delete, Resource::Notifier(name.as_str()))
             .await?;
         let expect = precondition.expect(version(&self.fresh().await?.notifiers, &name))?;
@@ -112,7 +112,7 @@ impl Service {
         &self,
         principal: Principal,
         name: &str,
-    ) -> Result<Option<String>, Denied> {
+    ) -> Result<Option<String>, ServiceError> {
         self.authorize(principal, Action::Check, Resource::Notifier(name))
             .await?;
         let missing = || catalog::missing("notifier", name, Refusal::NotifierNotFound);
@@ -199,7 +199,7 @@ impl Service {
     ///
     /// # Errors
     /// Why the event is not accepted.
-    pub async fn announce_alarm(&self, to: &Destination, event: Event) -> Result<(), Denied> {
+    pub async fn announce_alarm(&self, to: &Destination, event: Event) -> Result<(), ServiceError> {
         let options = Options {
             deduplication: Some(key_of("alarm", event.id.as_bytes())),
             window_ms: Some(ONCE_MS),
@@ -217,7 +217,7 @@ impl Service {
         record: u64,
         notifier: &Name,
         failure: Option<String>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let command = CatalogCommand::EndTelling {
             record,
             notifier: notifier.clone(),
@@ -226,7 +226,7 @@ impl Service {
         self.note_telling(command).await.map(|_| ())
     }
 
-    async fn note_telling(&self, command: CatalogCommand) -> Result<u64, Denied> {
+    async fn note_telling(&self, command: CatalogCommand) -> Result<u64, ServiceError> {
         let proposal = Proposal::bare(Command::Catalog(command));
         let read = |outcome| match outcome {
             Outcome::AlarmNoted(number) => Some(number),

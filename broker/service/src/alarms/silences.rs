@@ -9,7 +9,7 @@ use millrace_model::{Name, Refusal};
 
 use super::version;
 use crate::access::{Action, Resource};
-use crate::{Denied, Precondition, Principal, Put, Service, Span, catalog};
+use crate::{Precondition, Principal, Put, Service, ServiceError, Span, catalog};
 
 impl Service {
     /// Lists silences by name, one more than [`Span::limit`] if there is one.
@@ -20,7 +20,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Arc<Silence>>, Denied> {
+    ) -> Result<Vec<Arc<Silence>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Silence(span.prefix))
             .await?;
         Ok(span.of(&self.fresh().await?.silences))
@@ -30,7 +30,11 @@ impl Service {
     ///
     /// # Errors
     /// `forbidden`, `silence_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn silence(&self, principal: Principal, name: &str) -> Result<Arc<Silence>, Denied> {
+    pub async fn silence(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Arc<Silence>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Silence(name))
             .await?;
         let found = self.fresh().await?.silences.get(name).cloned();
@@ -48,10 +52,10 @@ impl Service {
         name: Name,
         mut config: SilenceConfig,
         precondition: &Precondition,
-    ) -> Result<Put<Silence>, Denied> {
+    ) -> Result<Put<Silence>, ServiceError> {
         self.authorize(principal, Action::Put, Resource::Silence(name.as_str()))
             .await?;
-        Denied::check(config.problems())?;
+        ServiceError::check(config.problems())?;
         self.own_names(&mut config.alarm)?;
         self.own_names(&mut config.object)?;
         let command = CatalogCommand::PutSilence {
@@ -72,7 +76,7 @@ impl Service {
         principal: Principal,
         name: Name,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Delete, Resource::Silence(name.as_str()))
             .await?;
         let expect = precondition.expect(version(&self.fresh().await?.silences, &name))?;

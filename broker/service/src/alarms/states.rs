@@ -12,7 +12,7 @@ use super::rule::Verdict;
 use super::things::Things;
 use super::view::{self, View};
 use crate::access::{Action, Resource};
-use crate::{Denied, Principal, Service, catalog};
+use crate::{Principal, Service, ServiceError, catalog};
 
 /// How an alarm stands for an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +107,7 @@ impl Service {
         &self,
         principal: Principal,
         wanted: StatesWanted<'_>,
-    ) -> Result<AlarmStates, Denied> {
+    ) -> Result<AlarmStates, ServiceError> {
         let resource = Resource::Alarm(wanted.alarm.unwrap_or("*"));
         self.authorize(principal, Action::Get, resource).await?;
         let own = self.fresh().await?;
@@ -151,7 +151,7 @@ impl Service {
             }
         });
         let states = looking.await;
-        states.map_err(|_| Denied::bug("states of alarms could not be told"))
+        states.map_err(|_| ServiceError::bug("states of alarms could not be told"))
     }
 
     /// Adds the states of an alarm to a page.
@@ -236,7 +236,7 @@ impl Service {
         alarm: Option<&str>,
         before: Option<u64>,
         limit: usize,
-    ) -> Result<Vec<Arc<Record>>, Denied> {
+    ) -> Result<Vec<Arc<Record>>, ServiceError> {
         let resource = Resource::Alarm(alarm.unwrap_or("*"));
         self.authorize(principal, Action::Get, resource).await?;
         let catalog = self.fresh().await?;

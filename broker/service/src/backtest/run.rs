@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::comparison::{self, Spent};
 use super::{LOOK_EVERY, Versions, plugin_of};
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 /// Bytes of events that a backtest has in memory at one time: a page, and what is around its
 /// events.
@@ -56,7 +56,7 @@ impl Service {
     pub(super) async fn run_backtest(self, task: BacktestTask, run: Run) {
         let compared = tokio::select! {
             // Its place among those that run is free again, whatever happens.
-            compared = Denied::caught(self.compare_all(&task, &run)) => compared,
+            compared = ServiceError::caught(self.compare_all(&task, &run)) => compared,
             // A page may take long, and others wait for their turn.
             () = self.cancelled(&task) => return,
             () = self.stopped() => return,
@@ -83,7 +83,7 @@ impl Service {
         }
     }
 
-    async fn compare_all(&self, task: &BacktestTask, run: &Run) -> Result<(), Denied> {
+    async fn compare_all(&self, task: &BacktestTask, run: &Run) -> Result<(), ServiceError> {
         let mut found = Found {
             report: task.report.clone(),
             next: task.report.from_sequence,
@@ -116,7 +116,7 @@ impl Service {
     }
 
     /// Compares the next events, as many as a page has.
-    async fn compare_next(&self, run: &Run, mut found: Found) -> Result<Found, Denied> {
+    async fn compare_next(&self, run: &Run, mut found: Found) -> Result<Found, ServiceError> {
         self.check_backtested(run)?;
         let (next, last) = (found.next, found.report.to_sequence);
         let left = u32::try_from(last - next + 1).unwrap_or(u32::MAX);
@@ -151,7 +151,7 @@ impl Service {
     }
 
     /// A backtest ends with its subscription.
-    fn check_backtested(&self, run: &Run) -> Result<(), Denied> {
+    fn check_backtested(&self, run: &Run) -> Result<(), ServiceError> {
         let catalog = self.ledger().catalog();
         let (topic, own) = (&run.route.topic, &run.versions[0]);
         let route = catalog.topics.get(&topic.name);
@@ -169,7 +169,7 @@ impl Service {
         &self,
         run: &Run,
         (events, accepted_at): (Arc<[Event]>, Timestamp),
-    ) -> Result<Vec<Compared>, Denied> {
+    ) -> Result<Vec<Compared>, ServiceError> {
         let count = events.len();
         let request = BacktestRequest {
             catalog: Arc::clone(&run.catalog),
@@ -180,19 +180,19 @@ impl Service {
         };
         let compared = self.router().backtest(request).await?;
         if compared.len() != count {
-            return Err(Denied::bug("there is not one answer for each event"));
+            return Err(ServiceError::bug("there is not one answer for each event"));
         }
         Ok(compared)
     }
 }
 
 /// Stored events, as plugins get them.
-async fn events(stored: &[(KeptEvent, Bytes)]) -> Result<Arc<[Event]>, Denied> {
+async fn events(stored: &[(KeptEvent, Bytes)]) -> Result<Arc<[Event]>, ServiceError> {
     let mut events = Vec::with_capacity(stored.len());
     for some in stored.chunks(READ_AT_ONCE) {
         for (_, text) in some {
             let event = Event::from_stored(text.clone());
-            events.push(event.map_err(|_| Denied::bug("a stored event cannot be read"))?);
+            events.push(event.map_err(|_| ServiceError::bug("a stored event cannot be read"))?);
         }
         tokio::task::yield_now().await;
     }
@@ -206,9 +206,9 @@ fn is_past_room(compared: &Compared) -> bool {
 }
 
 /// Whether the same may succeed in a moment.
-fn may_pass(denied: &Denied) -> bool {
+fn may_pass(denied: &ServiceError) -> bool {
     matches!(
         denied,
-        Denied::Unavailable(_) | Denied::Planning(_) | Denied::Overloaded(_)
+        ServiceError::Unavailable(_) | ServiceError::Planning(_) | ServiceError::Overloaded(_)
     )
 }

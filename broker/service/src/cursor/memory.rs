@@ -12,7 +12,7 @@ use millrace_model::state::{Entry, Migration, Refusal, Size, Value, Wanted, Writ
 use millrace_model::{Answer, BoxFuture, GroupId, Query, SubscriptionId, Timestamp, limit};
 
 use super::changes::Changes;
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 /// Bytes that a version may write into its copy of the state while it is tried. After half of that,
 /// the copy begins anew with the next step.
@@ -67,7 +67,7 @@ impl Service {
         catalog: &Catalog,
         (route, subscription): (&TopicRoute, &Subscription),
         cursor: Option<&Cursor>,
-    ) -> Result<Option<Arc<StepMemory>>, Denied> {
+    ) -> Result<Option<Arc<StepMemory>>, ServiceError> {
         let plugin = subscription.settings.config.plugin.as_ref();
         let version = plugin.and_then(|it| catalog.plugin(&it.name, &it.version));
         if version.is_none_or(|version| version.description.world != World::Stateful) {

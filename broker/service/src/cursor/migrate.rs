@@ -16,7 +16,7 @@ use millrace_model::{Answer, Proposal, Query, Refusal, Timestamp, limit};
 use super::StepMemory;
 use super::run::{PAUSE_MAX, Place};
 use crate::deployments::Sentence;
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 /// The result of one part of the state.
 enum Part {
@@ -35,7 +35,7 @@ impl Service {
         &self,
         place: Place<'_>,
         known: &mut Option<Cursor>,
-    ) -> Result<Option<Duration>, Denied> {
+    ) -> Result<Option<Duration>, ServiceError> {
         let (_, route, subscription) = place;
         let group = route.topic.group;
         let cursor = match known.take() {
@@ -82,7 +82,7 @@ impl Service {
         place: Place<'_>,
         cursor: &Cursor,
         migration: &Migration,
-    ) -> Result<Part, Denied> {
+    ) -> Result<Part, ServiceError> {
         let (_, route, subscription) = place;
         let group = route.topic.group;
         let question = Query::State {
@@ -116,7 +116,7 @@ impl Service {
         at: Timestamp,
         (mut old, made): (Vec<Entry>, Arc<StepMemory>),
         mut part: Migrate,
-    ) -> Result<Part, Denied> {
+    ) -> Result<Part, ServiceError> {
         old.retain(|(_, value)| value.is_there(at));
         let mut keys: Vec<_> = old.iter().map(|(key, _)| key.clone()).collect();
         let request = MigrateRequest {
@@ -138,7 +138,7 @@ impl Service {
         if migrated.keys < keys.len() {
             keys.truncate(migrated.keys);
             let last = keys.pop();
-            let last = last.ok_or_else(|| Denied::bug("a plugin got no key to migrate"))?;
+            let last = last.ok_or_else(|| ServiceError::bug("a plugin got no key to migrate"))?;
             part.upto = Some(last);
         }
         part.writes = migrated.writes;

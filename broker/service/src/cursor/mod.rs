@@ -23,7 +23,7 @@ use crate::access::{Action, Resource};
 use crate::ask::Answered;
 use crate::idempotency::{Execution, Target};
 use crate::publish::wait;
-use crate::{Denied, IdempotencyKey, Principal, Service, catalog};
+use crate::{IdempotencyKey, Principal, Service, ServiceError, catalog};
 
 /// What is asked of a replay.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +46,7 @@ impl Service {
         &self,
         principal: Principal,
         (topic, name): (&str, &str),
-    ) -> Result<(Cursor, u64), Denied> {
+    ) -> Result<(Cursor, u64), ServiceError> {
         self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let catalog = self.fresh().await?;
@@ -68,19 +68,19 @@ impl Service {
         (topic, name): (&str, &str),
         order: ReplayOrder,
         key: Option<IdempotencyKey>,
-    ) -> Result<(Cursor, u64), Denied> {
+    ) -> Result<(Cursor, u64), ServiceError> {
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Redrive, resource).await?;
-        Denied::check(order.from.problem("/from").into_iter().collect())?;
+        ServiceError::check(order.from.problem("/from").into_iter().collect())?;
         let catalog = self.fresh().await?;
         let route = catalog::topic(&catalog, topic)?;
         let found = catalog::subscription(route, name)?;
         check_run(found)?;
         self.authorize_start(principal, route, order.from).await?;
         let (from, last) = self.beginning(route, order.from).await?;
-        Denied::check_range("/from/sequence", from, 0, last + 1)?;
+        ServiceError::check_range("/from/sequence", from, 0, last + 1)?;
         if let Some(to) = order.to {
-            Denied::check_range("/to", to, from, last.max(from))?;
+            ServiceError::check_range("/to", to, from, last.max(from))?;
         }
         if from <= last {
             self.check_stored()?;
@@ -100,7 +100,7 @@ impl Service {
     }
 
     /// Changes a cursor, as soon as its group has heard of the subscription.
-    async fn change<C>(&self, target: Target, change: C) -> Result<Execution<Cursor>, Denied>
+    async fn change<C>(&self, target: Target, change: C) -> Result<Execution<Cursor>, ServiceError>
     where
         C: Paired<Outcome = Cursor> + Clone,
     {
@@ -125,7 +125,7 @@ impl Service {
         &self,
         route: &TopicRoute,
         from: Start,
-    ) -> Result<(u64, u64), Denied> {
+    ) -> Result<(u64, u64), ServiceError> {
         let wanted = from
             .time
             .map_or(EventsWanted::From(u64::MAX), EventsWanted::Since);
@@ -158,7 +158,7 @@ impl Service {
         &self,
         route: &TopicRoute,
         sequence: u64,
-    ) -> Result<BTreeSet<SubscriptionId>, Denied> {
+    ) -> Result<BTreeSet<SubscriptionId>, ServiceError> {
         let mut waiting = BTreeSet::new();
         for follower in route.followers() {
             let cursor = self.cursor_of(route.topic.group, follower.id).await?;
@@ -173,11 +173,11 @@ impl Service {
     }
 }
 
-fn check_run(subscription: &Subscription) -> Result<(), Denied> {
+fn check_run(subscription: &Subscription) -> Result<(), ServiceError> {
     if subscription.is_follower() {
         return Ok(());
     }
     let detail = "the subscription runs while events are published: only one with `run: from_events` \
                   has a place in the past";
-    Err(Denied::problem("", "cursor_not_found", detail))
+    Err(ServiceError::problem("", "cursor_not_found", detail))
 }

@@ -22,7 +22,7 @@ use super::StepMemory;
 use super::changes::Changes;
 use super::step::{Here, Tried};
 use crate::pushes::PushScope;
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 /// How often the node looks for changes of the subscriptions, and what it leads.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -128,7 +128,7 @@ impl Service {
         (catalog, route, subscription): Place<'_>,
         turns: &Semaphore,
         known: &mut Known,
-    ) -> Result<Option<Duration>, Denied> {
+    ) -> Result<Option<Duration>, ServiceError> {
         let config = &subscription.settings.config;
         if config.migration().is_some() {
             let _turn = turns.acquire().await;
@@ -183,7 +183,7 @@ impl Service {
         here: Here<'_>,
         events: &[(KeptEvent, Bytes)],
         known: &mut Known,
-    ) -> Result<Option<Duration>, Denied> {
+    ) -> Result<Option<Duration>, ServiceError> {
         let names = (&**here.route, &**here.subscription);
         let memory = self.memory(here.catalog, names, Some(here.cursor)).await?;
         let copied = known.copied.take();
@@ -208,7 +208,7 @@ impl Service {
         (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
         events: &[(KeptEvent, Bytes)],
         known: &mut Known,
-    ) -> Result<Option<Duration>, Denied> {
+    ) -> Result<Option<Duration>, ServiceError> {
         let cursor = here.cursor;
         let earlier = (&mut known.tried, &mut known.counted);
         let step = self.plan_step((here, memory), events, earlier);
@@ -259,7 +259,7 @@ async fn run(
             (subscription.settings.version == version).then_some((&catalog, route, subscription))
         });
         let Some(place) = found else { return };
-        let taken = Denied::caught(service.take_on(place, &turns, &mut known));
+        let taken = ServiceError::caught(service.take_on(place, &turns, &mut known));
         let rest = match taken.await {
             Ok(None) => {
                 pause = PAUSE;

@@ -10,7 +10,7 @@ use millrace_model::{Answer, Query, SubscriptionConfig, limit};
 
 use crate::access::{Action, Resource};
 use crate::deployments::check_rest;
-use crate::{Charge, Denied, Principal, Service, catalog};
+use crate::{Charge, Principal, Service, ServiceError, catalog};
 
 /// About how many bytes of values end a page.
 const PAGE_BYTES: usize = 3 * 1024 * 1024;
@@ -40,7 +40,7 @@ impl Service {
         principal: Principal,
         (topic, name): (&str, &str),
         wanted: Wanted,
-    ) -> Result<StatePage, Denied> {
+    ) -> Result<StatePage, ServiceError> {
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Peek, resource).await?;
         let catalog = self.fresh().await?;
@@ -89,17 +89,17 @@ impl Service {
         principal: Principal,
         (topic, name): (&str, &str),
         (clears, writes): (bool, Vec<Write>),
-    ) -> Result<Cursor, Denied> {
+    ) -> Result<Cursor, ServiceError> {
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Put, resource).await?;
         let most = limit::PAGE_ITEMS_MAX.into();
-        Denied::check_range("/items", writes.len() as u64, 0, most)?;
+        ServiceError::check_range("/items", writes.len() as u64, 0, most)?;
         for (at, Write { key, value }) in writes.iter().enumerate() {
             let (place, most) = (format!("/items/{at}/key"), limit::STATE_KEY_BYTES_MAX);
-            Denied::check_range(&place, key.len() as u64, 1, most as u64)?;
+            ServiceError::check_range(&place, key.len() as u64, 1, most as u64)?;
             let bytes = value.as_ref().map_or(0, |value| value.bytes.len());
             let (place, most) = (format!("/items/{at}/value"), limit::STATE_VALUE_BYTES_MAX);
-            Denied::check_range(&place, bytes as u64, 0, most as u64)?;
+            ServiceError::check_range(&place, bytes as u64, 0, most as u64)?;
         }
         let catalog = self.fresh().await?;
         let route = catalog::topic(&catalog, topic)?;
@@ -119,7 +119,10 @@ impl Service {
 
 /// Refuses settings under which a stateful plugin cannot work: it needs the events in order, each
 /// once.
-pub(crate) fn check_memory(catalog: &Catalog, config: &SubscriptionConfig) -> Result<(), Denied> {
+pub(crate) fn check_memory(
+    catalog: &Catalog,
+    config: &SubscriptionConfig,
+) -> Result<(), ServiceError> {
     let described = |plugin: &PluginBinding| {
         let version = catalog.plugin(&plugin.name, &plugin.version);
         version.map(|version| &version.description)
@@ -145,5 +148,9 @@ pub(crate) fn check_memory(catalog: &Catalog, config: &SubscriptionConfig) -> Re
     } else {
         return Ok(());
     };
-    Err(Denied::problem(pointer, "conflicting_settings", detail))
+    Err(ServiceError::problem(
+        pointer,
+        "conflicting_settings",
+        detail,
+    ))
 }

@@ -15,7 +15,7 @@ use millrace_model::{Event, Name, Proposal, Revision, SubscriptionConfig, limit}
 
 use super::StepMemory;
 use crate::replan::{delay_until, failed, readable, replanned, stays};
-use crate::{Denied, Service, across};
+use crate::{Service, ServiceError, across};
 
 /// How often a plugin gets an event with `on_failure: retry`.
 const ATTEMPTS_MAX: u32 = 10;
@@ -82,7 +82,7 @@ impl Service {
         (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
         events: &[(KeptEvent, Bytes)],
         (tried, counted): (&mut Tried, &mut BTreeSet<u64>),
-    ) -> Result<Proposal<Advance>, Denied> {
+    ) -> Result<Proposal<Advance>, ServiceError> {
         let config = &here.subscription.settings.config;
         let copy = || memory.and_then(|memory| memory.copy_changes());
         // The group may apply only a part of the step, so a copy of the state needs a savepoint
@@ -145,7 +145,7 @@ impl Service {
         scope: Scope,
         events: &[(KeptEvent, Bytes)],
         since: &mut Revision,
-    ) -> Result<Vec<Planned>, Denied> {
+    ) -> Result<Vec<Planned>, ServiceError> {
         let subscription = here.subscription;
         let texts = events.iter();
         let texts = texts.map(|(kept, text)| (kept.sequence, text.clone()));

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::Which;
 use crate::access::{Action, Resource};
-use crate::{Denied, Principal, Service, catalog};
+use crate::{Principal, Service, ServiceError, catalog};
 
 /// How often the score of a deployment is looked at for whoever follows it.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -63,7 +63,7 @@ impl Service {
         &self,
         principal: Principal,
         (topic, name): (&str, &str),
-    ) -> Result<Vec<Deployed>, Denied> {
+    ) -> Result<Vec<Deployed>, ServiceError> {
         let (topic, subscription) = self.deployed(principal, (topic, name)).await?;
         let places = (0..subscription.deployments.len()).rev();
         let all = places.map(|place| self.tell_deployment(&topic, &subscription, place));
@@ -79,7 +79,7 @@ impl Service {
         principal: Principal,
         (topic, name): (&str, &str),
         which: Which,
-    ) -> Result<Deployed, Denied> {
+    ) -> Result<Deployed, ServiceError> {
         let (topic, subscription) = self.deployed(principal, (topic, name)).await?;
         let place = place(&subscription.deployments, which)?;
         Ok(self.tell_deployment(&topic, &subscription, place).await)
@@ -95,7 +95,7 @@ impl Service {
         principal: Principal,
         names: (&str, &str),
         known: &Deployed,
-    ) -> Result<Option<Deployed>, Denied> {
+    ) -> Result<Option<Deployed>, ServiceError> {
         let until = Instant::now() + TOLD_EVERY;
         loop {
             tokio::select! {
@@ -114,7 +114,7 @@ impl Service {
         &self,
         principal: Principal,
         (topic, name): (&str, &str),
-    ) -> Result<(Arc<Topic>, Arc<Subscription>), Denied> {
+    ) -> Result<(Arc<Topic>, Arc<Subscription>), ServiceError> {
         self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let catalog = self.fresh().await?;
@@ -186,7 +186,7 @@ impl Service {
 }
 
 /// The place of a deployment in the history.
-pub(super) fn place(all: &[Deployment], which: Which) -> Result<usize, Denied> {
+pub(super) fn place(all: &[Deployment], which: Which) -> Result<usize, ServiceError> {
     let (found, detail) = match which {
         Which::Latest => (
             all.len().checked_sub(1),
@@ -197,5 +197,5 @@ pub(super) fn place(all: &[Deployment], which: Which) -> Result<usize, Denied> {
             format!("deployment {number} is not remembered"),
         ),
     };
-    found.ok_or_else(|| Denied::problem("/deployment", "deployment_not_found", detail))
+    found.ok_or_else(|| ServiceError::problem("/deployment", "deployment_not_found", detail))
 }

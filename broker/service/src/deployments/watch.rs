@@ -13,7 +13,7 @@ use millrace_model::deployment::{Cause, OldState};
 use millrace_model::score::{Figures, SECONDS_MAX, Score};
 use millrace_model::{Catalog, GroupId, Name, SubscriptionConfig, Timestamp};
 
-use crate::{Denied, Principal, Put, Service};
+use crate::{Principal, Put, Service, ServiceError};
 
 /// How often scores are judged.
 const JUDGE_EVERY: Duration = Duration::from_secs(1);
@@ -74,7 +74,7 @@ impl Service {
         (topic, subscription): (&Name, &Subscription),
         sentence: Sentence,
         score: Option<Figures>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let command = carry_out(topic, subscription, &sentence, score);
         let _: Put<Subscription> = self.put(Principal::BROKER, command).await?;
         let name = &subscription.name;
@@ -90,7 +90,7 @@ impl Service {
     }
 }
 
-fn unchanged(topic: &Name, subscription: &Name, error: &Denied) {
+fn unchanged(topic: &Name, subscription: &Name, error: &ServiceError) {
     tracing::debug!(%topic, %subscription, %error, "a deployment goes on");
 }
 

@@ -11,7 +11,7 @@ use millrace_model::{Event, PlanRequest, Problem, problem};
 use super::Going;
 use crate::event::{Taken, lacks_key, too_large};
 use crate::schema::{Budget, Schema};
-use crate::{Denied, Incoming, Refused, Service, schema};
+use crate::{Incoming, Refused, Service, ServiceError, schema};
 
 /// After so long, a request's checks give their slot in the lane to the next request. If its client
 /// has left, they end there.
@@ -25,7 +25,7 @@ impl Service {
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
         mut events: Vec<Result<Incoming, Refused>>,
-    ) -> Result<Vec<Result<Taken, Refused>>, Denied> {
+    ) -> Result<Vec<Result<Taken, Refused>>, ServiceError> {
         let config = &route.topic.settings.config;
         if config.admission.is_some() {
             self.ask_admission(catalog, route, &mut events).await?;
@@ -44,7 +44,7 @@ impl Service {
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
         events: &mut [Result<Incoming, Refused>],
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let asked: Arc<[Event]> = events.iter().flatten().map(|it| it.event.clone()).collect();
         let count = asked.len();
         let request = PlanRequest {
@@ -58,7 +58,7 @@ impl Service {
         };
         let answers = self.router().admit(request).await?;
         if answers.len() != count {
-            return Err(Denied::bug(
+            return Err(ServiceError::bug(
                 "an admission has not one answer for each event",
             ));
         }
@@ -84,7 +84,7 @@ impl Service {
         topic: &Arc<Topic>,
         schema: Arc<Schema>,
         mut events: Vec<Result<Taken, Refused>>,
-    ) -> Result<Vec<Result<Taken, Refused>>, Denied> {
+    ) -> Result<Vec<Result<Taken, Refused>>, ServiceError> {
         let data = |taken: &Taken| taken.event.data.bytes().len();
         let bytes: usize = events.iter().flatten().map(data).sum();
         if schema.is_quick(bytes) {
@@ -110,7 +110,7 @@ impl Service {
         items: Vec<T>,
         bytes: usize,
         check: impl Fn(T, &mut Budget) -> R + Send + 'static,
-    ) -> Result<Vec<R>, Denied> {
+    ) -> Result<Vec<R>, ServiceError> {
         let account = schema::owner(topic, self.account());
         let mut done = Vec::with_capacity(items.len());
         let mut state = (items.into_iter(), Budget::new(bytes), check);
@@ -153,7 +153,7 @@ impl Service {
         schema: &Schema,
         event: &Event,
         budget: &mut Budget,
-    ) -> Option<Denied> {
+    ) -> Option<ServiceError> {
         let problems = schema.data_problems(event, budget);
         let Problem {
             pointer, detail, ..
@@ -164,7 +164,7 @@ impl Service {
             self.flow().warned();
             return None;
         }
-        Some(Denied::Problems(problems))
+        Some(ServiceError::Problems(problems))
     }
 
     /// Checks events again after their topic has changed. Returns the refusal of each, if any.
@@ -173,7 +173,7 @@ impl Service {
         catalog: &Catalog,
         topic: &Arc<Topic>,
         going: &Going,
-    ) -> Result<Vec<Option<Denied>>, Denied> {
+    ) -> Result<Vec<Option<ServiceError>>, ServiceError> {
         let schema = self.schemas().of(catalog, topic).await?;
         let (most, key_required) = {
             let config = &topic.settings.config;

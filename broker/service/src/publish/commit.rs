@@ -16,7 +16,7 @@ use super::fate::{Fate, deduplication, fates, refused, results};
 use super::{EventResult, Request, Slot, size};
 use crate::event::{Recognition, outlives};
 use crate::kept::id_crc;
-use crate::{Denied, Incoming, Options, Permit, Service, across, catalog, spans};
+use crate::{Incoming, Options, Permit, Service, ServiceError, across, catalog, spans};
 
 /// Events on their way to a topic.
 #[derive(Clone, Copy)]
@@ -46,7 +46,7 @@ impl Publishing<'_> {
     pub(super) async fn first_or_recalled(
         &self,
         permit: &mut Permit,
-    ) -> Result<Vec<EventResult>, Denied> {
+    ) -> Result<Vec<EventResult>, ServiceError> {
         let results = if self.request.going.stored.is_empty() {
             refused(fates(self.request))?
         } else {
@@ -59,7 +59,7 @@ impl Publishing<'_> {
         Ok(recalled.unwrap_or(results))
     }
 
-    async fn commit(&self, permit: &mut Permit) -> Result<Vec<EventResult>, Denied> {
+    async fn commit(&self, permit: &mut Permit) -> Result<Vec<EventResult>, ServiceError> {
         let (name, body_bytes) = (self.topic.name.as_str(), permit.bytes());
         let mut attempt = 0;
         loop {
@@ -103,7 +103,7 @@ impl Publishing<'_> {
         &self,
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
-    ) -> Result<Option<Request>, Denied> {
+    ) -> Result<Option<Request>, ServiceError> {
         if route.topic.settings.config.admission.is_none() {
             return Ok(None);
         }
@@ -126,7 +126,7 @@ impl Publishing<'_> {
         &self,
         catalog: &Catalog,
         route: &TopicRoute,
-    ) -> Result<Vec<Option<Denied>>, Denied> {
+    ) -> Result<Vec<Option<ServiceError>>, ServiceError> {
         if route.topic.settings.version == self.topic.settings.version {
             return Ok(Vec::new());
         }
@@ -140,7 +140,7 @@ impl Publishing<'_> {
         &self,
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
-    ) -> Result<Vec<Plan>, Denied> {
+    ) -> Result<Vec<Plan>, ServiceError> {
         let events = &self.request.going.events;
         let request = PlanRequest {
             catalog: Arc::clone(catalog),
@@ -153,7 +153,7 @@ impl Publishing<'_> {
         };
         let plans = self.service.router().plan(request).await?;
         if plans.len() != events.len() {
-            return Err(Denied::bug("there is not one plan for each event"));
+            return Err(ServiceError::bug("there is not one plan for each event"));
         }
         Ok(plans)
     }
@@ -164,7 +164,7 @@ impl Publishing<'_> {
         catalog: &Catalog,
         route: &TopicRoute,
         plans: Vec<Plan>,
-        refusals: Vec<Option<Denied>>,
+        refusals: Vec<Option<ServiceError>>,
     ) -> (Proposal<Publish>, Vec<Fate>) {
         let Request { slots, going } = self.request;
         let mut events = Vec::with_capacity(plans.len());
@@ -217,7 +217,7 @@ type Asked = (EventOptions, [u8; 4]);
 
 /// Why an event with this delay cannot go to all queues of its plan. The delay of a delivery wins
 /// over the delay of the event.
-pub(crate) fn late(catalog: &Catalog, plan: &Plan, delay_ms: Option<u64>) -> Option<Denied> {
+pub(crate) fn late(catalog: &Catalog, plan: &Plan, delay_ms: Option<u64>) -> Option<ServiceError> {
     plan.deliveries.iter().find_map(|delivery| {
         let delay_ms = delivery.delay_ms.or(delay_ms)?;
         outlives(catalog.queue(delivery.queue)?, Some(delay_ms))
@@ -225,10 +225,10 @@ pub(crate) fn late(catalog: &Catalog, plan: &Plan, delay_ms: Option<u64>) -> Opt
 }
 
 /// Takes the rejection and the explanation out of a plan. `refused` wins over the rejection.
-fn fate_of(plan: &mut Plan, refused: Option<Denied>) -> Fate {
+fn fate_of(plan: &mut Plan, refused: Option<ServiceError>) -> Fate {
     let rejection = plan.rejection.take();
     Fate {
-        refused: refused.or_else(|| rejection.map(Denied::from)),
+        refused: refused.or_else(|| rejection.map(ServiceError::from)),
         explained: std::mem::take(&mut plan.explained),
         parked: plan.parked.len(),
     }

@@ -7,13 +7,13 @@ use millrace_model::router::Explained;
 use millrace_model::{DeduplicationKey, Refusal};
 
 use super::{EventResult, Request, Slot};
-use crate::Denied;
+use crate::ServiceError;
 
 /// What is known of one event before its command has an outcome.
 #[derive(Default)]
 pub(crate) struct Fate {
     /// Why it is not in the command.
-    pub(crate) refused: Option<Denied>,
+    pub(crate) refused: Option<ServiceError>,
     pub(crate) explained: Vec<Explained>,
     pub(crate) parked: usize,
 }
@@ -48,7 +48,7 @@ pub(crate) fn deduplication(
 }
 
 /// The results of a request whose events were all refused.
-pub(crate) fn refused(fates: Vec<Fate>) -> Result<Vec<EventResult>, Denied> {
+pub(crate) fn refused(fates: Vec<Fate>) -> Result<Vec<EventResult>, ServiceError> {
     results(fates, Vec::new(), false)
 }
 
@@ -59,10 +59,10 @@ pub(crate) fn results(
     fates: Vec<Fate>,
     results: Vec<Result<Accepted, Refusal>>,
     is_whole: bool,
-) -> Result<Vec<EventResult>, Denied> {
+) -> Result<Vec<EventResult>, ServiceError> {
     let told = |fate: &&Fate| is_whole || fate.refused.is_none();
     if fates.iter().filter(told).count() != results.len() {
-        return Err(Denied::bug("there is not one result for each event"));
+        return Err(ServiceError::bug("there is not one result for each event"));
     }
     let mut results = results.into_iter();
     let result = |fate: Fate| match fate.refused {

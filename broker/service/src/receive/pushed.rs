@@ -12,7 +12,7 @@ use super::{Leased, ReceiveRequest, Received};
 use crate::ask::Answered;
 use crate::room::answer_bytes;
 use crate::room::shares::Holder;
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 impl Service {
     /// Whether the cluster's format lets a pusher return leases uncounted, and skip messages.
@@ -32,7 +32,7 @@ impl Service {
         queue: &Queue,
         request: ReceiveRequest,
         after: Option<u64>,
-    ) -> Result<Received, Denied> {
+    ) -> Result<Received, ServiceError> {
         let (holder, shares) = (Holder::of(queue), self.answers().shares());
         let mut needed = 1;
         loop {
@@ -63,7 +63,7 @@ impl Service {
         queue: &Queue,
         request: ReceiveRequest,
         after: Option<u64>,
-    ) -> Result<Leased, Denied> {
+    ) -> Result<Leased, ServiceError> {
         let nonce = self.entropy().number() & !Receive::AGAIN;
         let (id, stays) = (queue.id, std::future::pending::<()>);
         let stays = &stays;

@@ -14,7 +14,7 @@ use millrace_model::{GroupId, PayloadRef, Proposal, QueueId, Refusal, Timestamp,
 
 use crate::peek::PeekRequest;
 use crate::room::answer_bytes;
-use crate::{Denied, Service};
+use crate::{Service, ServiceError};
 
 /// How long a message may be under way to its group, in milliseconds: the order of a queue can
 /// differ from the order of times by this much.
@@ -96,7 +96,7 @@ impl Service {
         catalog: &Catalog,
         astray: Vec<Astray>,
         is_dry: bool,
-    ) -> Result<Vec<(QueueId, Corrected)>, Denied> {
+    ) -> Result<Vec<(QueueId, Corrected)>, ServiceError> {
         let mut by_queue = BTreeMap::<QueueId, Vec<Astray>>::new();
         for one in astray {
             by_queue.entry(one.queue).or_default().push(one);
@@ -119,7 +119,12 @@ impl Service {
     }
 
     /// The same for one queue. Returns the number of messages.
-    async fn recall(&self, queue: &str, wrong: Vec<Astray>, is_dry: bool) -> Result<u64, Denied> {
+    async fn recall(
+        &self,
+        queue: &str,
+        wrong: Vec<Astray>,
+        is_dry: bool,
+    ) -> Result<u64, ServiceError> {
         let found = self.find_waiting(queue, wrong).await?;
         if is_dry {
             return Ok(found.len() as u64);
@@ -146,7 +151,11 @@ impl Service {
     }
 
     /// The sequences of those messages that wait.
-    async fn find_waiting(&self, queue: &str, wrong: Vec<Astray>) -> Result<Vec<u64>, Denied> {
+    async fn find_waiting(
+        &self,
+        queue: &str,
+        wrong: Vec<Astray>,
+    ) -> Result<Vec<u64>, ServiceError> {
         let (known, mut wrong): (Vec<_>, Vec<_>) =
             wrong.into_iter().partition(|it| it.sequence > 0);
         let mut found = Vec::new();
@@ -168,7 +177,7 @@ impl Service {
         queue: &str,
         (first, last): (u64, u64),
         (wrong, found): (&mut Vec<Astray>, &mut Vec<u64>),
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let first = first.saturating_sub(CLOCKS_MS);
         let mut after = self
             .before(queue, first.saturating_sub(UNDER_WAY_MS))
@@ -198,7 +207,7 @@ impl Service {
         entries: &[&Peeked],
         wrong: &mut Vec<Astray>,
         found: &mut Vec<u64>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let places: Vec<PayloadRef> = entries.iter().map(|entry| entry.payload).collect();
         let bytes = answer_bytes(places.iter().copied());
         let _charge = self.answers().take(bytes).await?;
@@ -215,7 +224,7 @@ impl Service {
 
     /// A sequence in front of all waiting messages that came at a time or later, but for those that
     /// were under way.
-    async fn before(&self, queue: &str, at: u64) -> Result<u64, Denied> {
+    async fn before(&self, queue: &str, at: u64) -> Result<u64, ServiceError> {
         let (mut low, mut high) = (0, SEQUENCE_MAX);
         while low + 1 < high {
             let middle = low + (high - low) / 2;
@@ -234,7 +243,7 @@ impl Service {
         queue: &str,
         after: u64,
         limit: u32,
-    ) -> Result<(GroupId, Vec<Peeked>), Denied> {
+    ) -> Result<(GroupId, Vec<Peeked>), ServiceError> {
         let request = PeekRequest {
             states: WAITING,
             after: Some(after),

@@ -14,7 +14,7 @@ use millrace_model::{Answer, Catalog, Name, Proposal, Query, Refusal};
 
 use crate::access::{Action, Resource};
 use crate::idempotency::Execution;
-use crate::{Denied, IdempotencyKey, Principal, Service, catalog};
+use crate::{IdempotencyKey, Principal, Service, ServiceError, catalog};
 
 /// What is asked of a redo.
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ impl Service {
         (topic, name): (&str, &str),
         order: RedoOrder,
         key: Option<IdempotencyKey>,
-    ) -> Result<Redone, Denied> {
+    ) -> Result<Redone, ServiceError> {
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Redrive, resource).await?;
         self.authorize(principal, Action::Peek, Resource::Topic(topic))
@@ -63,7 +63,7 @@ impl Service {
             let plugin = Resource::Plugin(with.name.as_str());
             self.authorize(principal, Action::Use, plugin).await?;
         }
-        Denied::check(order.from.problem("/from").into_iter().collect())?;
+        ServiceError::check(order.from.problem("/from").into_iter().collect())?;
         let catalog = self.fresh().await?;
         let route = catalog::topic(&catalog, topic)?;
         let found = catalog::subscription(route, name)?;
@@ -107,7 +107,7 @@ impl Service {
         &self,
         principal: Principal,
         (topic, name): (&str, &str),
-    ) -> Result<Redone, Denied> {
+    ) -> Result<Redone, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let catalog = self.fresh().await?;
@@ -130,7 +130,7 @@ impl Service {
         &self,
         principal: Principal,
         (topic, name): (&str, &str),
-    ) -> Result<Redone, Denied> {
+    ) -> Result<Redone, ServiceError> {
         let resource = Resource::Subscription(topic, name);
         self.authorize(principal, Action::Redrive, resource).await?;
         self.note(principal, Action::Redrive, resource).await?;
@@ -152,7 +152,7 @@ impl Service {
         catalog: &Catalog,
         (route, found): (&TopicRoute, &Subscription),
         with: Option<Candidate>,
-    ) -> Result<PluginBinding, Denied> {
+    ) -> Result<PluginBinding, ServiceError> {
         let config = &found.settings.config;
         let plugin = match with {
             Some(with) => Some(with.binding(config.plugin.as_ref())),
@@ -160,7 +160,7 @@ impl Service {
         };
         let plugin = plugin.ok_or_else(|| {
             let detail = "the subscription has no plugin: say which one is to decide";
-            Denied::problem("/plugin", "missing_field", detail)
+            ServiceError::problem("/plugin", "missing_field", detail)
         })?;
         self.check_plugin(catalog, &plugin, Some(&config.to))
             .await?;
@@ -168,7 +168,7 @@ impl Service {
         if version.is_some_and(|own| own.description.world == World::Stateful) {
             let detail = "what a plugin of the world stateful says depends on all that it has \
                           handled: have the subscription replay the events";
-            return Err(Denied::problem("/plugin", "wrong_world", detail));
+            return Err(ServiceError::problem("/plugin", "wrong_world", detail));
         }
         // An impure plugin would send new messages in every redo. The subscription's own plugin is
         // checked too: it may have been deployed before there were events to test it on.
@@ -184,7 +184,7 @@ impl Service {
         route: &TopicRoute,
         from: Start,
         to: Option<u64>,
-    ) -> Result<(u64, u64), Denied> {
+    ) -> Result<(u64, u64), ServiceError> {
         let (first, last) = self.kept_range(&route.topic).await?;
         let (from, _) = self.beginning(route, from).await?;
         if !(first..=last).contains(&from) {
@@ -193,10 +193,10 @@ impl Service {
                 true => format!("topic {name} keeps the events from {first} to {last}"),
                 false => format!("topic {name} keeps no events"),
             };
-            return Err(Denied::problem("/from", "event_not_kept", detail));
+            return Err(ServiceError::problem("/from", "event_not_kept", detail));
         }
         let to = to.unwrap_or(last);
-        Denied::check_range("/to", to, from, last)?;
+        ServiceError::check_range("/to", to, from, last)?;
         Ok((from, to))
     }
 
@@ -215,10 +215,10 @@ impl Service {
 }
 
 /// Rewrites the pointers of an error from `/plugin` to `/with`, the field in a redo request.
-fn in_with(denied: Denied) -> Denied {
+fn in_with(denied: ServiceError) -> ServiceError {
     if !matches!(
         denied,
-        Denied::Problem(_) | Denied::Problems(_) | Denied::Configuration(_)
+        ServiceError::Problem(_) | ServiceError::Problems(_) | ServiceError::Configuration(_)
     ) {
         return denied;
     }

@@ -27,7 +27,7 @@ use super::away::{Astray, Recalled};
 use crate::backtest::with_plugin;
 use crate::replan::{delay_until, readable, replanned, stays};
 use crate::room::{answer_bytes, cut};
-use crate::{Denied, Service, across};
+use crate::{Service, ServiceError, across};
 
 /// How often the node looks for redos.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -131,9 +131,9 @@ impl Service {
         group: GroupId,
         redo: (SubscriptionId, &RedoTask),
         recalled: &mut Recalled,
-    ) -> Result<bool, Denied> {
-        match Denied::caught(self.step_redo(group, redo, recalled)).await {
-            Err(end @ (Denied::Bug | Denied::Refused(Refusal::OtherAccount(_)))) => {
+    ) -> Result<bool, ServiceError> {
+        match ServiceError::caught(self.step_redo(group, redo, recalled)).await {
+            Err(end @ (ServiceError::Bug | ServiceError::Refused(Refusal::OtherAccount(_)))) => {
                 self.fail_redo(group, redo, obstacle(&end)).await?;
                 Ok(false)
             }
@@ -147,7 +147,7 @@ impl Service {
         group: GroupId,
         (id, task): (SubscriptionId, &RedoTask),
         recalled: &mut Recalled,
-    ) -> Result<bool, Denied> {
+    ) -> Result<bool, ServiceError> {
         recalled.forget(task.next);
         let catalog = self.ledger().catalog();
         let mut routes = catalog.topics.values();
@@ -198,7 +198,7 @@ impl Service {
         group: GroupId,
         (subscription, task): (SubscriptionId, &RedoTask),
         failure: Obstacle,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let stop = StopRedo {
             subscription,
             id: Some(task.id),
@@ -209,7 +209,7 @@ impl Service {
     }
 
     /// Plans the next events of a redo, as many as one step may have.
-    async fn plan_redo(&self, here: Here<'_>) -> Result<Step, Denied> {
+    async fn plan_redo(&self, here: Here<'_>) -> Result<Step, ServiceError> {
         let task = here.task;
         let mut step = Step {
             next: task.next,
@@ -229,7 +229,7 @@ impl Service {
         let until = Instant::now() + STEP_MAX;
         while step.goes_on(task) && Instant::now() < until {
             match self.plan_page(here, &mut step).await {
-                Err(denied @ Denied::Planning(_)) => {
+                Err(denied @ ServiceError::Planning(_)) => {
                     step.obstacle = Some(obstacle(&denied));
                     break;
                 }
@@ -240,7 +240,7 @@ impl Service {
     }
 
     /// Plans some of the next events.
-    async fn plan_page(&self, here: Here<'_>, step: &mut Step) -> Result<(), Denied> {
+    async fn plan_page(&self, here: Here<'_>, step: &mut Step) -> Result<(), ServiceError> {
         let Here { route, task, .. } = here;
         let left = u32::try_from(task.to + 1 - step.next).unwrap_or(u32::MAX);
         let wanted = MadeWanted {
@@ -283,7 +283,7 @@ impl Service {
         here: Here<'_>,
         taken: &[Taken],
         step: &mut Step,
-    ) -> Result<Option<u64>, Denied> {
+    ) -> Result<Option<u64>, ServiceError> {
         let id = here.subscription.id;
         let texts = taken.iter();
         let texts = texts.map(|((event, _), text)| (event.sequence, text.clone()));
@@ -418,7 +418,7 @@ fn is_right(made: &Made, now: &Replanned) -> bool {
 
 /// Refuses an event with a wrong message in a queue of another account. That account has let the
 /// topic send, and no more: nobody here may delete the message, or learn what became of it.
-fn check_account(here: Here<'_>, taken: &Taken, now: &Replanned) -> Result<(), Denied> {
+fn check_account(here: Here<'_>, taken: &Taken, now: &Replanned) -> Result<(), ServiceError> {
     let ((event, made), _) = taken;
     let wanted = now.decisions.first().map(|it| (it, &now.deliveries[..]));
     let difference = wanted.and_then(|wanted| Difference::of(made, wanted));
@@ -445,7 +445,7 @@ fn is_away(here: Here<'_>, (id, sequence): (QueueId, u64)) -> bool {
 }
 
 /// Why a redo does not go on.
-fn obstacle(denied: &Denied) -> Obstacle {
+fn obstacle(denied: &ServiceError) -> Obstacle {
     Obstacle {
         code: denied.code().to_owned(),
         detail: denied.to_string(),

@@ -5,16 +5,16 @@ use millrace_model::document::JsonDocument;
 use millrace_model::{Event, Name, Timestamp, limit};
 use serde_json::Value;
 
-use crate::Denied;
+use crate::ServiceError;
 
 /// The event of the schedule `name` that is due at `at`. The same time gives the same event.
 ///
 /// # Errors
 /// What is wrong with the event.
-pub(super) fn at(name: &Name, event: &JsonDocument, at: Timestamp) -> Result<Event, Denied> {
+pub(super) fn at(name: &Name, event: &JsonDocument, at: Timestamp) -> Result<Event, ServiceError> {
     let Value::Object(mut event) = event.0.clone() else {
         let detail = "must be an event, as in {\"type\": \"report.due\"}";
-        return Err(Denied::problem("", "invalid_event", detail));
+        return Err(ServiceError::problem("", "invalid_event", detail));
     };
     let time = at.to_string();
     event.insert("id".to_owned(), format!("{name}/{time}").into());
@@ -28,9 +28,9 @@ pub(super) fn at(name: &Name, event: &JsonDocument, at: Timestamp) -> Result<Eve
     let text = Value::Object(event).to_string();
     if depth::is_deeper(text.as_bytes(), 1 + limit::DATA_LEVELS_MAX) {
         let detail = format!("may be nested {} levels deep", limit::DATA_LEVELS_MAX);
-        return Err(Denied::problem("/data", "invalid_data", detail));
+        return Err(ServiceError::problem("/data", "invalid_data", detail));
     }
-    Event::from_json(text.into()).map_err(Denied::Problems)
+    Event::from_json(text.into()).map_err(ServiceError::Problems)
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use tokio::task::AbortHandle;
 use super::event;
 use super::resume::key;
 use super::times::{LAST_MISSED_MS, MISSED_MS, Times};
-use crate::{Denied, Incoming, Options, Permit, Principal, Published, Service};
+use crate::{Incoming, Options, Permit, Principal, Published, Service, ServiceError};
 
 /// How often the node looks for changes of the schedules, and whether it leads.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -97,7 +97,7 @@ impl Service {
         schedule: &Schedule,
         at: Timestamp,
         options: Options,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let config = &schedule.settings.config;
         let event = event::at(&schedule.name, &config.event, at)?;
         self.announce(&config.to, event, options).await
@@ -109,7 +109,7 @@ impl Service {
         to: &Destination,
         event: Event,
         options: Options,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let (Destination::Topic(name) | Destination::Queue(name)) = to;
         self.check_stored_in(name.account().unwrap_or_default())?;
         let (who, events) = (Principal::BROKER, vec![Ok(Incoming::new(event))]);
@@ -130,10 +130,10 @@ impl Service {
 }
 
 /// Turns the result of a request with one event into an error if the event was refused.
-fn accepted(published: &Published) -> Result<(), Denied> {
+fn accepted(published: &Published) -> Result<(), ServiceError> {
     let mut results = published.events().map(|(_, event)| event.result.clone());
     let result = results.next();
-    result.ok_or_else(|| Denied::bug("a publish has a result"))??;
+    result.ok_or_else(|| ServiceError::bug("a publish has a result"))??;
     Ok(())
 }
 
@@ -189,9 +189,9 @@ async fn publish_one(service: &Service, schedule: &Schedule, times: &Times, at: 
     };
     let mut pause = Duration::from_millis(100);
     let mut is_told = false;
-    while let Err(denied) = Denied::caught(service.publish_due(schedule, at, options)).await {
+    while let Err(denied) = ServiceError::caught(service.publish_due(schedule, at, options)).await {
         // While there is no leader, all schedules wait, and other lines tell why.
-        let is_away = matches!(denied, Denied::Unavailable(_));
+        let is_away = matches!(denied, ServiceError::Unavailable(_));
         if !is_told && !is_away {
             let (schedule, code) = (&schedule.name, denied.code());
             tracing::warn!(%schedule, %at, code, %denied, "an event of a schedule is refused");

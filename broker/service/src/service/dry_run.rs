@@ -23,7 +23,7 @@ use prometheus_client::registry::Registry;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Limits, Service};
-use crate::{Clock, Denied, Entropy};
+use crate::{Clock, Entropy, ServiceError};
 
 /// The refusal of every write that does not go to the catalog.
 const CATALOG_ONLY: &str = "a dry run changes only its copy of the catalog";
@@ -34,7 +34,7 @@ impl Service {
     ///
     /// # Errors
     /// An availability error.
-    pub async fn dry_run(&self) -> Result<Self, Denied> {
+    pub async fn dry_run(&self) -> Result<Self, ServiceError> {
         let real = &self.handle.parts;
         let turn = Arc::clone(&real.dry_runs).acquire_owned().await;
         real.ledger.fresh().await?;

@@ -6,7 +6,7 @@ use millrace_model::Catalog;
 use millrace_model::subscription::Destination;
 
 use crate::rates::Limited;
-use crate::{Denied, Service, catalog};
+use crate::{Service, ServiceError, catalog};
 
 impl Service {
     /// Counts the events of a transaction, given by their destinations, against the limits.
@@ -17,7 +17,7 @@ impl Service {
         &self,
         catalog: &Catalog,
         destinations: impl Iterator<Item = &'a Destination>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.check_stored()?;
         let mut counts = BTreeMap::<_, usize>::new();
         for destination in destinations {

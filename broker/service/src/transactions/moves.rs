@@ -7,7 +7,7 @@ use millrace_model::subscription::Destination;
 use millrace_model::{Event, GroupId, limit};
 
 use super::{Held, KIND};
-use crate::{Denied, PeekRequest, Principal, Service};
+use crate::{PeekRequest, Principal, Service, ServiceError};
 
 impl Service {
     /// Refuses to take a queue away from `group` while it has an open transaction that can be
@@ -19,7 +19,7 @@ impl Service {
         &self,
         queue: &Queue,
         group: GroupId,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         let mut request = PeekRequest {
             states: States::ALL,
             after: None,
@@ -37,7 +37,7 @@ impl Service {
                          cannot be committed in another group: commit it or roll it back first",
                         entry.sequence, queue.name
                     );
-                    return Err(Denied::problem("", "groups_differ", detail));
+                    return Err(ServiceError::problem("", "groups_differ", detail));
                 }
             }
             if page.next.is_none() {

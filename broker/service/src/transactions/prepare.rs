@@ -15,7 +15,9 @@ use serde_json::value::RawValue;
 use super::{Held, HeldEvent, KIND, checked, groups_differ};
 use crate::event::outlives;
 use crate::fifo_order::reachable;
-use crate::{Denied, IdempotencyKey, Incoming, Options, PeekRequest, Principal, Service, catalog};
+use crate::{
+    IdempotencyKey, Incoming, Options, PeekRequest, Principal, Service, ServiceError, catalog,
+};
 
 /// How often one idempotency key prepares again after a rollback. Further prepares ignore the key.
 const PREPARES_PER_KEY_MAX: u64 = 16;
@@ -50,11 +52,11 @@ impl Service {
         queue: &str,
         messages: Vec<(Destination, Incoming)>,
         key: Option<IdempotencyKey>,
-    ) -> Result<Prepared, Denied> {
+    ) -> Result<Prepared, ServiceError> {
         let queue = self.queue_for_events(principal, queue).await?;
         let rules = queue.settings.config.transactions.ok_or_else(none_kept)?;
         let most = limit::TRANSACTION_EVENTS_MAX as u64;
-        Denied::check_range("/messages", messages.len() as u64, 1, most)?;
+        ServiceError::check_range("/messages", messages.len() as u64, 1, most)?;
         for (to, _) in &messages {
             self.authorize_for(principal, to.as_ref()).await?;
         }
@@ -82,7 +84,7 @@ impl Service {
         &self,
         queue: &Queue,
         messages: Vec<(Destination, Incoming)>,
-    ) -> Result<Draft, Denied> {
+    ) -> Result<Draft, ServiceError> {
         let catalog = self.fresh().await?;
         let home = catalog::queue(&catalog, queue.name.as_str())?;
         let (mut held, mut topics) = (Vec::with_capacity(messages.len()), Vec::new());
@@ -94,7 +96,7 @@ impl Service {
             let stored = stored.map_err(|it| it.below(&format!("/messages/{at}/event")))?;
             let text = String::from_utf8(stored.to_vec()).ok();
             let event = text.and_then(|text| RawValue::from_string(text).ok());
-            let event = event.ok_or_else(|| Denied::bug("an event is stored as JSON"))?;
+            let event = event.ok_or_else(|| ServiceError::bug("an event is stored as JSON"))?;
             held.push((to, event));
         }
         check_groups(&topics, home)?;
@@ -109,7 +111,7 @@ impl Service {
         catalog: &Arc<Catalog>,
         to: &Destination,
         incoming: Incoming,
-    ) -> Result<Bytes, Denied> {
+    ) -> Result<Bytes, ServiceError> {
         let taken = checked(catalog, to, incoming)?;
         let delay_ms = taken.event.deliver_at();
         let delay_ms = delay_ms.map(|at| at.since(self.clock().now()));
@@ -151,10 +153,10 @@ impl Service {
     async fn store(
         &self,
         queue: &Queue,
-        draft: Result<Draft, Denied>,
+        draft: Result<Draft, ServiceError>,
         delay_ms: u64,
         key: Option<IdempotencyKey>,
-    ) -> Result<u64, Denied> {
+    ) -> Result<u64, ServiceError> {
         let (event, topics) = match draft {
             Ok(Draft { holder, topics }) => (Ok(Incoming::new(holder)), topics),
             Err(denied) => (Err(denied.into()), Vec::new()),
@@ -168,7 +170,7 @@ impl Service {
         let check = |queue: &Queue| check_groups(&topics, queue);
         let sent = self.send_if(queue, vec![event], options, &check).await?;
         let result = sent.events().next().map(|(_, event)| event.result.clone());
-        let accepted = result.ok_or_else(|| Denied::bug("a send has a result"))??;
+        let accepted = result.ok_or_else(|| ServiceError::bug("a send has a result"))??;
         Ok(accepted.sequence)
     }
 
@@ -186,14 +188,14 @@ impl Service {
             return Some(entry.enqueued_at);
         }
         match self.ended(queue, sequence, true).await {
-            Err(Denied::Refused(Refusal::TransactionClosed(_))) => None,
+            Err(ServiceError::Refused(Refusal::TransactionClosed(_))) => None,
             _ => Some(self.clock().now()),
         }
     }
 }
 
 /// Refuses topics outside the group in which the queue is, or will be after its move.
-fn check_groups(topics: &[Arc<TopicRoute>], home: &Queue) -> Result<(), Denied> {
+fn check_groups(topics: &[Arc<TopicRoute>], home: &Queue) -> Result<(), ServiceError> {
     let mut topics = topics.iter().map(|route| &route.topic);
     let Some(first) = topics.next() else {
         return Ok(());
@@ -204,7 +206,7 @@ fn check_groups(topics: &[Arc<TopicRoute>], home: &Queue) -> Result<(), Denied> 
              be in one group, and topics cannot move",
             first.name, first.group, other.name, other.group
         );
-        return Err(Denied::problem("", "groups_differ", detail));
+        return Err(ServiceError::problem("", "groups_differ", detail));
     }
     if first.group != home.target() {
         return Err(groups_differ(first, home, home.target()));
@@ -218,7 +220,7 @@ fn check_capacity(
     catalog: &Catalog,
     home: &Queue,
     messages: &[(Destination, Box<RawValue>)],
-) -> Result<(), Denied> {
+) -> Result<(), ServiceError> {
     for (to, _) in messages {
         let Destination::Queue(name) = to else {
             continue;
@@ -232,20 +234,20 @@ fn check_capacity(
                 "{count} events go to queue {name}, which holds at most {most}: raise its \
                  `max_entries`"
             );
-            return Err(Denied::problem("/messages", "out_of_range", detail));
+            return Err(ServiceError::problem("/messages", "out_of_range", detail));
         }
     }
     Ok(())
 }
 
-fn none_kept() -> Denied {
+fn none_kept() -> ServiceError {
     let detail = "the queue keeps no transactions: `millrace queue update NAME --transactions 30` \
                   changes that, or \"transactions\": {} in its configuration";
-    Denied::problem("", "no_transactions", detail)
+    ServiceError::problem("", "no_transactions", detail)
 }
 
 /// The event that holds a transaction in its queue.
-fn holder(queue: &Queue, messages: &[(Destination, Box<RawValue>)]) -> Result<Event, Denied> {
+fn holder(queue: &Queue, messages: &[(Destination, Box<RawValue>)]) -> Result<Event, ServiceError> {
     let messages = messages.iter().map(|(to, event)| HeldEvent {
         to: to.clone(),
         event,
@@ -254,7 +256,7 @@ fn holder(queue: &Queue, messages: &[(Destination, Box<RawValue>)]) -> Result<Ev
         messages: messages.collect(),
     };
     let data = serde_json::to_vec(&held);
-    let data = data.map_err(|_| Denied::bug("a transaction is written as JSON"))?;
+    let data = data.map_err(|_| ServiceError::bug("a transaction is written as JSON"))?;
     Ok(Event {
         id: uuid::Uuid::now_v7().to_string(),
         source: format!("/queues/{}", queue.name),

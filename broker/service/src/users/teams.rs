@@ -9,7 +9,7 @@ use millrace_model::{Name, Refusal};
 
 use super::version;
 use crate::access::{Action, Resource};
-use crate::{Denied, Precondition, Principal, Put, Service, Span, catalog};
+use crate::{Precondition, Principal, Put, Service, ServiceError, Span, catalog};
 
 impl Service {
     /// Lists teams by name, one more than [`Span::limit`] if there is one.
@@ -20,7 +20,7 @@ impl Service {
         &self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<Arc<Team>>, Denied> {
+    ) -> Result<Vec<Arc<Team>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Team(span.prefix))
             .await?;
         Ok(span.of(&self.fresh().await?.teams))
@@ -30,7 +30,7 @@ impl Service {
     ///
     /// # Errors
     /// `forbidden`, `team_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn team(&self, principal: Principal, name: &str) -> Result<Arc<Team>, Denied> {
+    pub async fn team(&self, principal: Principal, name: &str) -> Result<Arc<Team>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Team(name))
             .await?;
         let found = self.fresh().await?.teams.get(name).cloned();
@@ -48,10 +48,10 @@ impl Service {
         name: Name,
         config: TeamConfig,
         precondition: &Precondition,
-    ) -> Result<Put<Team>, Denied> {
+    ) -> Result<Put<Team>, ServiceError> {
         self.authorize_rights(principal, Action::Put, Resource::Team(name.as_str()))
             .await?;
-        Denied::check(config.problems())?;
+        ServiceError::check(config.problems())?;
         let present = version(&self.fresh().await?.teams, &name);
         let expect = precondition.expect(present)?;
         let command = CatalogCommand::PutTeam {
@@ -72,7 +72,7 @@ impl Service {
         principal: Principal,
         name: Name,
         precondition: &Precondition,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), ServiceError> {
         self.authorize_rights(principal, Action::Delete, Resource::Team(name.as_str()))
             .await?;
         let present = version(&self.fresh().await?.teams, &name);

@@ -12,9 +12,9 @@ use millrace_model::{Declined, Problem, Refusal, Unavailable, limit, problem};
 const PLUGIN_CONFIG: &str = "/plugin/config";
 
 /// Why a request, or one event of a request, was refused. It keeps the cause, so that each protocol
-/// can answer in its own words; [`Denied::told`] has the words of the broker.
+/// can answer in its own words; [`ServiceError::told`] has the words of the broker.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum Denied {
+pub enum ServiceError {
     /// The rules say no.
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -53,7 +53,7 @@ pub enum Denied {
     Bug,
 }
 
-impl Denied {
+impl ServiceError {
     /// A bug, met where the request can still be answered.
     #[must_use]
     pub fn bug(detail: &str) -> Self {
@@ -94,7 +94,7 @@ impl Denied {
     /// Refuses a document that has problems.
     ///
     /// # Errors
-    /// [`Denied::Problems`].
+    /// [`ServiceError::Problems`].
     pub fn check(problems: Vec<Problem>) -> Result<(), Self> {
         if problems.is_empty() {
             return Ok(());
@@ -211,30 +211,32 @@ mod tests {
     #[test]
     fn what_is_told_has_the_first_place_and_all_problems() {
         let problem = |pointer: &str| Problem::new(pointer, "out_of_range", "must be 1 to 2");
-        let told = Denied::Problems(vec![problem("/a"), problem("/b")]).told();
+        let told = ServiceError::Problems(vec![problem("/a"), problem("/b")]).told();
         assert_eq!(
             (told.code.as_str(), told.pointer.as_deref()),
             ("out_of_range", Some("/a"))
         );
         assert_eq!(told.errors.len(), 2);
         let refused = ConfigureError::Refused(vec![problem("/rules/0")]);
-        let told = Denied::Configuration(refused).told();
+        let told = ServiceError::Configuration(refused).told();
         assert_eq!(told.code, "plugin_refused_config");
         assert_eq!(told.pointer.as_deref(), Some("/plugin/config/rules/0"));
         let refused = ConfigureError::Refused(vec![problem("/rules/0")]);
-        let told = Denied::Configuration(refused).below("/admission").told();
+        let told = ServiceError::Configuration(refused)
+            .below("/admission")
+            .told();
         assert_eq!(told.code, "plugin_refused_config");
         let place = "/admission/plugin/config/rules/0";
         assert_eq!(told.pointer.as_deref(), Some(place));
         assert_eq!(told.errors[0].pointer, place);
-        let whole = Denied::problem("", "empty_batch", "a batch must have an event").told();
+        let whole = ServiceError::problem("", "empty_batch", "a batch must have an event").told();
         assert_eq!((whole.pointer, whole.errors.len()), (None, 0));
     }
 
     #[test]
     fn what_was_told_before_is_told_again() {
-        let told = Denied::problem("/data", "schema_violation", "must be a number").told();
-        let again = Denied::Refused(Refusal::Declined(Box::new(told.clone())));
+        let told = ServiceError::problem("/data", "schema_violation", "must be a number").told();
+        let again = ServiceError::Refused(Refusal::Declined(Box::new(told.clone())));
         assert_eq!(again.told(), told);
         assert_eq!(again.code(), "schema_violation");
     }
