@@ -22,7 +22,7 @@ use figment::providers::Serialized;
 use hyper::Uri;
 use ipnet::IpNet;
 use millrace_cli::failure::Usage;
-use millrace_doors::Settings;
+use millrace_compat::Settings;
 use millrace_gateway::{GatewayConfig, HeaderEncoding};
 use millrace_model::{FormatVersion, limit};
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use millrace_cli::failure::Usage;
 use millrace_cluster::{Cluster, ClusterOptions};
-use millrace_doors::{Doors, Settings};
+use millrace_compat::{Doors, Settings};
 use millrace_gateway::{Docs, DocsFile, Door, Gateway, GatewayConfig, Providers};
 use millrace_model::board::Board;
 use millrace_model::report::FailingPushes;

@@ -127,7 +127,7 @@ pub(super) fn routes(listener: &str) -> Vec<Route> {
 
 /// The first string of each row of a table.
 fn actions(file: &str, table: &str) -> Vec<String> {
-    let source = std::fs::read_to_string(repository().join("broker/doors/src").join(file));
+    let source = std::fs::read_to_string(repository().join("broker/compat/src").join(file));
     let source = source.expect("the source of a protocol");
     let rows = source
         .lines()
