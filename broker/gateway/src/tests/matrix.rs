@@ -1,7 +1,7 @@
 //! Every route, asked by everybody: nobody, whoever has a wrong token, users with each policy that
 //! every broker has, and restricted keys. What has to come follows from [`NEEDED`] and the policies.
 //!
-//! `tests/tests/integration/effects/matrix.rs` continues this from routes to their effects.
+//! `tests/integration/effects/matrix.rs` continues this from routes to their effects.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
