@@ -1,6 +1,6 @@
 """Runs the Python on our pages: each block by itself, against the broker of MILLRACE_SERVER.
 
-    tests/with-broker python3 tests/page.py broker/docs/sqs.md broker/docs/sns.md
+    tests/with-broker python3 tests/page.py broker/docs/migrate/sqs.md broker/docs/migrate/sns.md
 
 Programs that copy from a service in the cloud copy from the broker of SOURCE_SERVER instead.
 """

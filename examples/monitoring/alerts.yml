@@ -1,4 +1,4 @@
-# Alerts for Prometheus. broker/docs/metrics.md explains each metric.
+# Alerts for Prometheus. broker/docs/reference/metrics.md explains each metric.
 #
 # Each alert says what is wrong and what to do. `critical`: events are refused or may be lost; act now. `warning`: act today.
 groups:
@@ -161,7 +161,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "a certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          description: "Replace the one for {{ $labels.certificate }}: broker/docs/certificates.md says how."
+          description: "Replace the one for {{ $labels.certificate }}: broker/docs/operate/certificates.md says how."
 
       - alert: MillraceIdentityProviderSilent
         expr: time() - millrace_identity_provider_keys_timestamp_seconds > 4 * 3600

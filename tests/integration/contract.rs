@@ -1,4 +1,4 @@
-//! `broker/docs/api.md` says what the broker serves: all of it, and nothing else.
+//! `broker/docs/reference/api.md` says what the broker serves: all of it, and nothing else.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -42,7 +42,7 @@ fn every_error_code_is_answered_somewhere() {
         .map(|file| fs::read_to_string(file).expect("text"))
         .collect();
     // The page has all codes of codes.rs: a test of the program compares them.
-    let page = repository().join("broker/docs/errors.md");
+    let page = repository().join("broker/docs/reference/errors.md");
     let page = fs::read_to_string(page).expect("the codes");
     let codes = page.lines().filter_map(|line| line.strip_prefix("### "));
     let codes: Vec<_> = codes.flat_map(quoted).collect();
@@ -89,7 +89,7 @@ fn rust_files(folder: &Path) -> Vec<PathBuf> {
 
 /// The tables of the page.
 fn page() -> Vec<Table> {
-    let page = repository().join("broker/docs/api.md");
+    let page = repository().join("broker/docs/reference/api.md");
     tables(&fs::read_to_string(page).expect("the contract"))
 }
 

@@ -275,7 +275,7 @@ fn cycles(imports: &Imports) -> BTreeSet<BTreeSet<&str>> {
 
 #[test]
 fn every_rule_of_queues_names_a_test_that_exists() {
-    let rules = repository().join("broker/docs/queue-rules.md");
+    let rules = repository().join("broker/docs/reference/queue-rules.md");
     let rules = fs::read_to_string(rules).expect("the rules");
     let rows = rules.lines().filter_map(|line| line.strip_suffix(" |"));
     let named = rows.filter_map(|row| row.rsplit_once(" | "));

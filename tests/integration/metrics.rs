@@ -1,4 +1,4 @@
-//! `/metrics`: what `broker/docs/metrics.md` says of it is what a broker serves.
+//! `/metrics`: what `broker/docs/reference/metrics.md` says of it is what a broker serves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -128,7 +128,7 @@ fn sample(line: &str) -> (&str, Vec<String>) {
 
 /// The families of the document.
 fn documented() -> BTreeMap<String, Family> {
-    let page = repository().join("broker/docs/metrics.md");
+    let page = repository().join("broker/docs/reference/metrics.md");
     let page = fs::read_to_string(page).expect("the document");
     let tables = tables(&page).into_iter();
     let tables = tables.filter(|table| table.header[0] == "family");

@@ -35,7 +35,9 @@ struct Block {
 #[test]
 fn the_commands_of_the_documentation_do_what_it_says() {
     let docs = repository().join("broker/docs");
-    let files = fs::read_dir(docs).expect("the documentation");
+    let folders = fs::read_dir(docs).expect("the documentation");
+    let folders = folders.filter_map(|entry| fs::read_dir(entry.expect("an entry").path()).ok());
+    let files = folders.flatten();
     let files = files.map(|entry| entry.expect("an entry").path());
     let mut pages: Vec<PathBuf> = files.filter(|path| has_commands(path)).collect();
     pages.sort();

@@ -1,4 +1,4 @@
-//! A real nginx in front of the broker: with the configuration in `broker/docs/proxy.md`, and with
+//! A real nginx in front of the broker: with the configuration in `broker/docs/operate/proxy.md`, and with
 //! nginx's own defaults. It listens on Unix sockets, so curl resolves no name.
 
 use std::fs;
@@ -109,7 +109,7 @@ fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 fn documented_configuration() -> String {
-    let page = fs::read_to_string(repository().join("broker/docs/proxy.md")).unwrap();
+    let page = fs::read_to_string(repository().join("broker/docs/operate/proxy.md")).unwrap();
     let (_, block) = page.split_once("```nginx\n").unwrap();
     block.split_once("```").unwrap().0.to_owned()
 }

@@ -1,4 +1,4 @@
-//! CMQ of Tencent Cloud: queues, topics and their messages (`broker/docs/cmq.md`).
+//! CMQ of Tencent Cloud: queues, topics and their messages (`broker/docs/migrate/cmq.md`).
 //!
 //! Clients ask in one of three forms ([`call::Api`]), which are read into the same parameters.
 //! So one action serves all forms that have it.
@@ -266,7 +266,7 @@ fn find(api: Api, name: &str) -> Result<&'static Action, Fault> {
             .is_some_and(|(_, it)| it.eq_ignore_ascii_case(name))
     };
     all.iter().find(is_it).ok_or_else(|| {
-        let advice = "broker/docs/cmq.md lists all actions";
+        let advice = "broker/docs/migrate/cmq.md lists all actions";
         Fault::of(name, &Kind::ACTION, advice)
     })
 }

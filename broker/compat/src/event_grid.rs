@@ -1,5 +1,5 @@
 //! Event Grid namespaces of Azure: events are published to topics, and pulled from subscriptions
-//! (`broker/docs/event-grid.md`).
+//! (`broker/docs/migrate/event-grid.md`).
 //!
 //! Their events are `CloudEvents` as ours are, and their locks are our leases. So this is nearly a
 //! matter of names (<https://learn.microsoft.com/rest/api/eventgrid/dataplane/operation-groups>).

@@ -1,4 +1,4 @@
-//! SNS: topics, subscriptions and messages to topics (`broker/docs/sns.md`).
+//! SNS: topics, subscriptions and messages to topics (`broker/docs/migrate/sns.md`).
 //!
 //! An SNS subscription is a subscription of the broker, named by the last part of its ARN. Settings
 //! that the broker does not act on are kept in labels (`settings`). An HTTP endpoint has a push

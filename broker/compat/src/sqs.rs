@@ -1,4 +1,4 @@
-//! SQS: queues and their messages (`broker/docs/sqs.md`).
+//! SQS: queues and their messages (`broker/docs/migrate/sqs.md`).
 
 mod attributes;
 mod batch;

@@ -49,7 +49,7 @@ pub trait Door: fmt::Debug + Send + Sync {
 pub struct Answer {
     /// What was asked, if the door knows it: one of [`Door::actions`].
     pub action: Option<&'static str>,
-    /// The code of the problem, if the request was refused: one of `broker/docs/api.md`.
+    /// The code of the problem, if the request was refused: one of `broker/docs/reference/api.md`.
     pub problem: Option<String>,
     /// The answer itself.
     pub response: http::Response<Bytes>,

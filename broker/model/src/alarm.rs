@@ -25,7 +25,7 @@ pub use silence::SilenceConfig;
 /// How far apart the samples of the series are, in seconds: each period is a multiple of it.
 pub const SAMPLE_SECONDS: u64 = 10;
 
-/// The configuration of an alarm (`docs/alarms.md`).
+/// The configuration of an alarm (`docs/operate/alarms.md`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AlarmConfig {

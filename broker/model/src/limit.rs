@@ -10,7 +10,7 @@ pub use push::*;
 pub use queue::*;
 pub use work::*;
 
-/// Longest name, in bytes (`docs/api.md`, Conventions).
+/// Longest name, in bytes (`docs/reference/api.md`, Conventions).
 pub const NAME_BYTES_MAX: usize = 256;
 
 /// Most labels of one thing: 50 tags, which is what SQS and SNS allow, and settings beside them.
@@ -27,16 +27,16 @@ pub const LABELS_BYTES_MAX: usize = 64 * 1024;
 /// event, and its attributes or the fields of an SNS notification come on top.
 pub const STORED_EVENT_BYTES_MAX: usize = 2 * EVENT_BYTES_MAX + 64 * 1024;
 
-/// Largest event as published, in bytes (`docs/api.md`, Events).
+/// Largest event as published, in bytes (`docs/reference/api.md`, Events).
 pub const EVENT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Largest request body of a publish or send, in bytes (`docs/api.md`, Events).
+/// Largest request body of a publish or send, in bytes (`docs/reference/api.md`, Events).
 pub const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Most events in one request (`docs/api.md`, Events).
+/// Most events in one request (`docs/reference/api.md`, Events).
 pub const REQUEST_EVENTS_MAX: usize = 1_000;
 
-/// Most extension attributes of one event (`docs/api.md`, Events).
+/// Most extension attributes of one event (`docs/reference/api.md`, Events).
 pub const EXTENSIONS_MAX: usize = 64;
 
 /// Longest name of an extension attribute, in bytes. CloudEvents advises 20; producers exceed it.
@@ -60,7 +60,7 @@ pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 /// and list of errors. A request of 1,000 such events still fits into a command.
 pub const DECLINED_BYTES_MAX: usize = 4 * 1024;
 
-/// Most messages of one receive, and most receipts of one ack, nack or extend (`docs/api.md`,
+/// Most messages of one receive, and most receipts of one ack, nack or extend (`docs/reference/api.md`,
 /// Queues).
 pub const RECEIVE_MESSAGES_MAX: u32 = 1_000;
 
@@ -89,7 +89,7 @@ pub const TRANSACTION_MS: u64 = 86_400_000;
 /// Highest rate limit, in events a second. No node is faster than this.
 pub const EVENTS_PER_SECOND_MAX: u32 = 1_000_000;
 
-/// Longest long poll, in seconds (`docs/api.md`, Queues; SQS stops at 20, CMQ at 30).
+/// Longest long poll, in seconds (`docs/reference/api.md`, Queues; SQS stops at 20, CMQ at 30).
 pub const WAIT_SECONDS_MAX: u32 = 30;
 
 /// Longest lease, in seconds: 12 hours, as SQS and CMQ have it.
@@ -117,7 +117,7 @@ pub const DURATION_SECONDS_MAX: u64 = 100 * 366 * 86_400;
 /// Longest deduplication window of a queue, in seconds: a week.
 pub const DEDUPLICATION_SECONDS_MAX: u64 = 7 * 86_400;
 
-/// Most receives before a dead letter (`docs/api.md`, Queues).
+/// Most receives before a dead letter (`docs/reference/api.md`, Queues).
 pub const DEAD_LETTER_RECEIVES_MAX: u32 = 1_000;
 
 /// Most names in `dead_letter_sources` of a queue: the limit of SQS.
@@ -244,7 +244,7 @@ pub const TOPIC_SUBSCRIPTIONS_MAX: usize = 10_000;
 /// Most subscriptions of a topic that run over the events which it keeps: each of them reads all.
 pub const TOPIC_CURSORS_MAX: usize = 32;
 
-/// Longest chain of topics that an event may follow (`docs/api.md`: chains up to 8 hops).
+/// Longest chain of topics that an event may follow (`docs/reference/api.md`: chains up to 8 hops).
 pub const TOPIC_HOPS_MAX: usize = 8;
 
 /// Most deliveries of one event over all its subscriptions and hops. Each park counts, and so does

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::account::Account;
 use crate::limit;
 
-/// A name: `[A-Za-z0-9_-][A-Za-z0-9._-]{0,255}` (`docs/api.md`, Conventions), so that those of
+/// A name: `[A-Za-z0-9_-][A-Za-z0-9._-]{0,255}` (`docs/reference/api.md`, Conventions), so that those of
 /// topics and queues of SNS, SQS and CMQ are names here. A name in another account has the account
 /// number in front: `123456789012:orders`. Cheap to clone; ordered by its bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]

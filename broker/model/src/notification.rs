@@ -15,7 +15,7 @@ use crate::problem::Problem;
 use crate::time::Timestamp;
 
 /// Delivers events as SNS does, for consumers that were written for SNS: the text of the event
-/// stands in a JSON object that says where it comes from (`docs/sns.md`).
+/// stands in a JSON object that says where it comes from (`docs/migrate/sns.md`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Notification {

@@ -18,7 +18,7 @@ use crate::problem::Problem;
 use crate::{digest, limit};
 pub use headers::Headers;
 
-/// Where a queue posts its messages, and how (`docs/api.md`, Push).
+/// Where a queue posts its messages, and how (`docs/reference/api.md`, Push).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Push {
@@ -93,7 +93,7 @@ pub enum PushFormat {
     Structured,
     /// Several events as a JSON array.
     Batch,
-    /// The data as a text in the JSON object that Tencent CMQ posts (`docs/cmq.md`).
+    /// The data as a text in the JSON object that Tencent CMQ posts (`docs/migrate/cmq.md`).
     Cmq,
     /// The data as the body, with the headers of Tencent CMQ.
     #[serde(rename = "cmq-simplified")]

@@ -15,7 +15,7 @@ use crate::transaction::Transactions;
 
 pub use counters::QueueCounters;
 
-/// The configuration of a queue (`docs/api.md`, Queues).
+/// The configuration of a queue (`docs/reference/api.md`, Queues).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct QueueConfig {

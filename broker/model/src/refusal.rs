@@ -233,7 +233,7 @@ impl Declined {
 }
 
 impl Refusal {
-    /// The stable code (`docs/api.md`, Conventions).
+    /// The stable code (`docs/reference/api.md`, Conventions).
     #[must_use]
     pub fn code(&self) -> &str {
         match self {

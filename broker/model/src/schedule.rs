@@ -8,7 +8,7 @@ use crate::limit;
 use crate::problem::Problem;
 use crate::subscription::Destination;
 
-/// The configuration of a schedule (`docs/api.md`, Schedules).
+/// The configuration of a schedule (`docs/reference/api.md`, Schedules).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScheduleConfig {

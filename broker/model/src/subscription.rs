@@ -18,7 +18,7 @@ use crate::notification::Notification;
 use crate::problem::{self, Problem};
 use crate::score::Guard;
 
-/// The configuration of a subscription (`docs/api.md`, Subscriptions). Filter first, then plugin.
+/// The configuration of a subscription (`docs/reference/api.md`, Subscriptions). Filter first, then plugin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SubscriptionConfig {

@@ -11,7 +11,7 @@ use crate::limit;
 use crate::problem::Problem;
 use crate::subscription::PluginBinding;
 
-/// The configuration of a topic (`docs/api.md`, Topics).
+/// The configuration of a topic (`docs/reference/api.md`, Topics).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TopicConfig {

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use crate::limit;
 use crate::problem::Problem;
 
-/// How a queue keeps transactions (`docs/api.md`, Transactions).
+/// How a queue keeps transactions (`docs/reference/api.md`, Transactions).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Transactions {

@@ -20,7 +20,7 @@ use crate::time::Timestamp;
 pub use account::{AccountConfig, AccountLimits, CollaboratorConfig};
 pub use limits::RequestLimits;
 
-/// The configuration of a user (`docs/security.md`): a person or a program.
+/// The configuration of a user (`docs/operate/security.md`): a person or a program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct UserConfig {

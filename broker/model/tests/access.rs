@@ -1,4 +1,4 @@
-//! The rules of policies as `docs/api.md` has them, written again without thought of speed, on texts
+//! The rules of policies as `docs/reference/api.md` has them, written again without thought of speed, on texts
 //! and with nothing of the real ones. Both must decide alike.
 
 #![allow(clippy::unwrap_used)]

@@ -118,7 +118,7 @@ impl ServiceError {
         )]))
     }
 
-    /// The stable code (`broker/docs/api.md`).
+    /// The stable code (`broker/docs/reference/api.md`).
     #[must_use]
     pub fn code(&self) -> &str {
         match self {

@@ -13,7 +13,7 @@ pub(crate) struct Chapter {
 
 /// A page of the site.
 pub(crate) struct Page {
-    /// The Markdown file, as `broker/docs/api.md`.
+    /// The Markdown file, as `broker/docs/reference/api.md`.
     pub(crate) source: String,
     /// The file of the site, as `api.html`.
     pub(crate) file: String,

@@ -15,11 +15,12 @@ fn a_page_is_found_with_and_without_its_ending() {
 
 #[test]
 fn every_page_is_in_the_contents() {
-    let folder = fs::read_dir("../docs").expect("the documentation");
-    for entry in folder {
+    let folders = fs::read_dir("../docs").expect("the documentation");
+    let folders = folders.filter_map(|entry| fs::read_dir(entry.expect("an entry").path()).ok());
+    for entry in folders.flatten() {
         let path = entry.expect("an entry").path();
         let name = path.file_stem().expect("a name").to_string_lossy();
-        let is_there = name == "README" || file(&format!("{name}.html")).is_some();
+        let is_there = file(&format!("{name}.html")).is_some();
         assert!(is_there, "broker/docs/README.md has no line for {name}.md");
     }
 }

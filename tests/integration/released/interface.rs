@@ -113,7 +113,10 @@ fn assert_kept(release: &Path, released: &Facts, present: &Facts) {
 
 /// The facts of `interface.txt`. Other tests keep the pages below `source` equal to the program.
 fn listed_facts(source: &Path, client: &Client) -> Facts {
-    let page = |name| read(&source.join("broker/docs"), name);
+    // Release 0.1.0 has all its pages in one folder.
+    let docs = ["broker/docs/reference", "broker/docs"].map(|folder| source.join(folder));
+    let folder = docs.iter().find(|folder| folder.is_dir()).expect("docs");
+    let page = |name| read(folder, name);
     let mut facts = cli::commands(&page("commands.md"));
     facts.extend(cli::settings());
     facts.extend(error_codes(&page("errors.md")));

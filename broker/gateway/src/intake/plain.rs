@@ -11,7 +11,7 @@ use super::{Instructions, data};
 use crate::call::Call;
 use crate::rfc3339;
 
-/// The `type` of an event that came as a plain body (`docs/api.md`, Events).
+/// The `type` of an event that came as a plain body (`docs/reference/api.md`, Events).
 const KIND: &str = "millrace.message";
 
 /// The media type of a body that names none (RFC 9110, 8.3).

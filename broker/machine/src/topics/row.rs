@@ -214,7 +214,7 @@ mod tests {
         let beside = |events, subscriptions| {
             bytes(events, |event| decisions(subscriptions, event)) - bytes(events, none)
         };
-        // The figures of docs/storage.md.
+        // The figures of docs/internals/storage.md.
         let found = [(1, 1), (1, 3), (1, 10), (64, 1), (64, 3)]
             .map(|(events, count)| beside(events, count));
         assert_eq!(found, [11, 33, 111, 11, 33]);

@@ -8,7 +8,7 @@ use super::{ActionPattern, Deed, ResourcePattern};
 use crate::limit;
 use crate::problem::Problem;
 
-/// What whoever has the policy may do, and what not (`docs/security.md`). A statement that denies
+/// What whoever has the policy may do, and what not (`docs/operate/security.md`). A statement that denies
 /// wins over all that allow; what no statement allows is denied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

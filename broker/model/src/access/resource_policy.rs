@@ -16,7 +16,7 @@ use crate::problem::Problem;
 /// In a deny and in `except`: the topics of all accounts.
 pub(super) const ALL_TOPICS: &str = "topic/*:*";
 
-/// The policy of a queue or topic (`docs/security.md`). Its statements count beside those of the
+/// The policy of a queue or topic (`docs/operate/security.md`). Its statements count beside those of the
 /// policies that users have: one that denies wins over all that allow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

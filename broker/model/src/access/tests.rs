@@ -1,5 +1,5 @@
 //! Decisions compared with a simple reference, which knows nothing but texts and the two tables of
-//! `docs/security.md`.
+//! `docs/operate/security.md`.
 
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -16,7 +16,7 @@ use crate::problem::Problem;
 use crate::push::{NO_ENDPOINT, Secret, is_endpoint};
 use crate::subscription::Destination;
 
-/// The configuration of a notifier (`docs/alarms.md`): exactly one place that is told.
+/// The configuration of a notifier (`docs/operate/alarms.md`): exactly one place that is told.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NotifierConfig {

@@ -8,7 +8,7 @@ use crate::name::fits;
 use crate::problem::Problem;
 use crate::time::Timestamp;
 
-/// The configuration of a silence (`docs/alarms.md`).
+/// The configuration of a silence (`docs/operate/alarms.md`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SilenceConfig {

@@ -1,4 +1,4 @@
-//! Limits on the work and the memory of queue rules (`docs/queue-rules.md`).
+//! Limits on the work and the memory of queue rules (`docs/reference/queue-rules.md`).
 
 /// Most entries of a FIFO queue that are leased or resting. Both kinds are held in memory.
 pub const QUEUE_HELD_MAX: u64 = 1_000_000;

@@ -1,4 +1,4 @@
-//! Limits on the work of parsing, compiling and evaluating input (`docs/limits.md`).
+//! Limits on the work of parsing, compiling and evaluating input (`docs/reference/limits.md`).
 
 /// Longest message or JSON Pointer in an error or a log line, in bytes. Both can quote input.
 pub const QUOTED_BYTES_MAX: usize = 1_024;

@@ -8,7 +8,7 @@ use crate::account::Account;
 use crate::limit;
 use crate::problem::Problem;
 
-/// The configuration of an account (`docs/security.md`).
+/// The configuration of an account (`docs/operate/security.md`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct AccountConfig {

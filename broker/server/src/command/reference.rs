@@ -17,7 +17,7 @@ const MARK: &str = "<!-- Written by a test: UPDATE=1 cargo test --workspace --bi
 
 /// Compares what follows the mark of a page, or writes it with `UPDATE=1`.
 fn compare(page: &str, made: &str) {
-    let path = Path::new("../docs").join(page);
+    let path = Path::new("../docs/reference").join(page);
     let text = fs::read_to_string(&path).expect("a page");
     let (head, rest) = text.split_once(MARK).expect("the page has the mark");
     if std::env::var_os("UPDATE").is_some() {

@@ -285,7 +285,7 @@ pub(crate) struct ServeArgs {
 
     /// File with the identity providers whose tokens are taken, too (JSON) [default: none]
     ///
-    /// docs/security.md shows it. The broker notices within 10 s when the file changes.
+    /// docs/operate/security.md shows it. The broker notices within 10 s when the file changes.
     #[arg(
         long,
         value_name = "FILE",
@@ -297,7 +297,7 @@ pub(crate) struct ServeArgs {
 
     /// File with the public keys of those whose plugins are taken (PEM) [default: all plugins]
     ///
-    /// The keys are for Ed25519. docs/security.md shows how plugins are signed.
+    /// The keys are for Ed25519. docs/operate/security.md shows how plugins are signed.
     #[arg(
         long,
         value_name = "FILE",
