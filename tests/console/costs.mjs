@@ -1,5 +1,5 @@
 // Measures what the console costs, with a release build:
-//   MILLRACE_BIN=target/release/millrace tests/with-broker node tests/console/costs.mjs
+//   MILLRACE_BIN=target/release/millrace tests/support/with-broker node tests/console/costs.mjs
 // QUEUES=N makes another number of queues than 100,000, which take a minute or more.
 import { ask, close, open, server } from './browser.mjs'
 

@@ -17,7 +17,7 @@ const CHANGES_MAX: usize = 6;
 /// Longest input, in bytes.
 const BYTES_MAX: usize = 64 * 1024;
 
-/// Gives `check` each input of a corpus below `tests/corpora`, and then changed ones until the time is
+/// Gives `check` each input of a corpus below `tests/integration/fuzz/corpora`, and then changed ones until the time is
 /// over. `words` are what changes put in.
 ///
 /// An input that `check` has something against is written into the corpus, to be kept there when the
@@ -28,7 +28,7 @@ pub(super) fn fuzz(
     words: &[&str],
     mut check: impl FnMut(&[u8]) -> Result<(), String>,
 ) {
-    let folder = repository().join("tests/corpora").join(corpus);
+    let folder = repository().join("tests/integration/fuzz/corpora").join(corpus);
     // Git keeps no empty folder.
     fs::create_dir_all(&folder).expect("a corpus");
     let files = fs::read_dir(&folder).expect("a corpus");
