@@ -8,6 +8,7 @@
 mod accounts;
 mod admission;
 mod alarms;
+mod architecture;
 mod author;
 mod backtests;
 mod backups;
@@ -42,7 +43,6 @@ mod fuzz;
 mod guards;
 mod history;
 mod hostile;
-mod house;
 mod idempotency;
 mod import;
 mod kept;
