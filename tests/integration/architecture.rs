@@ -1,4 +1,6 @@
-//! The house's rules about itself (`CONTRIBUTING.md`), as far as no lint knows them.
+//! Checks the structural rules of `CONTRIBUTING.md` that no lint covers.
+
+mod cycles;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -50,7 +52,7 @@ fn each_heavy_dependency_is_named_in_one_manifest() {
     let mut named: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for manifest in sources("Cargo.toml") {
         let text = fs::read_to_string(&manifest).expect("a manifest");
-        // What tests link alone holds nobody up.
+        // Dev-dependencies do not slow down the build of the product.
         let text = text.split("[dev-dependencies]").next().unwrap_or(&text);
         for (dependency, _) in HEAVY {
             if dependencies(text).any(|(name, _)| name == dependency) {
@@ -61,15 +63,15 @@ fn each_heavy_dependency_is_named_in_one_manifest() {
             }
         }
     }
-    let allowed = HEAVY.map(|(dependency, room)| (dependency, vec![room.to_owned()]));
+    let allowed = HEAVY.map(|(dependency, path)| (dependency, vec![path.to_owned()]));
     assert_eq!(named, BTreeMap::from(allowed));
 }
 
 #[test]
 fn numbers_of_the_rules_never_wrap_in_a_release() {
     let text = fs::read_to_string(repository().join("Cargo.toml")).expect("there");
-    for room in ["millrace-machine = ", "millrace-model = "] {
-        let profile = |line: &&str| line.starts_with(room) && line.contains("codegen-units");
+    for prefix in ["millrace-machine = ", "millrace-model = "] {
+        let profile = |line: &&str| line.starts_with(prefix) && line.contains("codegen-units");
         let line = text.lines().find(profile).expect("a profile of its own");
         assert!(line.contains("overflow-checks = true"), "{line}");
     }
@@ -94,15 +96,15 @@ fn the_machine_links_the_model_and_nothing_that_acts() {
 #[test]
 fn the_command_line_and_the_load_generator_know_the_broker_by_http_alone() {
     // `trust` knows nothing of the broker: it encrypts connections.
-    for (room, linked) in [
+    for (folder, linked) in [
         ("cli", &["millrace-trust"][..]),
         ("bench", &["millrace-cli", "millrace-trust"]),
     ] {
-        let manifest = repository().join(format!("broker/{room}/Cargo.toml"));
+        let manifest = repository().join(format!("broker/{folder}/Cargo.toml"));
         let text = fs::read_to_string(manifest).expect("there");
         let names = dependencies(&text).map(|(name, _)| name);
-        let rooms: Vec<&str> = names.filter(|it| it.starts_with("millrace")).collect();
-        assert_eq!(rooms, linked, "{room}");
+        let crates: Vec<&str> = names.filter(|it| it.starts_with("millrace")).collect();
+        assert_eq!(crates, linked, "{folder}");
     }
 }
 
@@ -118,7 +120,7 @@ fn no_source_file_is_too_long() {
 }
 
 #[test]
-fn the_top_level_holds_the_rooms_and_nothing_else() {
+fn the_top_level_has_no_stray_entries() {
     let entries = fs::read_dir(repository()).expect("the repository");
     let names = entries.map(|entry| entry.expect("an entry").file_name());
     let stray: Vec<String> = names
@@ -130,17 +132,17 @@ fn the_top_level_holds_the_rooms_and_nothing_else() {
 }
 
 #[test]
-fn no_crate_or_module_is_a_drawer() {
-    let drawers = ["util", "utils", "common", "helpers", "misc"];
+fn no_crate_or_module_has_a_catch_all_name() {
+    let catch_alls = ["util", "utils", "common", "helpers", "misc"];
     let found: Vec<String> = sources("")
         .filter(|path| {
             let stem = path.file_stem().unwrap_or_default().to_string_lossy();
             let parents = path.ancestors().skip(1).filter_map(Path::file_name);
             let rust = path.extension().is_some_and(|end| end == "rs");
-            rust && (drawers.contains(&stem.as_ref())
+            rust && (catch_alls.contains(&stem.as_ref())
                 || parents
                     .into_iter()
-                    .any(|name| drawers.contains(&&*name.to_string_lossy())))
+                    .any(|name| catch_alls.contains(&&*name.to_string_lossy())))
         })
         .map(|path| relative(&path))
         .collect();
@@ -148,129 +150,25 @@ fn no_crate_or_module_is_a_drawer() {
 }
 
 #[test]
-fn no_modules_import_each_other_in_circles() {
+fn no_crate_has_an_import_cycle() {
+    let read = |file: PathBuf| (relative(&file), fs::read_to_string(&file).expect("text"));
+    let all: Vec<(String, String)> = sources(".rs").map(read).collect();
     let mut found = Vec::new();
-    for manifest in sources("Cargo.toml") {
-        let folder = manifest.parent().expect("a folder");
-        let room = relative(folder);
-        for cycle in cycles(&imports(&folder.join("src"))) {
-            found.push(format!("{room}: {cycle:?}"));
+    let folders = all.iter().filter_map(|(path, _)| path.split_once("/src/"));
+    for folder in folders.map(|(folder, _)| folder).collect::<BTreeSet<_>>() {
+        let src = format!("{folder}/src/");
+        let files: Vec<(&str, &str)> = all
+            .iter()
+            .filter_map(|(path, text)| Some((path.strip_prefix(&src)?, text.as_str())))
+            .collect();
+        for cycle in cycles::find(&files) {
+            found.push(format!("{src}: {}", cycle.join(", ")));
         }
     }
     assert!(
         found.is_empty(),
-        "move what both need into a module below them: {found:#?}"
+        "move the shared items into a module that imports neither side: {found:#?}"
     );
-}
-
-#[test]
-fn circles_of_imports_are_found_in_lists_and_paths() {
-    let source = "use crate::{a, b::{self, c}, d::E};\nfn f() -> crate::g::H {}\n// crate::no";
-    assert!(imported(source).into_iter().eq(["a", "b", "d", "g"]));
-    let imports = |pairs: &[(&str, &str)]| {
-        let mut imports = Imports::new();
-        for (from, to) in pairs {
-            let of = imports.entry((*from).to_owned()).or_default();
-            of.insert((*to).to_owned());
-        }
-        imports
-    };
-    assert!(cycles(&imports(&[("a", "b"), ("b", "c"), ("a", "c")])).is_empty());
-    let circle = imports(&[("a", "b"), ("b", "c"), ("c", "b"), ("c", "d")]);
-    assert_eq!(
-        cycles(&circle),
-        BTreeSet::from([BTreeSet::from(["b", "c"])])
-    );
-}
-
-/// Which top-level modules each top-level module of a crate imports.
-type Imports = BTreeMap<String, BTreeSet<String>>;
-
-fn imports(folder: &Path) -> Imports {
-    let mut imports = Imports::new();
-    for file in sources(".rs") {
-        let Ok(inside) = file.strip_prefix(folder) else {
-            continue;
-        };
-        let first = inside.iter().next().unwrap_or_default().to_string_lossy();
-        let module = first.trim_end_matches(".rs").to_owned();
-        let is_test = inside
-            .iter()
-            .any(|part| part == "tests" || part == "tests.rs");
-        if is_test || ["lib", "main"].contains(&module.as_str()) {
-            continue;
-        }
-        let text = fs::read_to_string(&file).expect("text");
-        let (source, _) = text
-            .split_once("#[cfg(test)]\nmod tests {")
-            .unwrap_or((&text, ""));
-        let mut others = imported(source);
-        others.remove(module.as_str());
-        let others: Vec<_> = others.into_iter().map(str::to_owned).collect();
-        imports.entry(module).or_default().extend(others);
-    }
-    imports
-}
-
-/// The modules that a source names after `crate::`, outside of comments.
-fn imported(source: &str) -> BTreeSet<&str> {
-    let is_code = |at: usize| {
-        let mut lines = source[..at].rsplit('\n');
-        lines.next().is_some_and(|line| !line.contains("//"))
-    };
-    let paths = source.match_indices("crate::");
-    let paths = paths.filter(|(at, _)| is_code(*at));
-    let modules = paths.flat_map(|(at, word)| modules(&source[at + word.len()..]));
-    modules.filter(|module| !module.is_empty()).collect()
-}
-
-/// The first name of a path, or of each path in a list of them.
-fn modules(path: &str) -> impl Iterator<Item = &str> {
-    let mut paths = vec![path];
-    if let Some(list) = path.strip_prefix('{') {
-        paths = vec![list];
-        let mut depth = 0;
-        for (at, letter) in list.char_indices() {
-            match letter {
-                '{' => depth += 1,
-                '}' if depth == 0 => break,
-                '}' => depth -= 1,
-                ',' if depth == 0 => paths.push(&list[at + 1..]),
-                _ => {}
-            }
-        }
-    }
-    paths.into_iter().map(|path| {
-        let path = path.trim_start();
-        let end = path.find(|letter: char| !letter.is_alphanumeric() && letter != '_');
-        &path[..end.unwrap_or(path.len())]
-    })
-}
-
-/// Groups of modules that reach each other.
-fn cycles(imports: &Imports) -> BTreeSet<BTreeSet<&str>> {
-    let reached = imports.keys().map(|module| {
-        let (mut reached, mut next) = (BTreeSet::new(), vec![module.as_str()]);
-        while let Some(module) = next.pop() {
-            let others = imports.get(module).into_iter().flatten();
-            next.extend(
-                others
-                    .map(String::as_str)
-                    .filter(|other| reached.insert(*other)),
-            );
-        }
-        (module.as_str(), reached)
-    });
-    let reached: BTreeMap<&str, BTreeSet<&str>> = reached.collect();
-    let reaches = |from: &str, to: &str| reached.get(from).is_some_and(|all| all.contains(to));
-    let cycle = |module: &&str| {
-        let others = reached[module].iter().copied();
-        others.filter(|other| reaches(other, module)).collect()
-    };
-    let cycles = reached.keys().map(cycle);
-    cycles
-        .filter(|cycle: &BTreeSet<_>| !cycle.is_empty())
-        .collect()
 }
 
 #[test]
@@ -294,7 +192,7 @@ fn every_rule_of_queues_names_a_test_that_exists() {
     assert!(missing.is_empty(), "{missing:?}");
 }
 
-/// Every file of ours below the root whose name ends so.
+/// Every file of ours below the root whose name ends with `end`.
 fn sources(end: &str) -> impl Iterator<Item = PathBuf> {
     let mut files = Vec::new();
     let mut folders = vec![repository().to_path_buf()];
