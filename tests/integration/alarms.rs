@@ -332,7 +332,7 @@ fn a_trial_says_what_is_wrong_with_a_notifier() {
         (leads.url(), Some("answered 302")),
         (away.url(), Some("answered 503")),
         (&*talkative(), Some("answered 500")),
-        (hangs.url(), Some("no answer within 15 s")),
+        (hangs.url(), Some("no response within 15 s")),
         (&forbidden_url, Some("--push-allow")),
         (&forbidden_url, Some("not a public address")),
     ] {
@@ -370,7 +370,7 @@ fn a_trial_says_what_is_wrong_with_a_notifier() {
         .with(200)
         .json();
     assert_eq!(tried["told"], true, "{tried}");
-    assert!(slack.posted()[0].body.contains("*chat* can write here"));
+    assert!(slack.posted()[0].body.contains("*chat* test notification"));
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn people_get_one_mail_each() {
     assert_eq!(mails[0].text, mails[1].text);
     assert_eq!(mails[0].field("From"), "Millrace <millrace@example.org>");
     assert_eq!(mails[0].field("To"), "ann@example.org, joe@example.org");
-    assert_eq!(mails[0].field("Subject"), "people can write here");
+    assert_eq!(mails[0].field("Subject"), "people test notification");
     let id = mails[0].field("Message-ID");
     assert!(
         id.starts_with("<alarm_") && id.ends_with("@example.org>"),
@@ -71,7 +71,7 @@ fn a_trial_says_what_the_mail_server_has_against_it() {
         ),
         ("busy@example.org", "(451)"),
         ("long@example.org", "long"),
-        ("slow@example.org", "did not answer within 15 s"),
+        ("slow@example.org", "did not respond within 15 s"),
     ] {
         let answer = tried(&client, &["ann@example.org", address]);
         let said = answer["reason"].as_str().unwrap_or("");

@@ -282,7 +282,7 @@ fn refuses_wrong_authorities(client: &Client, url: &str, folder: &str) {
     let (ca, plain) = (read("ca.pem"), url.replace("https:", "http:"));
     let damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     for (url, ca, expected) in [
-        (url, "ca.pem".to_owned(), "as PEM"),
+        (url, "ca.pem".to_owned(), "must be PEM certificates"),
         (url, damaged.to_owned(), "damaged"),
         (url, read("ca.pem") + &read("ca.key"), "private key"),
         (&*plain, ca.clone(), "https://"),

@@ -147,7 +147,7 @@ fn apis_of_other_services_can_have_an_address_of_their_own() {
     let mut broker = Broker::idle(&flags);
     broker.restart();
     let log = broker.log();
-    let told = log.split("an address of their own").nth(1);
+    let told = log.split("on a separate address").nth(1);
     let port = told.and_then(|it| it.split("127.0.0.1:").nth(1));
     let port = port.expect("the log has the address").chars();
     let port: String = port.take_while(char::is_ascii_digit).collect();

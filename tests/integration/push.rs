@@ -271,7 +271,7 @@ fn an_answer_that_comes_byte_by_byte_is_none() {
     });
     let letter = &receive(&client, "dead", 1)[0]["dead_letter"];
     let detail = letter["detail"].as_str().expect("a reason");
-    assert!(detail.contains("no answer within 1 s"), "{letter}");
+    assert!(detail.contains("no response within 1 s"), "{letter}");
 }
 
 #[test]

@@ -130,7 +130,7 @@ fn a_collector_that_is_away_holds_up_nobody_and_is_told_of_once() {
     broker.set("OTEL_BSP_SCHEDULE_DELAY", "50");
     broker.restart();
     queue(&broker.client(), "q");
-    let told = || broker.log().matches("the collector takes no spans").count();
+    let told = || broker.log().matches("cannot send spans").count();
     eventually("that is logged", SOON, || told() == 1);
     queue(&broker.client(), "r");
     std::thread::sleep(Duration::from_millis(300));

@@ -66,7 +66,7 @@ fn agreement<B>(response: &Response<B>, origin: &HeaderValue) -> Result<Agreemen
             })
         }
         allowed => Err(format!(
-            "the endpoint did not agree to be pushed to by {own}: it answered {status} with \
+            "the endpoint did not agree to pushes from {own}: it returned {status} with \
              WebHook-Allowed-Origin: {}",
             allowed.unwrap_or("(none)")
         )),

@@ -73,7 +73,7 @@ impl Mailer {
     /// The setting that is wrong, and why: never with the password.
     pub fn new(url: &str, from: &str) -> Result<Self, String> {
         let wrong = |error: &dyn fmt::Display| {
-            let right = "smtps://USER:PASSWORD@HOST, with % for each other mark";
+            let right = "smtps://USER:PASSWORD@HOST, with special characters percent-encoded";
             format!("smtp_url: {error}; it must be {right}")
         };
         let mut url = Url::parse(url).map_err(|error| wrong(&error))?;
@@ -81,7 +81,7 @@ impl Mailer {
         let server = AsyncSmtpTransport::<Tokio1Executor>::from_url(url.as_str());
         let mut server = server.map_err(|error| wrong(&error))?;
         let from = from.parse::<Mailbox>().map_err(|_| {
-            format!("smtp_from: {from:?} must be an address as in millrace@example.org")
+            format!("smtp_from: {from:?} must be an address such as millrace@example.org")
         })?;
         // Some relays hang up on lettre's default, `[127.0.0.1]`, and others on a bare host name.
         let domain = from.email.domain();
@@ -114,7 +114,7 @@ impl Mailer {
             }),
             Err(_) => Err(Refusal {
                 reason: format!(
-                    "the mail server did not answer within {} s",
+                    "the mail server did not respond within {} s",
                     TIMEOUT.as_secs()
                 ),
                 scope: Scope::Server,
@@ -134,7 +134,7 @@ fn protect_password(url: &mut Url) -> Result<(), String> {
         Some(true) if url.password().is_some() => url.set_query(Some("tls=required")),
         Some(_) => {}
         None => {
-            let why = "a password needs encryption: write smtps://, or add ?tls=required";
+            let why = "a password needs encryption: use smtps://, or add ?tls=required";
             return Err(format!("smtp_url: {why}"));
         }
     }

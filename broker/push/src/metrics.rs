@@ -41,13 +41,13 @@ impl Metrics {
         for outcome in ["taken", "refused", "silent"] {
             drop(metrics.requests.get_or_create(&[("outcome", outcome)]));
         }
-        let about = "Requests to the endpoints of queues, by whether they took the messages";
+        let about = "Push requests, by outcome";
         registry.register("millrace_push_requests", about, metrics.requests.clone());
-        let about = "Time from a request to the endpoint of a queue until its answer";
+        let about = "Duration of push requests";
         registry.register("millrace_push_seconds", about, metrics.times.clone());
         let about = "Queues that this node pushes to an endpoint";
         registry.register("millrace_push_queues", about, metrics.queues.clone());
-        let about = "Queues that this node pushes to an endpoint that fails again and again";
+        let about = "Push queues on this node whose endpoint keeps failing";
         registry.register("millrace_push_queues_failing", about, metrics.away.clone());
         metrics
     }

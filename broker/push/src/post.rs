@@ -75,7 +75,7 @@ impl Poster {
                 "the endpoint cannot be reached: {}",
                 cause(&error)
             ))),
-            Err(_) => Err(format!("no answer within {} s", timeout.as_secs())),
+            Err(_) => Err(format!("no response within {} s", timeout.as_secs())),
         }
     }
 }

@@ -139,8 +139,9 @@ impl Pushed {
             }
             if !std::mem::replace(&mut is_told, true) {
                 let queue = &self.queue.name;
-                tracing::warn!(%queue, "not pushed: the node lacks the shared secret that encrypted \
-                    the keys or headers of the queue; add it to --shared-secrets, or set them again");
+                tracing::warn!(%queue, "cannot push: the node lacks the shared secret that \
+                    encrypted the queue's keys or headers; add it to --shared-secrets, or set \
+                    them again");
             }
             tokio::time::sleep(KEYS_AGAIN_AFTER).await;
         }
@@ -255,7 +256,8 @@ impl Pushed {
                     }
                 }
                 Err(denied) => {
-                    tracing::debug!(queue = %self.queue.name, code = denied.code(), "no push");
+                    let queue = &self.queue.name;
+                    tracing::debug!(%queue, code = denied.code(), "cannot receive for push");
                     tokio::time::sleep(TRY_AGAIN_AFTER).await;
                 }
             }
@@ -357,7 +359,7 @@ impl Pushed {
         if self.health.failed(blame, attempt, asked) {
             self.shared.metrics.note_away(self.queue.id, true);
             let queue = &self.queue.name;
-            tracing::warn!(%queue, reason, "pushes fail again and again: one is tried now and then");
+            tracing::warn!(%queue, reason, "pushes keep failing; retrying with backoff");
         }
     }
 }

@@ -56,7 +56,7 @@ async fn settle(service: &Service, queue: &str, receipts: Vec<Receipt>, how: Set
             return;
         };
         if Instant::now() >= until || denied.code() == "queue_not_found" {
-            return tracing::debug!(queue, code = denied.code(), "pushed, and not settled");
+            return tracing::debug!(queue, code = denied.code(), "cannot settle pushed messages");
         }
         tokio::time::sleep(TRY_AGAIN_AFTER).await;
     }

@@ -113,7 +113,7 @@ impl Teller {
         for outcome in ["told", "failed", "given_up"] {
             drop(told.get_or_create(&[("outcome", outcome)]));
         }
-        let about = "Notifications of alarms, by what came of each try";
+        let about = "Attempts to send alarm notifications, by outcome";
         registry.register("millrace_alarm_notifications", about, told.clone());
         Self {
             service: service.clone(),
@@ -241,7 +241,7 @@ impl Shared {
                 if !failed.is_final && !is_late {
                     self.count("failed");
                     let reason = &failed.reason;
-                    tracing::warn!(%notifier, reason, "a notifier was not told of an alarm yet");
+                    tracing::warn!(%notifier, reason, "cannot send alarm notification; retrying");
                     is_done = false;
                     if failed.blame == Blame::Endpoint {
                         *progress.failures.entry(record.alarm.clone()).or_default() += 1;
@@ -270,7 +270,7 @@ impl Shared {
         while let Err(failure) = self.tell(notifier, record, &mut progress).await {
             let age = self.service.clock().now().since(record.at);
             let reason = failure.reason;
-            tracing::warn!(%notifier, reason, "a notifier was not told what this node says");
+            tracing::warn!(%notifier, reason, "cannot send heartbeat or emergency notification");
             if failure.is_final || age > ALERT_MS_MAX {
                 return self.count("given_up");
             }
@@ -299,13 +299,13 @@ impl Shared {
             Some(Target::Slack(slack)) => self.post_text(slack, record, progress).await,
             Some(Target::Email(email)) => self.write_to(email, record, progress).await,
             Some(Target::Inside(to)) => self.announce(&to, record).await,
-            None => Err(Failure::last("the notifier names no place")),
+            None => Err(Failure::last("the notifier has no target")),
         }
     }
 
     async fn announce(&self, to: &Destination, record: &Record) -> Result<(), Failure> {
         let event = Event::from_json(form::event(record).to_string().into());
-        let event = event.map_err(|_| Failure::last("the notification is no event"))?;
+        let event = event.map_err(|_| Failure::last("the notification is not a valid event"))?;
         let announced = self.service.announce_alarm(to, event).await;
         announced.map_err(|denied| Failure {
             reason: denied.to_string(),
@@ -364,7 +364,7 @@ impl Shared {
     ) -> Result<(), Failure> {
         let url: Uri = url
             .parse()
-            .map_err(|_| Failure::last("the URL of the notifier cannot be read"))?;
+            .map_err(|_| Failure::last("the notifier's URL is invalid"))?;
         let headers = headers(media_type, record, &body, keys);
         let answer = self
             .poster
@@ -401,8 +401,8 @@ impl Shared {
 fn unsealed(keys: &[[u8; 32]], sealed: &[u8]) -> Result<Vec<u8>, Failure> {
     let opened = keys.iter().find_map(|key| open(key, sealed));
     opened.ok_or_else(|| Failure {
-        reason: "the node lacks the shared secret with which the notifier's was encrypted: start \
-                 it with --shared-secrets FILE"
+        reason: "the node lacks the shared secret that encrypted the notifier's secret: start it \
+                 with --shared-secrets FILE"
             .to_owned(),
         is_final: false,
         blame: Blame::Endpoint,

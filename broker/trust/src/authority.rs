@@ -27,7 +27,7 @@ pub struct Authority(pub(crate) Issuer<'static, KeyPair>);
 /// Makes a key (P-256, PEM).
 ///
 /// # Errors
-/// When the system has no randomness.
+/// When the system's random number generator failed.
 pub fn new_key() -> Result<String, String> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| error.to_string())?;
     Ok(key.serialize_pem())
@@ -120,7 +120,9 @@ impl Authority {
             let names = &mut certificate.distinguished_name;
             names.push(DnType::CommonName, name);
         }
-        let uri = uri.try_into().map_err(|_| format!("{uri} is no URI"))?;
+        let uri = uri
+            .try_into()
+            .map_err(|_| format!("{uri} is not a valid URI"))?;
         certificate.subject_alt_names = vec![SanType::URI(uri)];
         certificate.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         certificate.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -147,7 +149,7 @@ fn basic(serial: [u8; SERIAL_BYTES], until: SystemTime) -> CertificateParams {
 /// A serial number: no two certificates of an authority may have the same, also not two of one key.
 fn random() -> Result<[u8; SERIAL_BYTES], String> {
     let mut bytes = [0; SERIAL_BYTES];
-    rand::fill(&mut bytes).map_err(|_| "the system has no randomness".to_owned())?;
+    rand::fill(&mut bytes).map_err(|_| "the system's random number generator failed".to_owned())?;
     // Positive, and of full length.
     bytes[0] = bytes[0] & 0x7f | 0x40;
     Ok(bytes)

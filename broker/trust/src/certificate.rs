@@ -73,7 +73,7 @@ pub(crate) fn roots(file: &Path) -> Result<Arc<RootCertStore>, String> {
     let mut roots = RootCertStore::empty();
     if roots.add_parsable_certificates(chain(file)?).0 == 0 {
         let file = file.display();
-        return Err(format!("{file}: no certificate of this file can be used"));
+        return Err(format!("{file}: no certificate in this file can be used"));
     }
     Ok(Arc::new(roots))
 }
@@ -99,7 +99,7 @@ pub(crate) fn identity(
     let (name, key_name) = (certificate_file.display(), key_file.display());
     if parse(&chain[0]).is_some_and(|it| it.version() == X509Version::V1) {
         return Err(format!(
-            "{name}: the certificate is of X.509 version 1: issue it again with a subjectAltName \
+            "{name}: the certificate is X.509 version 1: reissue it with a subjectAltName \
              extension (`openssl x509 -req -extfile FILE`)"
         ));
     }

@@ -54,7 +54,7 @@ impl ClientTls {
             CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
         let certificates = certificates.ok().filter(|all| !all.is_empty());
         let certificates = certificates
-            .ok_or("must be certificates as PEM, from -----BEGIN CERTIFICATE----- on")?;
+            .ok_or("must be PEM certificates, starting with -----BEGIN CERTIFICATE-----")?;
         let mut roots = RootCertStore::empty();
         for (at, certificate) in certificates.iter().enumerate() {
             let added = roots.add(certificate.clone());
@@ -140,7 +140,7 @@ fn system_roots() -> RootCertStore {
     let (trusted, _) = roots.add_parsable_certificates(found.certs);
     if trusted == 0 {
         tracing::warn!(
-            "this system trusts no authority, so no https endpoint can be reached: install its \
+            "this system has no CA certificates, so no https endpoint can be reached: install its \
              ca-certificates, or set SSL_CERT_FILE"
         );
     }

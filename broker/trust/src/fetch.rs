@@ -32,7 +32,7 @@ pub async fn fetch(
     most: usize,
 ) -> Result<Bytes, String> {
     if url.scheme_str() != Some("https") {
-        return Err("only https:// is fetched from".to_owned());
+        return Err("only https:// URLs are supported".to_owned());
     }
     let client = HttpClient::https_only(route, &ClientTls::new(authority)?);
     let mut request = Request::get(url).header(ACCEPT, MEDIA_TYPES);
@@ -51,12 +51,12 @@ pub async fn fetch(
             .await
             .map_err(|error| cause(&error))?;
         if answer.status() != StatusCode::OK {
-            return Err(format!("the answer has the status {}", answer.status()));
+            return Err(format!("the server returned {}", answer.status()));
         }
         let body = Limited::new(answer.into_body(), most).collect().await;
         Ok(body.map_err(|error| cause(&*error))?.to_bytes())
     };
-    let late = |_| format!("no answer within {} s", FETCH_MAX.as_secs());
+    let late = |_| format!("no response within {} s", FETCH_MAX.as_secs());
     tokio::time::timeout(FETCH_MAX, answer)
         .await
         .map_err(late)?

@@ -79,7 +79,7 @@ impl JwtKeys {
             keys: Vec<Value>,
         }
         let set: Set = serde_json::from_slice(document)
-            .map_err(|error| format!("this is no JSON Web Key Set: {error}"))?;
+            .map_err(|error| format!("not a JSON Web Key Set: {error}"))?;
         let (mut keys, mut ignored) = (Vec::new(), Vec::new());
         // Keys for encryption are no concern of the broker.
         for key in set.keys.into_iter().filter(|key| key["use"] != "enc") {
@@ -91,7 +91,7 @@ impl JwtKeys {
             }
         }
         if keys.is_empty() {
-            return Err("there is no key in it that signs tokens with RSA, ECDSA or EdDSA".into());
+            return Err("the key set has no RSA, ECDSA or EdDSA signing key".into());
         }
         Ok(Self { keys, ignored })
     }
@@ -136,7 +136,7 @@ impl JwtKeys {
         let mut named = self.keys.iter().filter(is_named).peekable();
         named.peek().ok_or(BadToken::UnknownKey)?;
         let found = named.find(|key| key.algorithms.contains(&algorithm));
-        found.ok_or_else(|| BadToken::Wrong(format!("its key is not one for {algorithm:?}")))
+        found.ok_or_else(|| BadToken::Wrong(format!("its key does not support {algorithm:?}")))
     }
 }
 
@@ -231,15 +231,15 @@ impl Claims {
     fn read(all: Map<String, Value>, issuer: &str) -> Result<Self, &'static str> {
         let text = |name: &str| all.get(name).and_then(Value::as_str);
         if text("iss") != Some(issuer) {
-            return Err("its `iss` is no text");
+            return Err("its `iss` is not a string");
         }
         let subject = text("sub").filter(|it| (1..=SUBJECT_BYTES_MAX).contains(&it.len()));
-        let subject = subject.ok_or("its `sub` is no text of 1 to 255 bytes")?;
+        let subject = subject.ok_or("its `sub` is not a string of 1 to 255 bytes")?;
         // Some providers write a fraction.
         let expires = all.get("exp").and_then(Value::as_f64);
         Ok(Self {
             subject: subject.to_owned(),
-            expires: expires.ok_or("its `exp` is no number")? as u64 + LEEWAY_SECONDS,
+            expires: expires.ok_or("its `exp` is not a number")? as u64 + LEEWAY_SECONDS,
             all,
         })
     }

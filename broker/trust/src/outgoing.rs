@@ -103,7 +103,7 @@ async fn connect(route: Route, url: Uri) -> Result<TokioIo<Stream>, BoxError> {
     let tcp = if proxy.is_used_for(&url) {
         guard.check_for_proxy(&url).await?;
         let connected = tokio::time::timeout(CONNECT_MAX, proxy.connect(&url)).await;
-        connected.map_err(|_| "no connection through the proxy: timed out")??
+        connected.map_err(|_| "cannot connect through the proxy: timed out")??
     } else {
         let mut plain = HttpConnector::new_with_resolver(guard);
         plain.enforce_http(false);

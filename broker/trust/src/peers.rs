@@ -87,7 +87,8 @@ impl PeerTls {
         let nodes = shown.and_then(<[_]>::first).map(certificate::nodes);
         let nodes = nodes.filter(|nodes| !nodes.is_empty());
         let nodes = nodes.ok_or_else(|| {
-            let reason = "its certificate is for no node: it has no name node-N.millrace";
+            let reason =
+                "its certificate is not a node certificate: it has no name node-N.millrace";
             io::Error::other(Error::General(reason.to_owned()))
         })?;
         Ok((stream, nodes))
@@ -157,7 +158,7 @@ fn describe(wrong: &CertificateError) -> String {
             "its certificate is not valid yet: compare the clocks".to_owned()
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "its certificate is not of the authority of this node (--peer-ca)".to_owned()
+            "its certificate was not issued by this node's CA (--peer-ca)".to_owned()
         }
         CertificateError::NotValidForNameContext { expected, .. } => {
             format!("its certificate is not for {}", expected.to_str())

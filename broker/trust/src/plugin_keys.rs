@@ -46,9 +46,9 @@ impl PluginKeys {
 /// When the key is none, or of another kind.
 pub fn sign_plugin(key: &[u8], plugin: &str, component: &[u8]) -> Result<String, String> {
     let pem = Pem::iter_from_buffer(key).next();
-    let pem = pem.and_then(Result::ok).ok_or("it is not a key in PEM")?;
+    let pem = pem.and_then(Result::ok).ok_or("it is not a PEM key")?;
     let pair = Ed25519KeyPair::from_pkcs8(&pem.contents);
-    let pair = pair.map_err(|_| "it is not a private key for Ed25519 (PKCS#8)")?;
+    let pair = pair.map_err(|_| "it is not an Ed25519 private key (PKCS#8)")?;
     let text = signed_text(plugin, component);
     Ok(STANDARD.encode(pair.sign(text.as_bytes())))
 }
@@ -59,7 +59,7 @@ fn read_public(pem: Result<Pem, PEMError>) -> Result<UnparsedPublicKey<Vec<u8>>,
         Some(key) if pem.label == "PUBLIC KEY" => {
             Ok(UnparsedPublicKey::new(&ED25519, key.to_vec()))
         }
-        _ => Err("a key is no public key for Ed25519".to_owned()),
+        _ => Err("a key is not an Ed25519 public key".to_owned()),
     }
 }
 

@@ -119,7 +119,7 @@ impl Proxy {
         match stream {
             Ok(stream) => Ok(stream.into_inner()),
             Err(why) => Err(io::Error::other(format!(
-                "no connection through the proxy: {why}"
+                "cannot connect through the proxy: {why}"
             ))),
         }
     }
@@ -145,7 +145,7 @@ fn checked(url: &str) -> Result<String, String> {
     };
     if url.contains('#') || !url.parse().is_ok_and(is_right) {
         return Err(
-            "must be a URL as in http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, with \
+            "must be a URL such as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, with \
                     special characters percent-encoded; https:// and SOCKS proxies are not \
                     supported"
                 .to_owned(),

@@ -135,8 +135,8 @@ fn read(files: &ServerFiles) -> Result<Used, String> {
             let clients = clients.allow_unauthenticated().build();
             clients.map_err(|error| match (error, &files.client_revocations) {
                 (VerifierBuilderError::InvalidCrl(why), Some(lists)) => format!(
-                    "{}: a revocation list cannot be used ({why:?}): it must be of version 2, \
-                     which `openssl ca -gencrl` makes if its configuration has a `crlnumber`",
+                    "{}: a revocation list cannot be used ({why:?}): it must be version 2, \
+                     which `openssl ca -gencrl` creates if its configuration has a `crlnumber`",
                     lists.display()
                 ),
                 (error, _) => format!("{}: {error}", file.display()),

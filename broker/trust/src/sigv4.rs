@@ -117,7 +117,8 @@ impl<'a> Authorization<'a> {
             && date.is_ascii()
             && (date.as_bytes()[8], date.as_bytes()[15]) == (b'T', b'Z');
         if !is_date || !date.starts_with(self.day) {
-            let why = "X-Amz-Date must be a time as in 20300131T080000Z, of the day of Credential";
+            let why =
+                "X-Amz-Date must be a time such as 20300131T080000Z, on the date in Credential";
             return Err(Wrong::Incomplete(why));
         }
         let part = |from: usize| &date[from..from + 2];
@@ -174,7 +175,7 @@ impl<'a> Authorization<'a> {
         let mut headers = request.headers.iter();
         let is_missing = |name: &str| must_be(name) && !signed.contains(name);
         if is_missing("host") || headers.any(|(name, _)| is_missing(name)) {
-            let why = "host and all x-amz- headers must be among SignedHeaders, and none twice";
+            let why = "host and all x-amz- headers must be among SignedHeaders, without duplicates";
             return Err(Wrong::Incomplete(why));
         }
         Ok(())

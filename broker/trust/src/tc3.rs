@@ -67,7 +67,7 @@ impl<'a> Authorization<'a> {
     pub fn verify(&self, secret: &str, request: Request<'_>) -> Result<(), Wrong> {
         let signed = names(self.signed);
         if !signed.contains("host") || !signed.contains("content-type") {
-            let why = "content-type and host must be among SignedHeaders, and none twice";
+            let why = "content-type and host must be among SignedHeaders, without duplicates";
             return Err(Wrong::Incomplete(why));
         }
         let time = request.header("x-tc-timestamp").unwrap_or_default();

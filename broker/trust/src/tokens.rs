@@ -98,7 +98,7 @@ fn read(file: &Path) -> Result<Vec<Digest>, String> {
     let tokens: Vec<&str> = tokens.collect();
     if tokens.is_empty() {
         return Err(wrong(
-            &"there is no token in this file: `openssl rand -hex 32` makes one",
+            &"there is no token in this file: generate one with `openssl rand -hex 32`",
         ));
     }
     let is_good = |token: &&str| {

@@ -97,9 +97,9 @@ pub(crate) fn load(path: &Path, bytes_max: usize) -> io::Result<Past> {
     }
     let bytes = bytes
         .strip_prefix(MAGIC)
-        .ok_or_else(|| wrong("it is of another broker"))?;
+        .ok_or_else(|| wrong("it belongs to another broker"))?;
     let past = read(&mut Reader(bytes), Past::new(bytes_max));
-    past.ok_or_else(|| wrong("it is of a broker that keeps other figures"))
+    past.ok_or_else(|| wrong("it was written by a broker that records different metrics"))
 }
 
 fn put_head(bytes: &mut Vec<u8>, past: &Past) {

@@ -152,7 +152,7 @@ impl Past {
     fn go_back(&mut self, at: u64) {
         tracing::warn!(
             seconds = self.last() - at,
-            "the clock went back: the history of the time since is dropped"
+            "the clock moved backwards; dropping newer history samples"
         );
         self.rings.values_mut().for_each(|ring| ring.go_back(at));
         self.known.retain(|(first, _)| *first < at);

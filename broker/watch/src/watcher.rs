@@ -50,7 +50,7 @@ impl Watcher {
         let past = match bytes_max {
             0 => Past::new(0),
             _ => file::load(&path, bytes_max).unwrap_or_else(|error| {
-                tracing::warn!(path = %path.display(), %error, "the history cannot be read: it begins anew");
+                tracing::warn!(path = %path.display(), %error, "discarding unreadable history");
                 Past::new(bytes_max)
             }),
         };
@@ -86,7 +86,7 @@ impl Watcher {
                 }
             });
             if let Err(panic) = work.await {
-                tracing::error!(%panic, "a sample of the history has failed");
+                tracing::error!(%panic, "cannot record a history sample");
             }
         }
     }

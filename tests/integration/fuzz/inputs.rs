@@ -28,7 +28,9 @@ pub(super) fn fuzz(
     words: &[&str],
     mut check: impl FnMut(&[u8]) -> Result<(), String>,
 ) {
-    let folder = repository().join("tests/integration/fuzz/corpora").join(corpus);
+    let folder = repository()
+        .join("tests/integration/fuzz/corpora")
+        .join(corpus);
     // Git keeps no empty folder.
     fs::create_dir_all(&folder).expect("a corpus");
     let files = fs::read_dir(&folder).expect("a corpus");

@@ -208,7 +208,7 @@ impl Pushed {
         match verdict {
             Verdict::Taken if self.health.succeeded() => {
                 self.shared.metrics.note_away(self.queue.id, false);
-                tracing::info!(%queue, "the endpoint takes messages again");
+                tracing::info!(%queue, "the endpoint accepts messages again");
             }
             Verdict::Taken => {}
             Verdict::Refused {
@@ -223,7 +223,7 @@ impl Pushed {
                 let service = &self.shared.service;
                 match service.pause_push(Principal::BROKER, &self.queue).await {
                     Ok(()) => tracing::warn!(%queue, "paused: the endpoint answered 410 Gone"),
-                    Err(denied) => tracing::debug!(%queue, code = denied.code(), "not paused"),
+                    Err(denied) => tracing::debug!(%queue, code = denied.code(), "cannot pause"),
                 }
             }
         }

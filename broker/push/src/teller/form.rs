@@ -107,10 +107,10 @@ fn name(record: &Record) -> &str {
 /// The words that follow the name of the alarm or notifier in the headline.
 fn said(record: &Record) -> String {
     match record.news.kind {
-        NewsKind::Firing => format!("fires ({})", record.rule.severity.word()),
-        NewsKind::Cleared => "fires no more".to_owned(),
-        NewsKind::Test => "can write here".to_owned(),
-        NewsKind::Heartbeat => "hears that alarms are watched".to_owned(),
+        NewsKind::Firing => format!("is firing ({})", record.rule.severity.word()),
+        NewsKind::Cleared => "has cleared".to_owned(),
+        NewsKind::Test => "test notification".to_owned(),
+        NewsKind::Heartbeat => "heartbeat: alarms are being evaluated".to_owned(),
     }
 }
 
@@ -147,7 +147,7 @@ fn called(record: &Record, seen: &Seen) -> String {
 fn line(record: &Record, seen: &Seen) -> String {
     let (name, value, since) = (called(record, seen), &seen.value, seen.since);
     match record.news.kind {
-        NewsKind::Cleared => format!("• {name}: {value} now; it had fired since {since}"),
+        NewsKind::Cleared => format!("• {name}: {value} now; was firing since {since}"),
         _ => {
             let why = seen.diagnosis.as_ref().map(|why| format!(". {why}"));
             format!("• {name}: {value} since {since}{}", why.unwrap_or_default())
@@ -218,7 +218,7 @@ mod tests {
             "{head}"
         );
         assert!(
-            head.contains("Subject: backlog fires (warning): a  Bcc"),
+            head.contains("Subject: backlog is firing (warning): a  Bcc"),
             "{head}"
         );
         assert!(!head.contains("\nBcc"), "{head}");

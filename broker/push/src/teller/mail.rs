@@ -20,7 +20,7 @@ impl Shared {
         progress: &mut Progress,
     ) -> Result<(), Failure> {
         let mailer = self.mailer.as_ref().ok_or_else(|| Failure {
-            reason: "the node knows no mail server: start it with smtp_url and smtp_from"
+            reason: "no mail server is configured on this node: set smtp_url and smtp_from"
                 .to_owned(),
             is_final: false,
             blame: Blame::Endpoint,
@@ -40,7 +40,7 @@ impl Shared {
                 continue;
             }
             if progress.deferred.contains(&address) {
-                waiting.push(format!("{address}: an earlier e-mail still waits"));
+                waiting.push(format!("{address}: an earlier e-mail is still pending"));
                 continue;
             }
             match mailer.send(to, &text).await {
@@ -66,7 +66,10 @@ impl Shared {
         let reason = reasons.join("; ");
         let reached_some = mailed.values().any(Option::is_none);
         if is_final && reached_some && trial(record).is_none() {
-            tracing::warn!(reason, "some people cannot be told of an alarm");
+            tracing::warn!(
+                reason,
+                "alarm notification was rejected for some recipients"
+            );
             return Ok(());
         }
         let blame = if server_failures > 0 && !reached_some {

@@ -43,7 +43,7 @@ pub(super) fn read(config: &Config) -> Result<Option<Startup>> {
 
 impl Startup {
     /// Why the node is not ready until the file is applied.
-    pub(super) const PENDING: &'static str = "the file of --apply has not been applied yet";
+    pub(super) const PENDING: &'static str = "the --apply file has not been applied yet";
 
     /// Applies the file, and tries again for as long as the cluster is unavailable.
     ///
@@ -68,7 +68,7 @@ impl Startup {
                     return Ok(());
                 }
                 Err(ApplyError::Refused(error)) => {
-                    return Err(error.context(format!("apply: {file} is refused")));
+                    return Err(error.context(format!("apply: {file} was rejected")));
                 }
                 Err(ApplyError::Transient(error)) => format!("{error:#}"),
             };

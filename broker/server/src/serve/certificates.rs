@@ -117,7 +117,7 @@ impl Collector for Certificates {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut family = encoder.encode_descriptor(
             "millrace_certificate_expires_timestamp_seconds",
-            "When the certificate that this node shows ends, in seconds since 1970.",
+            "Expiry time of this node's certificate, in seconds since the Unix epoch.",
             None,
             MetricType::Gauge,
         )?;
@@ -131,11 +131,11 @@ impl Collector for Certificates {
 
 fn told(certificate: &'static str, read: Result<(), String>) {
     match read {
-        Ok(()) => tracing::info!(certificate, "another certificate is shown from now on"),
+        Ok(()) => tracing::info!(certificate, "reloaded the certificate"),
         Err(why) => tracing::warn!(
             certificate,
             why,
-            "the new certificate cannot be used, and the old one stays"
+            "the new certificate cannot be used; keeping the old one"
         ),
     }
 }

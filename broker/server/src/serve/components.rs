@@ -16,7 +16,7 @@ impl Components for Catalog {
             match self.0.query(GroupId::CATALOG, query).await {
                 Ok(Answer::Component(bytes)) => Ok(bytes.into()),
                 Ok(Answer::Refused(refusal)) => Err(refusal.to_string()),
-                Ok(other) => Err(format!("the catalog answered {other:?}")),
+                Ok(other) => Err(format!("unexpected response from the catalog: {other:?}")),
                 Err(unavailable) => Err(unavailable.to_string()),
             }
         })

@@ -13,7 +13,7 @@ pub(super) fn at_start(config: &Config, fault: &Fault) -> anyhow::Error {
         return anyhow!(reason);
     }
     let remedies = remedies(config);
-    anyhow!("{reason}\n  `millrace check {data}` tells all that is damaged.\n{remedies}")
+    anyhow!("{reason}\n  `millrace check {data}` lists all damaged data.\n{remedies}")
 }
 
 /// Why a running broker had to stop. openraft hands on only the text of a fault, so damage cannot
@@ -23,7 +23,7 @@ pub(super) fn while_running(config: &Config, fault: &Fault) -> anyhow::Error {
     let remedies = remedies(config);
     anyhow!(
         "{fault}
-  Run `millrace check {data}`. If the data passes, look at the disk, and start the broker again.
+  Run `millrace check {data}`. If it finds no damage, check the disk and restart the broker.
   If the data is damaged, it must be replaced.
 {remedies}"
     )
@@ -35,9 +35,9 @@ fn remedies(config: &Config) -> String {
     let address = config.cluster.addresses().get(&node);
     let address = address.map_or("HOST:PORT", String::as_str);
     format!(
-        "  If other nodes of the cluster run, this one gets everything from them again:
+        "  If other nodes of the cluster are running, rebuild this node from them:
     millrace cluster replace {node}={address} --data {data} --server http://OTHER-NODE:7440
-  Else make a new cluster from a backup:
+  Otherwise, create a new cluster from a backup:
     millrace restore BACKUP --data NEW-DIRECTORY"
     )
 }

@@ -40,7 +40,7 @@ impl Filesystem {
 impl Collector for Filesystem {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let name = "millrace_data_ephemeral";
-        let help = "Whether the data directory is on a file system that does not keep data.";
+        let help = "Whether the data directory is on a non-persistent file system.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (_, name, _) in EPHEMERAL {
             let labels = [("filesystem", name)];

@@ -103,7 +103,7 @@ Try in another terminal:
 {export}{trust}{token}  {program} queue create hello && {program} send hello '{{\"a\": 1}}'
   {program} receive hello --ack
 
-{program} help tells more. Ctrl-C stops the broker.
+{program} help lists all commands. Ctrl-C stops the broker.
 The log follows.
 
 ",

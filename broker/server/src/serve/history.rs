@@ -39,7 +39,7 @@ impl Collector for History {
         let gauge = ConstGauge::new(self.0.bytes());
         let family = encoder.encode_descriptor(
             "millrace_history_bytes",
-            "Memory that the history of queues and topics takes.",
+            "Memory used by the history of queues and topics.",
             None,
             gauge.metric_type(),
         )?;

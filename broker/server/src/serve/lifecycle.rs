@@ -98,7 +98,7 @@ impl<'a> Lifecycle<'a> {
     }
 
     fn failed(&self, fault: &Fault) -> anyhow::Error {
-        tracing::error!(%fault, "the broker has failed and stops");
+        tracing::error!(%fault, "the broker has failed and is stopping");
         damage::while_running(self.config, fault)
     }
 
@@ -156,7 +156,7 @@ impl<'a> Lifecycle<'a> {
     async fn hand_over(&self) {
         let handed_over = timeout(HAND_OVER_MAX, self.cluster.hand_over()).await;
         if handed_over.is_err() {
-            tracing::warn!("not everything was handed over in time: an election follows");
+            tracing::warn!("leadership transfer timed out; the other nodes will hold an election");
         }
     }
 }

@@ -68,7 +68,7 @@ impl Listeners {
             return vec![start(self.main, gateway.clone())];
         };
         if let Ok(address) = others.local_addr() {
-            tracing::info!(%address, "the APIs of other services have an address of their own");
+            tracing::info!(%address, "serving the compatibility APIs on a separate address");
         }
         vec![
             start(self.main, gateway.without_doors()),
@@ -89,12 +89,12 @@ fn listen(setting: &str, address: &ListenAddress) -> anyhow::Result<TcpListener>
 fn advice(error: ErrorKind) -> &'static str {
     match error {
         ErrorKind::AddrInUse => {
-            "\n  Does another broker run there? `--listen 127.0.0.1:0` takes a free port."
+            "\n  Is another broker running there? `--listen 127.0.0.1:0` picks a free port."
         }
         ErrorKind::AddrNotAvailable => {
-            "\n  No interface of this machine has it; `--listen :7440` takes all of them."
+            "\n  No local interface has this address; `--listen :7440` uses all interfaces."
         }
-        ErrorKind::PermissionDenied => "\n  Ports below 1024 are for root; take one above.",
+        ErrorKind::PermissionDenied => "\n  Ports below 1024 require root; use a higher port.",
         _ => "",
     }
 }

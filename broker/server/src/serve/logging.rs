@@ -83,7 +83,7 @@ fn filter(text: &str) -> Result<EnvFilter, Usage> {
     filter.ok().filter(|_| wrong.is_none()).ok_or_else(|| {
         let wrong = wrong.copied().unwrap_or(text);
         Usage::new(format!(
-            "MILLRACE_LOG: {wrong:?} is no level; give error, warn, info, debug or trace"
+            "MILLRACE_LOG: {wrong:?} is not a log level; use error, warn, info, debug or trace"
         ))
     })
 }
@@ -129,7 +129,7 @@ mod tests {
         }
         for wrong in ["dbug", "warn,infos", "millrace=dbug"] {
             let error = filter(wrong).expect_err(wrong).to_string();
-            assert!(error.contains("is no level"), "{error}");
+            assert!(error.contains("is not a log level"), "{error}");
         }
     }
 }

@@ -51,7 +51,7 @@ pub(super) struct Process;
 
 impl Collector for Process {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let help = "The program that runs.";
+        let help = "Build information.";
         let mut build =
             encoder.encode_descriptor("millrace_build", help, None, MetricType::Info)?;
         build.encode_info(&[("version", env!("CARGO_PKG_VERSION"))])?;
@@ -68,17 +68,17 @@ impl Collector for Process {
         for (name, help, value) in [
             (
                 "process_resident_memory_bytes",
-                "Memory of the process that is in RAM.",
+                "Resident memory of the process.",
                 usage.memory_bytes,
             ),
             (
                 "process_open_fds",
-                "Files and connections of the process that are open.",
+                "Open file descriptors, including connections.",
                 usage.open_files,
             ),
             (
                 "process_max_fds",
-                "How many files and connections the process may have open.",
+                "Limit on open file descriptors.",
                 usage.open_files_max,
             ),
         ] {

@@ -59,8 +59,8 @@ pub(super) fn share(file: &Path, service: &Service) -> anyhow::Result<()> {
     let is_long = |line: &&str| line.trim().len() >= SECRET_BYTES_MIN;
     ensure!(
         !secrets.is_empty() && secrets.iter().all(is_long),
-        "shared_secrets: {name}: each line must have {SECRET_BYTES_MIN} characters or more, and one \
-         line is needed: `openssl rand -hex 32` makes one"
+        "shared_secrets: {name}: at least one line is required, and each line must have \
+         {SECRET_BYTES_MIN} characters or more: generate one with `openssl rand -hex 32`"
     );
     let mut spellings = Vec::new();
     for line in secrets {
@@ -102,8 +102,8 @@ fn marked(line: &str) -> String {
 /// Reads the file again whenever it changes. Never ends.
 pub(super) async fn follow(file: PathBuf, service: Service) {
     let read = || match share(&file, &service) {
-        Ok(()) => tracing::info!("other shared secrets are good from now on"),
-        Err(why) => tracing::warn!(%why, "the shared secrets stay as they were"),
+        Ok(()) => tracing::info!("reloaded the shared secrets"),
+        Err(why) => tracing::warn!(%why, "cannot reload the shared secrets; keeping the old ones"),
     };
     millrace_trust::follow(&[&file], read).await;
 }

@@ -15,7 +15,7 @@ pub(super) struct Spans(pub(super) Arc<SpanCounts>);
 impl Collector for Spans {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let name = "millrace_spans";
-        let help = "Spans of requests for the collector of traces, by what became of them.";
+        let help = "Request spans for the trace collector, by outcome.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for (outcome, count) in [("sent", self.0.sent()), ("dropped", self.0.dropped())] {
             let labels = [("outcome", outcome)];

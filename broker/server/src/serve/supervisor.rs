@@ -23,7 +23,7 @@ pub(super) async fn follow(service: Service) {
         let reasons = service.unready();
         let status = match reasons.first() {
             Some(reason) => format!("not ready: {reason}"),
-            None => "serves".to_owned(),
+            None => "serving".to_owned(),
         };
         let mut states = vec![NotifyState::Status(&status), NotifyState::Watchdog];
         if !is_ready && reasons.is_empty() {
@@ -41,7 +41,7 @@ pub(super) async fn follow(service: Service) {
 
 /// Says that the broker stops, as it was told to.
 pub(super) fn stopping() {
-    tell(&[NotifyState::Stopping, NotifyState::Status("stops")]);
+    tell(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }
 
 /// Whether anybody listens.
@@ -51,6 +51,6 @@ pub(super) fn is_there() -> bool {
 
 fn tell(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        tracing::warn!(%error, "systemd cannot be told how the broker stands");
+        tracing::warn!(%error, "cannot send the status to systemd");
     }
 }

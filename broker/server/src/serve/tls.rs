@@ -52,7 +52,8 @@ fn own(data: &Path, listens: SocketAddr) -> anyhow::Result<(PathBuf, PathBuf)> {
         names.push(listens.ip().to_string());
     }
     names.retain(|name| !name.is_empty());
-    let (made, made_key) = self_signed(names).map_err(|why| anyhow!("a certificate: {why}"))?;
+    let (made, made_key) =
+        self_signed(names).map_err(|why| anyhow!("cannot create a certificate: {why}"))?;
     let write = || {
         fs::create_dir_all(data.join("tls"))?;
         // What a start before has left behind.

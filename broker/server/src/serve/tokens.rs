@@ -20,9 +20,9 @@ pub(super) fn load(config: &Config, is_local: bool) -> anyhow::Result<Option<Arc
     let Some(file) = &config.operator_tokens else {
         if !is_local && !config.allow_no_auth {
             return Err(Usage::new(format!(
-                "other machines reach {}, and could do everything:\n  --operator-tokens FILE lets \
-                 in whoever has a token, and makes one if there is no such file;\n  \
-                 --allow-no-auth lets everybody in",
+                "other machines can reach {} and would have full access:\n  --operator-tokens FILE \
+                 requires a token, and creates one if the file does not exist;\n  \
+                 --allow-no-auth allows access without authentication",
                 config.listen
             ))
             .into());
@@ -31,7 +31,7 @@ pub(super) fn load(config: &Config, is_local: bool) -> anyhow::Result<Option<Arc
     };
     // Only a node alone makes a token: all nodes of a cluster need the same file.
     if config.cluster.is_empty() && secret::create_token(file)? {
-        tracing::info!(file = %file.display(), "made a token for operators");
+        tracing::info!(file = %file.display(), "created an operator token");
     }
     let tokens = Tokens::load(file).map_err(|why| anyhow!("operator_tokens: {why}"))?;
     Ok(Some(Arc::new(tokens)))
@@ -66,7 +66,7 @@ pub(super) fn plugin_keys(config: &Config) -> anyhow::Result<Option<Arc<PluginKe
 /// Tells what came of a changed file with identity providers.
 pub(super) fn tell_providers(read: Result<(), String>) {
     match read {
-        Ok(()) => tracing::info!("other identity providers count from now on"),
+        Ok(()) => tracing::info!("reloaded the identity providers"),
         Err(why) => tracing::warn!(why, "the new identity providers cannot be used"),
     }
 }
@@ -76,9 +76,9 @@ pub(super) async fn follow((tokens, service): (Arc<Tokens>, Service)) {
     let reloaded = |read: Result<Vec<u64>, String>| match read {
         Ok(removed) => {
             service.revoke_operator_tokens(&removed);
-            tracing::info!("other tokens are good from now on");
+            tracing::info!("reloaded the operator tokens");
         }
-        Err(why) => tracing::warn!(why, "the new tokens cannot be used, and the old ones stay"),
+        Err(why) => tracing::warn!(why, "the new tokens cannot be used; keeping the old ones"),
     };
     tokens.follow(reloaded).await;
 }

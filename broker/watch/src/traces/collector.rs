@@ -56,15 +56,15 @@ impl Collector {
     fn tell(&self, answer: &Result<Response<Bytes>, HttpError>) {
         let problem = match answer {
             Ok(response) if response.status().is_success() => None,
-            Ok(response) => Some(format!("it answers {}", response.status())),
+            Ok(response) => Some(format!("it returned {}", response.status())),
             Err(error) => Some(millrace_trust::cause(&**error)),
         };
         let was_away = self.is_away.swap(problem.is_some(), Ordering::Relaxed);
         match problem {
             Some(problem) if !was_away => {
-                tracing::warn!(problem, "the collector takes no spans at the moment");
+                tracing::warn!(problem, "cannot send spans to the trace collector");
             }
-            None if was_away => tracing::info!("the collector takes spans again"),
+            None if was_away => tracing::info!("the trace collector accepts spans again"),
             _ => {}
         }
     }

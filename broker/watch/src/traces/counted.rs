@@ -117,7 +117,7 @@ impl<E: SpanExporter> SpanExporter for Exporter<E> {
         if sent.is_err() && !was_dropping {
             tracing::warn!(
                 spans,
-                "spans are dropped until the collector takes them again"
+                "dropping spans until the trace collector accepts them again"
             );
         }
         self.counts.leave(spans, sent.is_ok());

@@ -125,7 +125,7 @@ async fn strangers_stay_out(signer: &Signer) {
         authority: signer.dir.path().join("ca.pem"),
         ..other_signer.sign(4, in_an_hour())
     };
-    let said = "its certificate is not of the authority of this node";
+    let said = "its certificate was not issued by this node's CA";
     stays_out(4, 4, encrypted(4, foreign), "does not trust", said).await;
 
     let expired = signer.sign(5, SystemTime::now() - Duration::from_secs(60));
