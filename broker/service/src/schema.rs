@@ -4,10 +4,10 @@
 //! data is computed before the work begins. Long work runs in lanes, off the serving threads.
 
 mod compiled;
+mod cost;
 mod ecma;
 mod footprint;
 mod keywords;
-mod looks;
 mod pattern;
 mod references;
 

@@ -10,18 +10,18 @@ use millrace_model::{Account, Catalog, FormatVersion, Ledger, Revision, Router, 
 use prometheus_client::registry::Registry;
 use tokio::sync::{Semaphore, watch};
 
-use crate::access::{Authority, SharedSecrets};
-use crate::alarms::Shares;
-use crate::flow::Flow;
-use crate::logins::Logins;
-use crate::lookers::Lookers;
-use crate::plugin_log::FOLLOWERS_MAX;
-use crate::quotas::{Flight, Quotas};
-use crate::rates::Rates;
-use crate::room::{Admission, Permit, Room};
+use crate::auth::access::{Authority, SharedSecrets};
+use crate::auth::logins::Logins;
+use crate::context::scope::Space;
+use crate::limits::memory::{Admission, Permit, Room};
+use crate::limits::quotas::{Flight, Quotas};
+use crate::limits::rates::Rates;
+use crate::messaging::metrics::Flow;
+use crate::messaging::storage_quota::Stored;
+use crate::observe::alarms::Shares;
+use crate::observe::live_streams::Lookers;
+use crate::observe::plugin_log::FOLLOWERS_MAX;
 use crate::schema::Schemas;
-use crate::space::Space;
-use crate::stored::Stored;
 use crate::{Clock, Entropy, Incoming, Principal, ServiceError};
 
 /// How much a node takes on at one time. The defaults serve; each can be lowered.

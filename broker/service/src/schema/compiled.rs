@@ -7,11 +7,14 @@ use jsonschema::{Draft, Validator};
 use millrace_model::{Event, Feature, FormatVersion, Problem, limit, problem};
 use serde_json::{Map, Value};
 
-use super::ecma::{self, Originals};
+use super::cost::{Affordable, Counter};
+use super::ecma;
+use super::ecma::Originals;
 use super::footprint::Footprint;
-use super::keywords::{self, INVALID, find};
-use super::looks::{Affordable, Counter};
-use super::pattern::{self, BACKTRACKS_MAX, Pattern};
+use super::keywords;
+use super::keywords::{INVALID, find};
+use super::pattern;
+use super::pattern::{BACKTRACKS_MAX, Pattern};
 use super::references;
 
 /// All errors are reported for data up to this size, in bytes. Larger data gets only the first.

@@ -1,0 +1,4 @@
+//! Cluster administration: readiness, membership and backups.
+
+pub(crate) mod backup;
+pub(crate) mod members;

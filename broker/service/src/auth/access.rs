@@ -1,0 +1,466 @@
+//! Who asks, and what they may do.
+
+mod delivery;
+mod lease;
+mod revocation;
+mod signer;
+
+use std::future::Future;
+use std::iter::once;
+use std::net::IpAddr;
+use std::sync::{Arc, LazyLock};
+
+use millrace_model::access::{Asker, Deed, PolicyConfig, allows, decide, decide_across, shipped};
+use millrace_model::catalog::{Collaborator, User};
+use millrace_model::id::KeyId;
+use millrace_model::user::{CollaboratorConfig, Key};
+use millrace_model::{Account, BoxFuture, Catalog, Name, digest};
+
+pub(crate) use millrace_model::access::{Action, Resource};
+
+use crate::{Identity, LoginId, Service, ServiceError};
+pub(crate) use lease::Authority;
+pub(crate) use signer::SharedSecrets;
+pub use signer::Signer;
+
+/// What the tokens of users begin with; the number of the key follows.
+const TOKEN: &str = "mrt_";
+
+/// Who asks, and from where.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Principal {
+    /// Who.
+    pub who: Who,
+    /// The address that the request came from.
+    pub from: Option<IpAddr>,
+    /// Whether the request came over TLS.
+    pub is_tls: bool,
+    /// The action of another protocol that the request asked for, as in `sqs:CreateQueue`.
+    pub via: Option<&'static str>,
+    /// See [`Principal::with_broker_rights`].
+    has_broker_rights: bool,
+}
+
+/// Who asks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Who {
+    /// Whoever reaches a node that wants no token: may do everything.
+    Anybody,
+    /// Whoever has the token with this number in the node's own file: may do everything.
+    Operator(u64),
+    /// Whoever has this key of a user.
+    Key(KeyId),
+    /// Whoever has proved without a key who it is.
+    Login(LoginId),
+    /// The broker itself, which pushes what its queues hold, and publishes what schedules say.
+    Broker,
+    /// Whoever follows a link of the broker, and shows nothing else: may do nothing but what the
+    /// link is for ([`Service::is_stamped`]).
+    Nobody,
+}
+
+impl Who {
+    /// Whether policies say what this one may do.
+    pub(crate) fn is_user(self) -> bool {
+        matches!(self, Self::Key(_) | Self::Login(_))
+    }
+
+    /// Whether the credentials can be revoked while a request waits.
+    pub(crate) fn is_revocable(self) -> bool {
+        self.is_user() || self.is_operator()
+    }
+
+    pub(crate) fn is_operator(self) -> bool {
+        matches!(self, Self::Operator(_))
+    }
+}
+
+impl Principal {
+    /// The broker itself.
+    pub const BROKER: Self = Self::new(Who::Broker, None);
+
+    /// Who asks from an address, in the native protocol.
+    #[must_use]
+    pub const fn new(who: Who, from: Option<IpAddr>) -> Self {
+        Self {
+            who,
+            from,
+            is_tls: false,
+            via: None,
+            has_broker_rights: false,
+        }
+    }
+
+    /// The same caller, for a step that was authorized in another way, such as by the token of a
+    /// link. Policies do not apply to the step, and the audit log records it under the caller.
+    #[must_use]
+    pub fn with_broker_rights(self) -> Self {
+        Self {
+            has_broker_rights: true,
+            ..self
+        }
+    }
+
+    /// The same caller, whose request came over TLS or not.
+    #[must_use]
+    pub fn with_tls(self, is_tls: bool) -> Self {
+        Self { is_tls, ..self }
+    }
+
+    /// `deed` with what policies can ask about the caller's connection.
+    fn context(self, deed: Deed<'_>) -> Deed<'_> {
+        Deed {
+            is_tls: self.is_tls,
+            ..deed.from(self.from)
+        }
+    }
+
+    /// Whose rights apply.
+    fn acting(self) -> Who {
+        if self.has_broker_rights {
+            Who::Broker
+        } else {
+            self.who
+        }
+    }
+
+    /// The same one, who asks for an action of another protocol.
+    #[must_use]
+    pub fn via(self, action: &'static str) -> Self {
+        let via = Some(action);
+        Self { via, ..self }
+    }
+}
+
+/// The token of a key: whoever sends it has the key.
+pub(crate) fn token(id: KeyId, secret: &str) -> String {
+    format!("{TOKEN}{id}_{secret}")
+}
+
+impl Service {
+    /// Whether this has the form of a user's token.
+    #[must_use]
+    pub fn is_token(text: &[u8]) -> bool {
+        text.starts_with(TOKEN.as_bytes())
+    }
+
+    /// The owner of a user's token, if this node knows that it is good.
+    #[must_use]
+    pub fn known(&self, token: &[u8]) -> Option<Who> {
+        let owner = self.owner(token)?;
+        self.authority().is_current().then_some(owner)
+    }
+
+    /// The owner of a user's token.
+    ///
+    /// # Errors
+    /// `invalid_credentials`, or what keeps the node from telling.
+    pub async fn authenticate(&self, token: &[u8]) -> Result<Who, ServiceError> {
+        if let Some(who) = self.known(token) {
+            return Ok(who);
+        }
+        // The key may have been made through another node.
+        if Self::is_token(token) {
+            self.renew_authority().await?;
+        }
+        self.owner(token).ok_or_else(unknown)
+    }
+
+    /// The owner of a user's token, as far as this node's copy of the catalog says.
+    #[must_use]
+    pub fn owner(&self, token: &[u8]) -> Option<Who> {
+        let rest = std::str::from_utf8(token).ok()?.strip_prefix(TOKEN)?;
+        let (id, secret) = rest.split_once('_')?;
+        let id = KeyId(id.parse().ok()?);
+        let catalog = self.whole();
+        let key = self.good_key(&catalog, id)?;
+        // Digests may be compared in any time: whoever learns a part of one knows no token.
+        let is_token = key.config.access.is_none() && key.digest == digest::of(secret.as_bytes());
+        is_token.then_some(Who::Key(id))
+    }
+
+    /// The key, unless it has ended, or its user is disabled.
+    fn good_key<'t>(&self, catalog: &'t Catalog, id: KeyId) -> Option<&'t Arc<Key>> {
+        let key = catalog.keys.get(&id)?;
+        let is_good = enabled(catalog, &key.user).is_some() && !key.has_expired(self.clock().now());
+        is_good.then_some(key)
+    }
+
+    /// The account that somebody comes from.
+    pub(crate) fn home(&self, principal: Principal) -> Account {
+        if self.whole().accounts.is_empty() {
+            return Account::DEFAULT;
+        }
+        let user = self.user_of(principal);
+        user.and_then(|name| name.account()).unwrap_or_default()
+    }
+
+    /// The full name of the user who asks, if a user of the catalog does.
+    pub(crate) fn user_of(&self, principal: Principal) -> Option<Name> {
+        match principal.who {
+            Who::Key(id) => self.whole().keys.get(&id).map(|key| key.user.clone()),
+            Who::Login(id) => match &self.login(id)?.identity {
+                Identity::User(name) => Some(name.clone()),
+                Identity::Subject(_) => None,
+            },
+            _ => None,
+        }
+    }
+
+    /// Refuses what `principal` may not do. Every verb asks this for each thing that a request
+    /// names, in its path and in its body. A protocol asks it, too, before it looks at something by
+    /// itself: whoever has no right must not learn from the answer what there is.
+    ///
+    /// # Errors
+    /// `forbidden`, or what keeps the node from telling.
+    pub fn authorize<'a>(
+        &'a self,
+        principal: Principal,
+        action: Action,
+        resource: Resource<'a>,
+    ) -> impl Future<Output = Result<(), ServiceError>> + Send + use<'a> {
+        let again = self.unsure(principal, action, resource);
+        async move {
+            match again {
+                Some(again) => again.await,
+                None => Ok(()),
+            }
+        }
+    }
+
+    /// The slow path of `authorize`; `None` if this node already knows that `principal` may do it.
+    /// Not async, so that the future of every waiting request stays small.
+    fn unsure<'a>(
+        &'a self,
+        principal: Principal,
+        action: Action,
+        resource: Resource<'a>,
+    ) -> Option<BoxFuture<'a, Result<(), ServiceError>>> {
+        let who = principal.acting();
+        if who == Who::Nobody || self.is_revoked_operator(who) {
+            return Some(Box::pin(async { Err(unknown()) }));
+        }
+        if !who.is_user() {
+            return None;
+        }
+        let deed = principal.context(Deed::new(action, resource));
+        let deed = deed.within(self.account());
+        if self.may(who, &deed) && self.authority().is_current() {
+            return None;
+        }
+        Some(Box::pin(self.authorize_again(principal, deed)))
+    }
+
+    /// Asks a catalog that has every change that was acknowledged before.
+    async fn authorize_again(
+        &self,
+        principal: Principal,
+        deed: Deed<'_>,
+    ) -> Result<(), ServiceError> {
+        self.renew_authority().await?;
+        if self.may(principal.who, &deed) {
+            return Ok(());
+        }
+        Err(self.forbidden(principal, &deed))
+    }
+
+    /// Refuses only what a statement explicitly denies to `principal`. For the side effects of a
+    /// request that was authorized before, which need no allow of their own.
+    ///
+    /// # Errors
+    /// `forbidden`.
+    pub fn check_not_denied(
+        &self,
+        principal: Principal,
+        action: Action,
+        resource: Resource<'_>,
+    ) -> Result<(), ServiceError> {
+        self.check_deed_not_denied(principal, Deed::new(action, resource))
+    }
+
+    fn check_deed_not_denied(
+        &self,
+        principal: Principal,
+        deed: Deed<'_>,
+    ) -> Result<(), ServiceError> {
+        let deed = principal.context(deed);
+        let (who, deed) = (principal.acting(), deed.within(self.account()));
+        if !who.is_user() || self.may_with(who, &deed, There::Invites) {
+            return Ok(());
+        }
+        Err(self.forbidden(principal, &deed))
+    }
+
+    fn forbidden(&self, principal: Principal, deed: &Deed<'_>) -> ServiceError {
+        let me = self.me(principal);
+        let deed = deed.read_by(self.home(principal));
+        let detail = match (me.user, me.subject) {
+            (Some(user), _) => format!("user {:?} may not do this: it needs {deed}", user.name),
+            (_, Some(subject)) => format!("{} may not do this: it needs {deed}", subject.name),
+            _ => "the key was deleted".to_owned(),
+        };
+        ServiceError::problem("", "forbidden", detail)
+    }
+
+    /// Whether `principal` may see something, as far as this node knows: for the parts of an answer
+    /// that was authorized before.
+    pub(crate) fn may_get(&self, principal: Principal, resource: Resource<'_>) -> bool {
+        self.may_do(principal, Deed::new(Action::Get, resource))
+    }
+
+    /// The same for any action.
+    pub(crate) fn may_do(&self, principal: Principal, deed: Deed<'_>) -> bool {
+        let deed = principal.context(deed).within(self.account());
+        self.may(principal.acting(), &deed)
+    }
+
+    fn may(&self, who: Who, deed: &Deed<'_>) -> bool {
+        self.may_with(who, deed, There::IsAsked)
+    }
+
+    fn may_with(&self, who: Who, deed: &Deed<'_>, there: There) -> bool {
+        let catalog = self.whole();
+        match who {
+            Who::Key(key) => {
+                let key = self.good_key(&catalog, key);
+                key.is_some_and(|key| may(&catalog, key, deed, there))
+            }
+            Who::Login(login) => self.may_login(&catalog, login, deed, there),
+            Who::Anybody | Who::Operator(_) | Who::Broker => true,
+            Who::Nobody => false,
+        }
+    }
+}
+
+fn unknown() -> ServiceError {
+    let detail = "the broker has no such token, or the token has expired";
+    ServiceError::problem("authorization", "invalid_credentials", detail)
+}
+
+/// The user of this name, unless the user or the user's account is disabled.
+pub(crate) fn enabled<'t>(catalog: &'t Catalog, name: &Name) -> Option<&'t Arc<User>> {
+    let user = catalog.users.get(name)?;
+    let account = catalog.account(name.account().unwrap_or_default());
+    let is_disabled = user.settings.config.disabled || account.is_some_and(|it| it.disabled);
+    (!is_disabled).then_some(user)
+}
+
+/// The decision of the account that has a thing, about a user of another account.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum There {
+    /// That account's policies are evaluated.
+    IsAsked,
+    /// That account is assumed to agree.
+    Agrees,
+    /// Every account is assumed to allow it, so only an explicit deny refuses.
+    Invites,
+}
+
+impl There {
+    /// The policy that is assumed beside the real ones.
+    fn assumed<'p>(self) -> Option<&'p PolicyConfig> {
+        (self == Self::Invites).then(|| &shipped()[ALL.as_str()])
+    }
+}
+
+/// Whether the user of a key may do something with it: a restriction takes away, and never gives.
+pub(crate) fn may(catalog: &Catalog, key: &Key, deed: &Deed<'_>, there: There) -> bool {
+    let home = key.user.account().unwrap_or_default();
+    let restriction = &key.config.restriction;
+    let is_allowed =
+        |it: &PolicyConfig| allows(once(it).chain(there.assumed()), &deed.read_by(home));
+    if !restriction.as_ref().is_none_or(is_allowed) {
+        return false;
+    }
+    let user = catalog.users.get(&key.user);
+    user.is_some_and(|user| may_user(catalog, user, deed, there))
+}
+
+/// The user of an account who may do everything there, except in the default account: there those
+/// who have the node's own token may.
+const ROOT: &str = "root";
+
+/// Whether a user may do something. The names of `catalog` are full ones.
+pub(crate) fn may_user(catalog: &Catalog, user: &User, deed: &Deed<'_>, there: There) -> bool {
+    let (account, name) = Account::split(user.name.as_str());
+    let asker = Asker::User {
+        account: account.unwrap_or_default(),
+        name,
+        teams: &user.settings.config.teams,
+    };
+    if account.is_none() || name != ROOT {
+        let policies = catalog.policies_of(&user.settings.config);
+        return may_by(catalog, asker, policies, deed, there);
+    }
+    // A policy of a queue or topic cannot lock everybody out of it.
+    let opens = matches!(
+        deed.action,
+        Action::Get | Action::PutPolicy | Action::Delete
+    );
+    let is_own = account == Some(deed.owner) && catalog.policy_for(deed).is_some();
+    opens && is_own || may_by(catalog, asker, [&*ALL].into_iter(), deed, there)
+}
+
+/// The policy that allows everything.
+static ALL: LazyLock<Name> =
+    LazyLock::new(|| Name::new("administrator").expect("letters are a name"));
+
+/// Whether somebody with these policies may do something: they count beside the policy of the queue
+/// or topic. In another account they are not enough: that must allow it, too.
+pub(crate) fn may_by<'a>(
+    catalog: &Catalog,
+    asker: Asker<'_>,
+    policies: impl Iterator<Item = &'a Name>,
+    deed: &Deed<'_>,
+    there: There,
+) -> bool {
+    let named = |name: &Name| policy(catalog, name.as_str());
+    let policies = policies.filter_map(named).chain(there.assumed());
+    let own = catalog.policy_for(deed);
+    if asker.account() == deed.owner {
+        return decide(asker, policies, own, deed);
+    }
+    if there == There::Agrees {
+        return allows(policies, &deed.read_by(asker.account()));
+    }
+    if catalog.account(deed.owner).is_some_and(|it| it.disabled) {
+        return false;
+    }
+    let entry = collaborator(catalog, asker, deed.owner);
+    let entry = entry.map(|entry| &entry.settings.config.0);
+    if entry.is_some_and(|entry| entry.disabled) {
+        return false;
+    }
+    let asker = match asker {
+        Asker::User { account, name, .. } => Asker::User {
+            account,
+            name,
+            teams: entry.map_or(&[], |entry| &entry.teams),
+        },
+        other => other,
+    };
+    let here = entry
+        .into_iter()
+        .flat_map(|entry| catalog.policies_of(entry));
+    let here = here.filter_map(named).chain(there.assumed());
+    decide_across(asker, policies, here, own, deed)
+}
+
+/// What an account says of a user of another one.
+fn collaborator<'t>(
+    catalog: &'t Catalog,
+    asker: Asker<'_>,
+    owner: Account,
+) -> Option<&'t Arc<Collaborator>> {
+    let Asker::User { account, name, .. } = asker else {
+        return None;
+    };
+    let name = CollaboratorConfig::name_of(account, name);
+    catalog.collaborators.get(&*owner.full(&name))
+}
+
+/// The policy of this name: one that every broker has, or one of the catalog.
+fn policy<'t>(catalog: &'t Catalog, name: &str) -> Option<&'t PolicyConfig> {
+    let own = || Some(&catalog.policies.get(name)?.settings.config);
+    shipped().get(name).or_else(own)
+}

@@ -1,0 +1,193 @@
+//! Clients without a key of the broker: users with a certificate, and others with the token of an
+//! identity provider.
+//!
+//! What they may do is decided anew for each request, as for a key.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+
+use millrace_model::access::{Asker, Deed};
+use millrace_model::{Catalog, Name, Timestamp};
+use tokio::sync::watch;
+
+use crate::auth::access::{There, enabled, may_by, may_user};
+use crate::{Service, ServiceError, Who};
+
+/// Somebody who has proved who it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Login {
+    /// Who.
+    pub identity: Identity,
+    /// When the proof ends.
+    pub ends_at: Timestamp,
+    /// The certificate that was shown, if it was one, by a text that no other one has.
+    pub certificate: Option<String>,
+}
+
+/// Who has logged in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Identity {
+    /// A user of the broker.
+    User(Name),
+    /// Somebody whom an identity provider knows.
+    Subject(Arc<Subject>),
+}
+
+/// Somebody whom an identity provider knows, and who is no user of the broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Subject {
+    /// The provider and what it calls this one, as in `github/repo:acme/shop`.
+    pub name: String,
+    /// The policies that say what this one may do. One that the broker does not have says nothing.
+    pub policies: Vec<Name>,
+}
+
+/// The number of a login at its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct LoginId(u64);
+
+/// The logins of a node.
+#[derive(Debug, Default)]
+pub(crate) struct Logins {
+    count: AtomicU64,
+    all: RwLock<HashMap<LoginId, Entry>>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    login: Arc<Login>,
+    /// Closed when the entry is removed, which wakes the requests that wait under this login.
+    alive: watch::Sender<()>,
+}
+
+/// A login, which counts as long as this lives.
+pub struct LoggedIn {
+    id: LoginId,
+    logins: Arc<Logins>,
+}
+
+impl LoggedIn {
+    /// The number of the login.
+    #[must_use]
+    pub fn id(&self) -> LoginId {
+        self.id
+    }
+}
+
+impl Drop for LoggedIn {
+    fn drop(&mut self) {
+        self.logins.write().remove(&self.id);
+    }
+}
+
+impl fmt::Debug for LoggedIn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("LoggedIn").field(&self.id).finish()
+    }
+}
+
+impl Logins {
+    fn get(&self, id: LoginId) -> Option<Arc<Login>> {
+        let all = self.all.read().unwrap_or_else(PoisonError::into_inner);
+        all.get(&id).map(|entry| Arc::clone(&entry.login))
+    }
+
+    /// A channel that closes when the login ends; `None` if it has ended.
+    pub(crate) fn watch(&self, id: LoginId) -> Option<watch::Receiver<()>> {
+        let all = self.all.read().unwrap_or_else(PoisonError::into_inner);
+        all.get(&id).map(|entry| entry.alive.subscribe())
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, HashMap<LoginId, Entry>> {
+        // An entry is added or removed as a whole.
+        self.all.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Service {
+    /// Notes that somebody has proved who it is.
+    #[must_use]
+    pub fn log_in(&self, login: Login) -> LoggedIn {
+        let logins = Arc::clone(self.logins());
+        let id = LoginId(logins.count.fetch_add(1, Ordering::Relaxed));
+        let (login, alive) = (Arc::new(login), watch::Sender::new(()));
+        logins.write().insert(id, Entry { login, alive });
+        LoggedIn { id, logins }
+    }
+
+    /// Ends the logins whose certificates count no more. Whoever waits for messages gets none.
+    pub fn end_logins(&self, is_revoked: impl Fn(&str) -> bool) {
+        let counts = |login: &Login| !login.certificate.as_deref().is_some_and(&is_revoked);
+        self.logins().write().retain(|_, it| counts(&it.login));
+    }
+
+    /// The principal of a login, if this node knows that the login is valid.
+    #[must_use]
+    pub fn known_login(&self, id: LoginId) -> Option<Who> {
+        let is_good = self.is_good_login(&self.whole(), id);
+        (is_good && self.authority().is_current()).then_some(Who::Login(id))
+    }
+
+    /// Who has logged in so.
+    ///
+    /// # Errors
+    /// `invalid_credentials`, or what keeps the node from telling.
+    pub async fn confirm_login(&self, id: LoginId) -> Result<Who, ServiceError> {
+        self.renew_authority().await?;
+        if self.is_good_login(&self.whole(), id) {
+            return Ok(Who::Login(id));
+        }
+        let login = self.login(id).map(|login| login.identity.clone());
+        let detail = match login {
+            Some(Identity::User(user)) => format!(
+                "the certificate names user {user:?}, who does not exist or is disabled, or it has \
+                 expired"
+            ),
+            Some(Identity::Subject(_)) => "the token has expired".to_owned(),
+            None => "the certificate was revoked, or the token has expired".to_owned(),
+        };
+        Err(ServiceError::problem("", "invalid_credentials", detail))
+    }
+
+    /// What somebody has logged in with.
+    pub(crate) fn login(&self, id: LoginId) -> Option<Arc<Login>> {
+        self.logins().get(id)
+    }
+
+    fn is_good_login(&self, catalog: &Catalog, id: LoginId) -> bool {
+        let Some(login) = self.login(id) else {
+            return false;
+        };
+        let is_there = match &login.identity {
+            Identity::User(name) => enabled(catalog, name).is_some(),
+            Identity::Subject(_) => true,
+        };
+        is_there && login.ends_at > self.clock().now()
+    }
+
+    /// Whether somebody who has logged in may do something.
+    pub(crate) fn may_login(
+        &self,
+        catalog: &Catalog,
+        id: LoginId,
+        deed: &Deed<'_>,
+        there: There,
+    ) -> bool {
+        let login = self.login(id).filter(|it| it.ends_at > self.clock().now());
+        match login.as_ref().map(|login| &login.identity) {
+            None => false,
+            Some(Identity::User(name)) => {
+                enabled(catalog, name).is_some_and(|user| may_user(catalog, user, deed, there))
+            }
+            Some(Identity::Subject(subject)) => may_by(
+                catalog,
+                Asker::Subject,
+                subject.policies.iter(),
+                deed,
+                there,
+            ),
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Policies of queues and topics: who may do what with them.
+
+use std::sync::Arc;
+
+use millrace_model::access::{PolicyOwner, ResourcePolicyConfig};
+use millrace_model::catalog::ResourcePolicy;
+use millrace_model::command::CatalogCommand;
+use millrace_model::{Catalog, Feature, Refusal};
+
+use crate::auth::access::Action;
+use crate::base::lookup;
+use crate::{Precondition, Principal, Put, Service, ServiceError};
+
+impl Service {
+    /// Shows the policy of a queue or topic, for whoever may see that.
+    ///
+    /// # Errors
+    /// `forbidden`, `queue_not_found`, `topic_not_found`, `policy_not_found`, or what keeps the
+    /// node from telling.
+    pub async fn resource_policy(
+        &self,
+        principal: Principal,
+        of: &PolicyOwner,
+    ) -> Result<Arc<ResourcePolicy>, ServiceError> {
+        self.authorize(principal, Action::Get, of.resource())
+            .await?;
+        let found = policy(&*self.fresh().await?, of)?;
+        found.ok_or_else(|| Refusal::PolicyNotFound(of.name().to_string()).into())
+    }
+
+    /// Refuses whoever may not say who may do what with a queue or topic.
+    ///
+    /// # Errors
+    /// `forbidden`, or what keeps the node from telling.
+    pub async fn may_put_policy(
+        &self,
+        principal: Principal,
+        of: &PolicyOwner,
+    ) -> Result<(), ServiceError> {
+        self.authorize_rights(principal, Action::PutPolicy, of.resource())
+            .await
+    }
+
+    /// Refuses a policy that nodes of an older format could not read or enforce.
+    ///
+    /// # Errors
+    /// `upgrade_first`.
+    pub fn check_policy_format(&self, config: &ResourcePolicyConfig) -> Result<(), ServiceError> {
+        let format = self.format();
+        if format.has(Feature::PolicyConditions) || !config.has_conditions() {
+            return Ok(());
+        }
+        let detail = format!(
+            "a policy with a TLS condition, an exception or a denied topic needs format {}, and \
+             the cluster is at format {format}: finish its upgrade",
+            Feature::PolicyConditions.since()
+        );
+        Err(ServiceError::problem("", "upgrade_first", detail))
+    }
+
+    /// Sets the policy of a queue or topic. No node honours the withdrawn rights once this returns,
+    /// which takes a few seconds in a cluster.
+    ///
+    /// # Errors
+    /// `forbidden`, `queue_not_found`, `topic_not_found`, what is wrong with the policy,
+    /// `upgrade_first`, `precondition_failed`, or what keeps the catalog from being changed.
+    pub async fn put_resource_policy(
+        &self,
+        principal: Principal,
+        of: PolicyOwner,
+        config: ResourcePolicyConfig,
+        precondition: &Precondition,
+    ) -> Result<Put<ResourcePolicy>, ServiceError> {
+        self.may_put_policy(principal, &of).await?;
+        ServiceError::check(config.problems(&of))?;
+        let present = policy(&*self.fresh().await?, &of)?;
+        self.check_policy_format(&config)?;
+        // A document of AWS may deny users whose names cannot exist here.
+        let is_new = present
+            .as_ref()
+            .is_none_or(|it| it.settings.config != config);
+        if is_new && config.document.is_none() {
+            ServiceError::check(config.void_denies(&of, self.account()))?;
+        }
+        let expect = precondition.expect(present.map(|it| it.settings.version))?;
+        let takes_away = config.denies();
+        let command = CatalogCommand::PutResourcePolicy { of, config, expect };
+        let put = self.put::<ResourcePolicy>(principal, command).await?;
+        // An earlier request, whose answer was lost, may have made the change that this one
+        // confirms.
+        if takes_away || !put.is_new {
+            self.outlast_old_rights().await;
+        }
+        Ok(put)
+    }
+
+    /// Takes away the policy of a queue or topic, as [`Service::put_resource_policy`] sets it.
+    ///
+    /// # Errors
+    /// `forbidden`, `queue_not_found`, `topic_not_found`, `policy_not_found`,
+    /// `precondition_failed`, or what keeps the catalog from being changed.
+    pub async fn delete_resource_policy(
+        &self,
+        principal: Principal,
+        of: PolicyOwner,
+        precondition: &Precondition,
+    ) -> Result<(), ServiceError> {
+        self.may_put_policy(principal, &of).await?;
+        let present = policy(&*self.fresh().await?, &of)?;
+        let expect = precondition.expect(present.map(|it| it.settings.version))?;
+        let command = CatalogCommand::DeleteResourcePolicy { of, expect };
+        self.delete(principal, command).await?;
+        self.outlast_old_rights().await;
+        Ok(())
+    }
+}
+
+fn policy(
+    catalog: &Catalog,
+    of: &PolicyOwner,
+) -> Result<Option<Arc<ResourcePolicy>>, ServiceError> {
+    Ok(match of {
+        PolicyOwner::Queue(name) => lookup::queue(catalog, name.as_str())?.policy.clone(),
+        PolicyOwner::Topic(name) => {
+            let route = lookup::topic(catalog, name.as_str())?;
+            route.topic.policy.clone()
+        }
+    })
+}

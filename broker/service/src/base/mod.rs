@@ -1,0 +1,8 @@
+//! Types that every part of the service uses: errors, the clock, randomness and catalog lookups.
+
+pub(crate) mod clock;
+pub(crate) mod entropy;
+pub(crate) mod error;
+pub(crate) mod lookup;
+pub(crate) mod precondition;
+pub(crate) mod spans;

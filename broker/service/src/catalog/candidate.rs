@@ -1,0 +1,262 @@
+//! How a plugin version is judged before a subscription or a topic gets it: what it may do, and
+//! whether its answers hold.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::catalog::{Subscription, Topic};
+use millrace_model::deployment::{Candidate, Permissions};
+use millrace_model::plugin::World;
+use millrace_model::subscription::{Destinations, PluginBinding};
+use millrace_model::trial::{PluginAnswer, TrialRequest};
+use millrace_model::{Catalog, Event, Name, PluginVersion, Refusal, SubscriptionConfig};
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::{Principal, Service, ServiceError};
+
+/// Events on which a version is tried: as many as one call of a plugin may have.
+const PROBE_EVENTS: u32 = 64;
+
+/// Longest time for that trial; a slower version is taken as it is.
+const PROBE_MAX: Duration = Duration::from_secs(5);
+
+/// How much of a plugin's answer an error quotes, in characters.
+const ANSWER_CHARS_MAX: usize = 200;
+
+/// The permissions of a version that was just stored.
+#[derive(Debug)]
+pub struct Sheet {
+    /// The permissions of the version.
+    pub permissions: Permissions,
+    /// The version in use with which the permissions are compared.
+    pub present: Option<Present>,
+}
+
+/// A version of a plugin that is in use.
+#[derive(Debug)]
+pub struct Present {
+    /// The topic.
+    pub topic: Name,
+    /// The subscription; `None` if the plugin admits events to the topic.
+    pub subscription: Option<Name>,
+    /// The version.
+    pub version: String,
+}
+
+impl Service {
+    /// Compares the permissions of a version that was just stored with those of the present one: in
+    /// the subscription whose plugin changed last, or for the topic that the plugin admits to, with
+    /// the configuration there. If nobody uses the plugin, only the version's own description
+    /// counts.
+    pub async fn sheet(&self, principal: Principal, version: &PluginVersion) -> Sheet {
+        let sheet = self.sheet_in_place(principal, version).await;
+        sheet.unwrap_or_else(|| Sheet {
+            permissions: Permissions::new(&version.description, None),
+            present: None,
+        })
+    }
+
+    /// Nothing that fails here may fail the request: the version is stored.
+    async fn sheet_in_place(&self, principal: Principal, version: &PluginVersion) -> Option<Sheet> {
+        let catalog = self.fresh().await.ok()?;
+        let (topic, subscription, present) = in_use(&catalog, &version.name)?;
+        let name = topic.name.as_str();
+        let resource = match subscription {
+            Some(own) => Resource::Subscription(name, own.name.as_str()),
+            None => Resource::Topic(name),
+        };
+        self.authorize(principal, Action::Get, resource)
+            .await
+            .ok()?;
+        let wanted = Candidate {
+            name: version.name.clone(),
+            version: version.version.clone(),
+            config: None,
+        };
+        let plugin = wanted.binding(Some(present));
+        let to = subscription.map(|own| &own.settings.config.to);
+        let permissions = self.compare_permissions((Some(present), to), &plugin);
+        Some(Sheet {
+            permissions: permissions.await.ok()?,
+            present: Some(Present {
+                topic: topic.name.clone(),
+                subscription: subscription.map(|own| own.name.clone()),
+                version: present.version.clone(),
+            }),
+        })
+    }
+
+    /// What a plugin version may do for a subscription, and what the present version may not.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`, or
+    /// what keeps the plugin from being run.
+    pub async fn permissions(
+        &self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+        wanted: Candidate,
+    ) -> Result<Permissions, ServiceError> {
+        let plugin = Resource::Plugin(wanted.name.as_str());
+        self.authorize(principal, Action::Use, plugin).await?;
+        let subscription = self.subscription(principal, topic, name).await?;
+        let config = &subscription.settings.config;
+        let present = config.plugin.as_ref();
+        let plugin = wanted.binding(present);
+        self.compare_permissions((present, Some(&config.to)), &plugin)
+            .await
+    }
+
+    /// What a plugin may do in place of the present one. Without destinations it admits events.
+    async fn compare_permissions(
+        &self,
+        (present, to): (Option<&PluginBinding>, Option<&Destinations>),
+        plugin: &PluginBinding,
+    ) -> Result<Permissions, ServiceError> {
+        let catalog = self.fresh().await?;
+        let wanted = self.check_plugin(&catalog, plugin, to).await?;
+        let is_other =
+            |own: &&PluginBinding| (&own.name, &own.version) != (&plugin.name, &plugin.version);
+        let Some(present) = present.filter(is_other) else {
+            return Ok(wanted);
+        };
+        // A version that does not run any more has nothing to be compared with.
+        let present = self.check_plugin(&catalog, present, to).await;
+        Ok(match present {
+            Ok(present) => wanted.compared_with(&present),
+            Err(_) => wanted,
+        })
+    }
+
+    /// Refuses a plugin that may do more than the present one, unless all of that is accepted.
+    /// Gives what it may do.
+    pub(crate) async fn check_consent(
+        &self,
+        config: &SubscriptionConfig,
+        plugin: &PluginBinding,
+        accepted: &[String],
+    ) -> Result<Permissions, ServiceError> {
+        let present = (config.plugin.as_ref(), Some(&config.to));
+        let permissions = self.compare_permissions(present, plugin).await?;
+        let mut added = permissions.added.clone();
+        added.retain(|one| !accepted.contains(one));
+        if added.is_empty() {
+            return Ok(permissions);
+        }
+        let (name, version, added) = (&plugin.name, &plugin.version, added.join(", "));
+        let detail = format!("{name}@{version} may do more than the present version: {added}");
+        Err(ServiceError::problem("/accept", "consent_needed", detail))
+    }
+
+    /// Checks the purity of the plugins that a subscription is to have and has not.
+    pub(crate) async fn check_new_plugins(
+        &self,
+        principal: Principal,
+        topic: &str,
+        present: Option<&Subscription>,
+        config: &SubscriptionConfig,
+    ) -> Result<(), ServiceError> {
+        let own = present.map(|it| it.settings.config.plugins());
+        let own: Vec<_> = own.into_iter().flatten().map(|(_, own)| own).collect();
+        let wanted = config.plugins().map(|(_, binding)| binding);
+        let new: Vec<_> = wanted.filter(|binding| !own.contains(binding)).collect();
+        for binding in new {
+            self.check_purity(principal, topic, Some(&config.to), binding)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Runs a version on the newest events that the topic keeps, all at once and each alone, and
+    /// refuses the version if an event gets two answers. An upload cannot be checked in that way:
+    /// it has neither a configuration nor events. Without destinations the plugin admits events.
+    pub(crate) async fn check_purity(
+        &self,
+        principal: Principal,
+        topic: &str,
+        to: Option<&Destinations>,
+        plugin: &PluginBinding,
+    ) -> Result<(), ServiceError> {
+        let catalog = self.fresh().await?;
+        let kept = Resource::Topic(topic);
+        let topic = &lookup::topic(&catalog, topic)?.topic;
+        let found = self.newest_events(topic, PROBE_EVENTS).await?;
+        let Some((first, _)) = found.items.first() else {
+            return Ok(());
+        };
+        let (name, version) = (&plugin.name, &plugin.version);
+        let missing = || Refusal::PluginNotFound(format!("{name}@{version}"));
+        let own = catalog.plugin(name, version).ok_or_else(missing)?;
+        if own.description.world == World::Stateful {
+            return Ok(());
+        }
+        let accepted_at = first.accepted_at;
+        let events = found.items.into_iter();
+        let events: Vec<_> = events
+            .filter_map(|(_, text)| Event::from_json(text).ok())
+            .collect();
+        let ids: Vec<_> = events.iter().map(|event| event.id.clone()).collect();
+        let request = TrialRequest {
+            version: Arc::clone(own),
+            config: plugin.config.clone(),
+            destinations: to.map(Destinations::names).unwrap_or_default(),
+            events,
+            accepted_at,
+            memory: None,
+            old_state: Vec::new(),
+        };
+        let tried = tokio::time::timeout(PROBE_MAX, self.router().trial(request)).await;
+        let Ok(tried) = tried else { return Ok(()) };
+        for (tried, id) in tried?.iter().zip(ids) {
+            // A failure has been judged by a new instance already.
+            let fails = |answer: &PluginAnswer| matches!(answer, PluginAnswer::Reject(_));
+            if let Some(alone) = tried.alone.as_ref().filter(|alone| !fails(alone))
+                && !fails(&tried.answer)
+            {
+                let (answer, alone) = (text(&tried.answer), text(alone));
+                // The answers can hold the data of the event.
+                let first = match self.authorize(principal, Action::Peek, kept).await {
+                    Ok(()) => format!("{answer} for event {id} among others, and {alone}"),
+                    Err(_) => "one thing for an event among others, and another".to_owned(),
+                };
+                let detail = format!(
+                    "{name}@{version} answers {first} when the event is alone: a plugin must not \
+                     remember anything between events"
+                );
+                return Err(ServiceError::problem("/plugin", "impure_plugin", detail));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Where versions of a plugin run: for a subscription, or for the topic itself.
+type InUse<'t> = (&'t Topic, Option<&'t Subscription>, &'t PluginBinding);
+
+/// The subscription whose plugin changed last, among those that have a version of this one; or the
+/// first topic to which such a version admits events.
+fn in_use<'t>(catalog: &'t Catalog, plugin: &Name) -> Option<InUse<'t>> {
+    let routes = catalog.topics.values();
+    let all = routes.flat_map(|route| {
+        let own = route.subscriptions.values();
+        own.filter_map(move |one| {
+            let present = one.settings.config.plugin.as_ref()?;
+            Some((&*route.topic, Some(&**one), present))
+        })
+    });
+    let own = all.filter(|(.., present)| present.name == *plugin);
+    let last = own.max_by_key(|(_, one, _)| Some(one.as_ref()?.deployments.last()?.revision));
+    last.or_else(|| {
+        let mut topics = catalog.topics.values().map(|route| &*route.topic);
+        topics.find_map(|topic| {
+            let admission = topic.settings.config.admission.as_ref()?;
+            (admission.plugin.name == *plugin).then_some((topic, None, &admission.plugin))
+        })
+    })
+}
+
+fn text(answer: &PluginAnswer) -> String {
+    let text = serde_json::to_string(answer).unwrap_or_default();
+    text.chars().take(ANSWER_CHARS_MAX).collect()
+}

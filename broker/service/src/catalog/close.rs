@@ -1,0 +1,94 @@
+//! Deletes a queue on a condition that only its data group can check.
+
+use millrace_model::catalog::Queue;
+use millrace_model::command::{CatalogCommand, Close, CloseIf, Expect};
+use millrace_model::{Catalog, Feature, Name, Proposal, Timestamp};
+
+use crate::catalog::detach::{leading_only_to, sources};
+use crate::context::commit::Answered;
+use crate::context::locate::moving;
+use crate::{Principal, Service, ServiceError};
+
+/// Permission to delete, which a [`Close`] gave.
+#[derive(Clone, Copy)]
+pub(crate) struct Closed {
+    /// `None` at format 1, where the deletion rests on the caller's read.
+    deadline: Option<Timestamp>,
+}
+
+impl Closed {
+    /// The deletion, in a form that the catalog refuses once the queue may be open again.
+    pub(crate) fn guard(self, deletion: CatalogCommand) -> CatalogCommand {
+        match self.deadline {
+            Some(deadline) => CatalogCommand::Before {
+                deadline,
+                command: Box::new(deletion),
+            },
+            None => deletion,
+        }
+    }
+}
+
+impl Service {
+    /// Closes a queue; `None` if `condition` does not hold.
+    pub(crate) async fn close(
+        &self,
+        catalog: &Catalog,
+        queue: &Queue,
+        condition: CloseIf,
+    ) -> Answered<Option<Closed>> {
+        if !catalog.has(Feature::ClosedDeletes) {
+            return Ok(Ok(Some(Closed { deadline: None })));
+        }
+        if queue.moving.is_some() {
+            return Ok(Err(moving(queue.name.as_str())));
+        }
+        let close = Close {
+            queue: queue.id,
+            condition,
+        };
+        let closed = self.commit(queue.group, Proposal::bare(close)).await?;
+        Ok(closed.map(|deadline| deadline.is_some().then_some(Closed { deadline })))
+    }
+
+    /// Deletes a queue unless it has messages.
+    pub(crate) async fn delete_empty_queue(
+        &self,
+        principal: Principal,
+        name: Name,
+        expect: Expect,
+    ) -> Result<(), ServiceError> {
+        let not_empty = |messages: &str| {
+            let detail = format!("queue {name} has messages{messages}");
+            ServiceError::problem("if_empty", "queue_not_empty", detail)
+        };
+        let left = self.counted_queue(principal, name.as_str()).await?;
+        let left = left.counters.entries() + left.entries_left.unwrap_or(0);
+        if left > 0 {
+            return Err(not_empty(&format!(": {left}")));
+        }
+        let closed = self.located(name.as_str(), |catalog, queue| async move {
+            if catalog.has(Feature::ClosedDeletes) && is_used(&catalog, &queue.name) {
+                // It stays open for its publishers, and the catalog names what uses it.
+                let deadline = Some(Timestamp(0));
+                return Ok(Ok((Some(Closed { deadline }), queue)));
+            }
+            let closed = self.close(&catalog, &queue, CloseIf::Empty).await?;
+            Ok(closed.map(|closed| (closed, queue)))
+        });
+        let (closed, queue) = closed.await?;
+        let closed = closed.ok_or_else(|| not_empty(""))?;
+        // The version keeps a new queue of the same name from being deleted.
+        let expect = match expect {
+            Expect::Version(_) => expect,
+            _ => Expect::Version(queue.settings.version),
+        };
+        let deletion = CatalogCommand::DeleteQueue { name, expect };
+        self.delete(principal, closed.guard(deletion)).await
+    }
+}
+
+fn is_used(catalog: &Catalog, queue: &Name) -> bool {
+    let subscriptions = leading_only_to(catalog, queue);
+    subscriptions.is_none_or(|all| !all.is_empty()) || !sources(catalog, queue).is_empty()
+}

@@ -1,0 +1,162 @@
+//! Finds the subscriptions and dead-letter rules that refer to a queue, and removes them.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::TopicRoute;
+use millrace_model::subscription::DestinationRef;
+use millrace_model::{Catalog, Name, Revision};
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::{Precondition, Principal, Service, ServiceError, Tag};
+
+/// Most tries to delete a queue while new subscriptions lead to it.
+const ATTEMPTS_MAX: usize = 4;
+
+impl Service {
+    /// The queues whose dead letters come to a queue, by name.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, or what keeps the node from telling.
+    pub async fn dead_letter_sources(
+        &self,
+        principal: Principal,
+        queue: &str,
+    ) -> Result<Vec<Name>, ServiceError> {
+        self.authorize(principal, Action::Get, Resource::Queue(queue))
+            .await?;
+        let catalog = self.fresh().await?;
+        Ok(sources(&catalog, &lookup::queue(&catalog, queue)?.name))
+    }
+
+    /// Deletes a queue with everything in it. First removes the subscriptions and dead-letter rules
+    /// that refer to it. Whoever asks must have the rights for all of that.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `in_use` when something leads to other places as well, or what keeps the
+    /// catalog from being changed.
+    pub async fn delete_used_queue(
+        &self,
+        principal: Principal,
+        name: Name,
+    ) -> Result<(), ServiceError> {
+        let any = Precondition::default();
+        let mut attempt = 0;
+        loop {
+            attempt += 1;
+            let deleted = self.delete_queue(principal, name.clone(), false, &any);
+            match deleted.await {
+                Err(denied) if denied.code() == "in_use" && attempt < ATTEMPTS_MAX => {
+                    match self.detach(principal, &name).await {
+                        // Somebody changed a subscription meanwhile: the next attempt looks again.
+                        Err(denied) if denied.code() == "precondition_failed" => {}
+                        detached => detached?,
+                    }
+                }
+                done => return done,
+            }
+        }
+    }
+
+    async fn detach(&self, principal: Principal, name: &Name) -> Result<(), ServiceError> {
+        let catalog = self.fresh().await?;
+        // Checked before the first change: a queue that stays must keep getting events.
+        let Some(subscriptions) = leading_only_to(&catalog, name) else {
+            return Ok(());
+        };
+        self.may_detach(principal, &catalog, name, &subscriptions)
+            .await?;
+        for (topic, subscription, version) in subscriptions {
+            self.delete_subscription(principal, topic, subscription, &unchanged(version))
+                .await?;
+        }
+        for source in sources(&catalog, name) {
+            let Some(queue) = catalog.queues.get(&source) else {
+                continue;
+            };
+            let mut config = queue.settings.config.clone();
+            config.dead_letter = None;
+            let unchanged = unchanged(queue.settings.version);
+            self.put_queue(principal, source, config, &unchanged)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses whoever lacks a right for one of the steps of `detach`.
+    async fn may_detach(
+        &self,
+        principal: Principal,
+        catalog: &Catalog,
+        name: &Name,
+        subscriptions: &[(Name, Name, Revision)],
+    ) -> Result<(), ServiceError> {
+        for (topic, subscription, _) in subscriptions {
+            let resource = Resource::Subscription(topic.as_str(), subscription.as_str());
+            self.authorize(principal, Action::Delete, resource).await?;
+        }
+        for source in sources(catalog, name) {
+            self.authorize(principal, Action::Put, Resource::Queue(source.as_str()))
+                .await?;
+            let queue = lookup::queue(catalog, source.as_str())?;
+            if queue.settings.config.push.is_some() {
+                self.authorize(principal, Action::Receive, Resource::Queue(source.as_str()))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The queues whose dead letters come to a queue, by name.
+pub(crate) fn sources(catalog: &Catalog, queue: &Name) -> Vec<Name> {
+    if !catalog.is_used(queue) {
+        return Vec::new();
+    }
+    let all = catalog.queues.values().filter(|other| {
+        let dead_letter = other.settings.config.dead_letter.as_ref();
+        dead_letter.is_some_and(|it| it.queue == *queue)
+    });
+    all.map(|queue| queue.name.clone()).collect()
+}
+
+/// The precondition that a resource still has the version on which a decision rests.
+pub(crate) fn unchanged(version: Revision) -> Precondition {
+    Precondition {
+        matches: vec![Tag::Version(version)],
+        matches_none: Vec::new(),
+    }
+}
+
+/// Topics, names and versions of the subscriptions that keep a queue, if all of them lead to it
+/// alone and no schedule or notifier needs the queue.
+pub(crate) fn leading_only_to(
+    catalog: &Catalog,
+    queue: &Name,
+) -> Option<Vec<(Name, Name, Revision)>> {
+    let is_it = |to: DestinationRef<'_>| to == DestinationRef::Queue(queue);
+    let mut schedules = catalog.schedules.values();
+    let has_schedule = schedules.any(|it| is_it(it.settings.config.to.as_ref()));
+    let notifiers = catalog.notifiers.values();
+    let mut notified = notifiers.filter_map(|it| it.settings.config.inside());
+    if has_schedule || notified.any(|to| is_it(to.as_ref())) {
+        return None;
+    }
+    let mut found = Vec::new();
+    // Subscriptions of other accounts do not hold the queue, and this account may not delete them.
+    let is_own = |route: &&Arc<TopicRoute>| route.topic.name.account() == queue.account();
+    for route in catalog.topics.values().filter(is_own) {
+        for subscription in route.subscriptions.values() {
+            let config = &subscription.settings.config;
+            let to = &config.to;
+            if !config.is_loose() && to.iter().any(|(_, to)| is_it(to)) {
+                if !to.iter().all(|(_, to)| is_it(to)) {
+                    return None;
+                }
+                let (topic, version) = (route.topic.name.clone(), subscription.settings.version);
+                found.push((topic, subscription.name.clone(), version));
+            }
+        }
+    }
+    Some(found)
+}

@@ -1,0 +1,157 @@
+//! The rights for what a setting or a job makes the broker do later.
+//!
+//! They are checked when the setting is made or tightened. A stored setting keeps running, and can
+//! be confirmed or relaxed with `put` alone.
+
+use millrace_model::access::Deed;
+use millrace_model::catalog::{Subscription, TopicRoute};
+use millrace_model::cursor::Start;
+use millrace_model::queue::Overflow;
+use millrace_model::subscription::DestinationRef;
+use millrace_model::{Catalog, Name, QueueConfig, SubscriptionConfig};
+
+use crate::auth::access::{Action, Resource};
+use crate::catalog::detach::leading_only_to;
+use crate::{Principal, Service, ServiceError};
+
+impl Service {
+    /// Authorizes what the broker would do with a queue that gets this configuration.
+    pub(crate) async fn authorize_queue_effects(
+        &self,
+        principal: Principal,
+        catalog: &Catalog,
+        name: &Name,
+        after: &QueueConfig,
+    ) -> Result<(), ServiceError> {
+        let queue = Resource::Queue(name.as_str());
+        let before = catalog.queues.get(name).map(|it| &it.settings.config);
+        if expires_queue(before, after) {
+            self.authorize(principal, Action::Delete, queue).await?;
+            for (topic, own, _) in leading_only_to(catalog, name).unwrap_or_default() {
+                let resource = Resource::Subscription(topic.as_str(), own.as_str());
+                self.authorize(principal, Action::Delete, resource).await?;
+            }
+        }
+        let endpoint = |config: &QueueConfig| config.push.as_ref().map(|push| push.url.clone());
+        if after.push.is_some() && before.and_then(endpoint) != endpoint(after) {
+            self.check_not_denied(principal, Action::Ack, queue)?;
+        }
+        // A new queue has no messages of others.
+        let Some(before) = before else {
+            return Ok(());
+        };
+        if diverts_messages(before, after) {
+            self.authorize(principal, Action::Receive, queue).await?;
+        }
+        if drops_messages(before, after) {
+            self.authorize(principal, Action::Purge, queue).await?;
+        }
+        if is_lower(before.retention_seconds, after.retention_seconds) {
+            // In SQS and CMQ, the right to set attributes covers the retention.
+            self.check_not_denied(principal, Action::Purge, queue)?;
+        }
+        Ok(())
+    }
+
+    /// Authorizes what a subscription with this configuration would reveal.
+    pub(crate) async fn authorize_subscription_effects(
+        &self,
+        principal: Principal,
+        route: &TopicRoute,
+        name: &Name,
+        after: &SubscriptionConfig,
+    ) -> Result<(), ServiceError> {
+        let before = route.subscriptions.get(name);
+        let begins = !after.run.is_at_publish() && !before.is_some_and(|it| it.is_follower());
+        if let Some(start) = after.start.filter(|_| begins) {
+            self.authorize_start(principal, route, start).await?;
+        }
+        if before.is_some_and(|it| redirects_token(&it.settings.config, after)) {
+            let resource = Resource::Subscription(route.topic.name.as_str(), name.as_str());
+            self.authorize(principal, Action::Delete, resource).await?;
+        }
+        Ok(())
+    }
+
+    /// Authorizes delivering a topic's events from `start` on. Events that are there already need
+    /// `topic:peek`: they can be read where they are delivered.
+    pub(crate) async fn authorize_start(
+        &self,
+        principal: Principal,
+        route: &TopicRoute,
+        start: Start,
+    ) -> Result<(), ServiceError> {
+        let topic = Resource::Topic(route.topic.name.as_str());
+        if self.may_do(principal, Deed::new(Action::Peek, topic)) {
+            return Ok(());
+        }
+        let (first, last) = self.beginning(route, start).await?;
+        if first.max(1) > last {
+            return Ok(());
+        }
+        self.authorize(principal, Action::Peek, topic).await
+    }
+
+    /// Refuses a redo to a caller who is denied `queue:purge` on a queue of the subscription: a
+    /// redo deletes the messages that it replaces.
+    pub(crate) fn check_redo_effects(
+        &self,
+        principal: Principal,
+        subscription: &Subscription,
+    ) -> Result<(), ServiceError> {
+        for (_, to) in subscription.settings.config.to.iter() {
+            // A redo takes nothing out of queues of other accounts.
+            if let DestinationRef::Queue(queue) = to
+                && queue.account().is_none()
+            {
+                self.check_not_denied(principal, Action::Purge, Resource::Queue(queue.as_str()))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a limit is new or lower than before.
+fn is_lower(before: Option<u64>, after: Option<u64>) -> bool {
+    after.is_some_and(|after| before.is_none_or(|before| after < before))
+}
+
+/// Whether the queue would be deleted sooner. A queue with `push` is never idle.
+fn expires_queue(before: Option<&QueueConfig>, after: &QueueConfig) -> bool {
+    let active = |config: &QueueConfig| config.idle_seconds.filter(|_| config.push.is_none());
+    is_lower(before.and_then(|it| it.idle_seconds), after.idle_seconds)
+        || is_lower(before.and_then(active), active(after))
+}
+
+fn keeps_expired(config: &QueueConfig) -> bool {
+    config.dead_letter.as_ref().is_some_and(|it| it.expired)
+}
+
+/// Whether messages would go to another dead-letter queue, or go there without being received.
+fn diverts_messages(before: &QueueConfig, after: &QueueConfig) -> bool {
+    let queue = |config: &QueueConfig| config.dead_letter.as_ref().map(|it| it.queue.clone());
+    let is_elsewhere = after.dead_letter.is_some() && queue(before) != queue(after);
+    let is_sooner = !keeps_expired(before) || is_lower(before.ttl_seconds, after.ttl_seconds);
+    is_elsewhere || keeps_expired(after) && is_sooner
+}
+
+/// Whether messages would be deleted that stay under the present configuration.
+fn drops_messages(before: &QueueConfig, after: &QueueConfig) -> bool {
+    let expires = !keeps_expired(after) && is_lower(before.ttl_seconds, after.ttl_seconds);
+    let is_tighter = before.overflow != Overflow::DropOldest
+        || is_lower(before.max_entries, after.max_entries)
+        || is_lower(before.max_bytes, after.max_bytes);
+    let overflows = after.overflow == Overflow::DropOldest && is_tighter;
+    // Every message of such a queue is dropped after its last query.
+    let becomes_transactional = before.transactions.is_none() && after.transactions.is_some();
+    expires || overflows || becomes_transactional
+}
+
+/// Whether the token that ends the subscription would go to new consumers.
+fn redirects_token(before: &SubscriptionConfig, after: &SubscriptionConfig) -> bool {
+    let (Some(old), Some(new)) = (&before.notification, &after.notification) else {
+        return false;
+    };
+    let link = old.link_without_token();
+    link.is_some() && link == new.unsubscribe_url.as_deref() && before.to != after.to
+}

@@ -1,0 +1,173 @@
+//! Moves a queue to another data group, with all that dead letters tie to it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::catalog::Queue;
+use millrace_model::command::CatalogCommand;
+use millrace_model::{Answer, GroupId, Name, Query};
+use tokio::time::Instant;
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::catalog::queues::counters;
+use crate::messaging::publish::wait;
+use crate::messaging::transactions::transaction_queue;
+use crate::{Principal, Put, Service, ServiceError};
+
+/// How long the request that begins to move a queue of transactions waits for its arrival.
+const ARRIVAL_MAX: Duration = Duration::from_secs(20);
+
+/// Where a queue is, or how its move stands.
+#[derive(Debug)]
+pub struct Placed {
+    /// The queue.
+    pub queue: Arc<Queue>,
+    /// The queues that move together, this one included; none when the queue does not move.
+    pub together: Vec<Arc<Queue>>,
+    /// How many of their entries are not there yet, if that can be told.
+    pub entries_left: Option<u64>,
+}
+
+impl Service {
+    /// Moves a queue to a data group. The same request again asks how the move stands.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `single_group`, `unknown_group`, `move_in_progress`, `groups_differ` if
+    /// an open transaction needs the present group, or what keeps the catalog from being changed.
+    pub async fn move_queue(
+        &self,
+        principal: Principal,
+        name: Name,
+        to: GroupId,
+    ) -> Result<Placed, ServiceError> {
+        self.authorize(principal, Action::MoveQueue, Resource::Cluster)
+            .await?;
+        // The cluster is that of all accounts.
+        let name = name.full(self.account());
+        self.everywhere().move_named(principal, name, to).await
+    }
+
+    async fn move_named(
+        &self,
+        principal: Principal,
+        name: Name,
+        to: GroupId,
+    ) -> Result<Placed, ServiceError> {
+        let mut catalog = self.fresh().await?;
+        let before = lookup::queue(&catalog, name.as_str())?;
+        if before.target() != to {
+            self.check_target(to)?;
+            match transaction_queue(&catalog, before) {
+                Some(open) => self.move_with(principal, &name, to, open).await?,
+                None => self.begin_move(principal, &name, to).await?,
+            }
+            catalog = self.fresh().await?;
+        }
+        let queue = Arc::clone(lookup::queue(&catalog, name.as_str())?);
+        let moves_along = |it: &&Arc<Queue>| it.moving.is_some() && it.moving == queue.moving;
+        let together = catalog.queues.values().filter(moves_along);
+        let together: Vec<_> = together.cloned().collect();
+        let mut entries_left = Some(0_u64);
+        for queue in &together {
+            let more = self.entries_left(queue).await;
+            entries_left = entries_left.zip(more).map(|(left, more)| left + more);
+        }
+        Ok(Placed {
+            queue,
+            together,
+            entries_left,
+        })
+    }
+
+    async fn begin_move(
+        &self,
+        principal: Principal,
+        name: &Name,
+        to: GroupId,
+    ) -> Result<(), ServiceError> {
+        let name = name.clone();
+        let command = CatalogCommand::MoveQueue { name, to };
+        let _: Put<Queue> = self.put(principal, command).await?;
+        Ok(())
+    }
+
+    /// Begins a move that includes a queue of `transactions`, unless it would strand one.
+    async fn move_with(
+        &self,
+        principal: Principal,
+        name: &Name,
+        to: GroupId,
+        transactions: &Queue,
+    ) -> Result<(), ServiceError> {
+        let from = transactions.target();
+        if self.whole().topics.is_empty() {
+            return self.begin_move(principal, name, to).await;
+        }
+        self.check_may_leave(transactions, from).await?;
+        self.begin_move(principal, name, to).await?;
+        // A prepare may have come between the check and the move. It shows once all entries have
+        // arrived, and later prepares see the move. A longer move goes on without this check.
+        if self.has_arrived(name).await
+            && let Err(denied) = self.check_may_leave(transactions, from).await
+            && denied.code() == "groups_differ"
+        {
+            self.begin_move(principal, name, from).await?;
+            return Err(denied);
+        }
+        Ok(())
+    }
+
+    /// Waits for the end of a move, up to [`ARRIVAL_MAX`].
+    async fn has_arrived(&self, name: &Name) -> bool {
+        let until = Instant::now() + ARRIVAL_MAX;
+        let mut attempt = 0;
+        while Instant::now() < until {
+            if let Ok(catalog) = self.fresh().await {
+                let queue = catalog.queues.get(name);
+                if queue.is_none_or(|queue| queue.moving.is_none()) {
+                    return true;
+                }
+            }
+            attempt += 1;
+            wait(attempt).await;
+        }
+        false
+    }
+
+    /// Whether queues can move here, and to that group.
+    fn check_target(&self, to: GroupId) -> Result<(), ServiceError> {
+        let groups = self.ledger().data_groups();
+        if groups.len() < 2 {
+            let detail = "there is one data group, so a queue has nowhere to go: a cluster that is \
+                          created with --groups 2 or more has several";
+            return Err(ServiceError::problem("", "single_group", detail));
+        }
+        if !groups.contains(&to) {
+            let last = groups.len();
+            let detail = format!("there is no data group {to}: they are 1 to {last}");
+            return Err(ServiceError::problem("/group", "unknown_group", detail));
+        }
+        Ok(())
+    }
+
+    /// How many entries of a queue are not where it moves to, if that can be told.
+    pub(crate) async fn entries_left(&self, queue: &Queue) -> Option<u64> {
+        if queue.moving.is_some_and(|moving| !moving.leaves) {
+            let counters = self.ask(queue.group, Query::Counters(queue.id), counters);
+            let counters = counters.await.ok()?.ok()?;
+            return Some(counters.ready + counters.leased + counters.delayed);
+        }
+        // Before the new group has begun with it, all are where they were.
+        for group in [queue.group, queue.delivered_to()] {
+            let left = self.ask(group, Query::Moving(queue.id), |answer| match answer {
+                Answer::Moving(left) => Some(left),
+                _ => None,
+            });
+            if let Ok(Ok(left)) = left.await {
+                return Some(left);
+            }
+        }
+        None
+    }
+}

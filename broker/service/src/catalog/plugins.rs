@@ -1,0 +1,248 @@
+//! Plugin versions: list, show, check, put, delete.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::catalog::SharedMap;
+use millrace_model::command::CatalogCommand;
+use millrace_model::document::JsonDocument;
+use millrace_model::plugin::is_version;
+use millrace_model::router::{Inspection, InvalidComponent};
+use millrace_model::{
+    Answer, Catalog, Command, GroupId, Name, Outcome, PluginVersion, Problem, Proposal, Query,
+    Refusal, limit,
+};
+
+use crate::auth::access::{Action, Resource};
+use crate::limits::memory::Charge;
+use crate::{Principal, Put, Service, ServiceError, Span, schema};
+
+/// A plugin with its versions, in order of their text.
+#[derive(Clone, Debug)]
+pub struct PluginVersions {
+    /// Its name.
+    pub name: Name,
+    /// Its versions.
+    pub versions: Vec<Arc<PluginVersion>>,
+}
+
+/// What a component is, without being stored.
+#[derive(Debug)]
+pub struct Checked {
+    /// What the component says of itself.
+    pub inspection: Inspection,
+    /// Its size, in bytes.
+    pub bytes: u64,
+}
+
+impl Service {
+    /// Lists plugins by name, one more than [`Span::limit`] if there is one.
+    ///
+    /// # Errors
+    /// What keeps the node from telling.
+    pub async fn plugins(
+        &self,
+        principal: Principal,
+        span: Span<'_>,
+    ) -> Result<Vec<PluginVersions>, ServiceError> {
+        self.authorize(principal, Action::List, Resource::Plugin(span.prefix))
+            .await?;
+        let catalog = self.fresh().await?;
+        let mut plugins = SharedMap::<Name, PluginVersions>::new();
+        for version in catalog.plugins.values() {
+            let name = &version.name;
+            let plugin = plugins.entry(name.clone());
+            let plugin = plugin.or_insert_with(|| PluginVersions {
+                name: name.clone(),
+                versions: Vec::new(),
+            });
+            plugin.versions.push(Arc::clone(version));
+        }
+        Ok(span.of(&plugins))
+    }
+
+    /// Shows a plugin with its versions.
+    ///
+    /// # Errors
+    /// `plugin_not_found`, or what keeps the node from telling.
+    pub async fn plugin(
+        &self,
+        principal: Principal,
+        name: Name,
+    ) -> Result<PluginVersions, ServiceError> {
+        self.authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
+            .await?;
+        let catalog = self.fresh().await?;
+        let from = catalog.plugins.range((name.clone(), String::new())..);
+        let own = from.take_while(|((other, _), _)| *other == name);
+        let versions: Vec<_> = own.map(|(_, version)| Arc::clone(version)).collect();
+        if versions.is_empty() {
+            return Err(Refusal::PluginNotFound(name.to_string()).into());
+        }
+        Ok(PluginVersions { name, versions })
+    }
+
+    /// Shows a version.
+    ///
+    /// # Errors
+    /// `plugin_not_found`, `invalid_version`, or what keeps the node from telling.
+    pub async fn plugin_version(
+        &self,
+        principal: Principal,
+        name: &Name,
+        version: &str,
+    ) -> Result<Arc<PluginVersion>, ServiceError> {
+        self.authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
+            .await?;
+        check_version(version)?;
+        find(&*self.fresh().await?, name, version)
+    }
+
+    /// The bytes of a version's component, with their room.
+    ///
+    /// # Errors
+    /// `plugin_not_found`, `overloaded`, or what keeps the catalog's group from answering.
+    pub async fn component(
+        &self,
+        principal: Principal,
+        version: &PluginVersion,
+    ) -> Result<(Vec<u8>, Charge), ServiceError> {
+        let plugin = Resource::Plugin(version.name.as_str());
+        self.authorize(principal, Action::Get, plugin).await?;
+        let bytes = usize::try_from(version.bytes).unwrap_or(usize::MAX);
+        let charge = self.answers().take(bytes).await?;
+        let question = Query::Component(version.digest.clone());
+        let component = self.ask(GroupId::CATALOG, question, |answer| match answer {
+            Answer::Component(component) => Some(component),
+            _ => None,
+        });
+        Ok((component.await??, charge))
+    }
+
+    /// Stores a version under this name, whatever the component calls itself.
+    ///
+    /// # Errors
+    /// `invalid_version`, `invalid_component`, `already_exists`, or what keeps the component from
+    /// being compiled or the catalog from being changed.
+    pub async fn put_plugin(
+        &self,
+        principal: Principal,
+        name: Name,
+        version: &str,
+        component: Bytes,
+    ) -> Result<Put<PluginVersion>, ServiceError> {
+        self.authorize(principal, Action::Put, Resource::Plugin(name.as_str()))
+            .await?;
+        check_version(version)?;
+        let bytes = component.len() as u64;
+        let inspection = self.inspect(component.clone()).await?;
+        let version = PluginVersion {
+            name,
+            version: version.to_owned(),
+            digest: inspection.digest,
+            bytes,
+            uploaded_at: self.clock().now(),
+            description: inspection.description,
+        };
+        let rest = self.put_parts(&version.digest, component).await?;
+        let command = CatalogCommand::PutPlugin { version };
+        self.put_with(principal, command, vec![rest]).await
+    }
+
+    /// Hands over a component but for its last part, which goes with the version.
+    async fn put_parts(&self, digest: &str, mut component: Bytes) -> Result<Bytes, ServiceError> {
+        let mut offset = 0;
+        while component.len() > limit::COMPONENT_PART_BYTES {
+            let part = component.split_to(limit::COMPONENT_PART_BYTES);
+            let command = CatalogCommand::PutPart {
+                digest: digest.to_owned(),
+                offset,
+            };
+            offset += part.len() as u64;
+            let proposal = Proposal {
+                command: Command::Catalog(command),
+                payloads: vec![part],
+            };
+            let read = |outcome| matches!(outcome, Outcome::Adopted(_)).then_some(());
+            self.commit_any(GroupId::CATALOG, proposal, read).await??;
+        }
+        Ok(component)
+    }
+
+    /// Says what a component is, and stores nothing.
+    ///
+    /// # Errors
+    /// `invalid_component`, or what keeps the component from being compiled.
+    pub async fn check_plugin_component(
+        &self,
+        principal: Principal,
+        component: Bytes,
+    ) -> Result<Checked, ServiceError> {
+        self.authorize(principal, Action::Check, Resource::Plugin(""))
+            .await?;
+        let bytes = component.len() as u64;
+        let inspection = self.inspect(component).await?;
+        Ok(Checked { inspection, bytes })
+    }
+
+    /// Deletes a version that no subscription uses.
+    ///
+    /// # Errors
+    /// `plugin_not_found`, `invalid_version`, `in_use`, or what keeps the catalog from being
+    /// changed.
+    pub async fn delete_plugin(
+        &self,
+        principal: Principal,
+        name: Name,
+        version: &str,
+    ) -> Result<(), ServiceError> {
+        self.authorize(principal, Action::Delete, Resource::Plugin(name.as_str()))
+            .await?;
+        check_version(version)?;
+        let version = version.to_owned();
+        self.delete(principal, CatalogCommand::DeletePlugin { name, version })
+            .await
+    }
+
+    /// How a configuration breaks the schema of a plugin version.
+    ///
+    /// # Errors
+    /// A bug: the schema was checked when the version was put.
+    pub(crate) async fn config_problems(
+        &self,
+        version: &Arc<PluginVersion>,
+        config: &JsonDocument,
+    ) -> Result<Vec<Problem>, ServiceError> {
+        schema::config_problems(self.account(), Arc::clone(version), config.0.clone()).await
+    }
+
+    async fn inspect(&self, component: Bytes) -> Result<Inspection, ServiceError> {
+        let inspection = self.router().inspect(component).await?;
+        let config_schema = inspection.description.config_schema.0.clone();
+        match schema::problem(self.account(), config_schema, self.whole().version).await? {
+            None => Ok(inspection),
+            Some(problem) => {
+                let detail = problem.detail;
+                let detail = format!("the config_schema of the component cannot be used: {detail}");
+                Err(InvalidComponent::Invalid(detail).into())
+            }
+        }
+    }
+}
+
+/// Checks the text of a plugin version: asked before a component is read.
+///
+/// # Errors
+/// `invalid_version`.
+pub fn check_version(version: &str) -> Result<(), ServiceError> {
+    if is_version(version) {
+        return Ok(());
+    }
+    let detail = "a version must be 1 to 64 letters, digits, '.', '_', '+' or '-'";
+    Err(ServiceError::problem("version", "invalid_version", detail))
+}
+
+fn find(catalog: &Catalog, name: &Name, version: &str) -> Result<Arc<PluginVersion>, ServiceError> {
+    let found = catalog.plugin(name, version).cloned();
+    found.ok_or_else(|| Refusal::PluginNotFound(format!("{name}@{version}")).into())
+}

@@ -1,0 +1,267 @@
+//! Subscriptions: list, show, put, delete.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::Subscription;
+use millrace_model::command::{CatalogCommand, Expect};
+use millrace_model::deployment::{Cause, Permissions};
+use millrace_model::filter::FilterConfig;
+use millrace_model::plugin::World;
+use millrace_model::subscription::{DestinationRef, Destinations, PluginBinding};
+use millrace_model::{Catalog, Name, Refusal, Revision, SubscriptionConfig};
+
+use crate::auth::access::{Action, Resource};
+use crate::base::error::in_plugin_config;
+use crate::base::lookup;
+use crate::jobs::cursor::check_memory;
+use crate::{Precondition, Principal, Put, Service, ServiceError, Span, Subscribed};
+
+impl Service {
+    /// Lists the subscriptions of a topic by name, one more than [`Span::limit`] if there is one.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `invalid_name`, or what keeps the node from telling.
+    pub async fn subscriptions(
+        &self,
+        principal: Principal,
+        topic: &str,
+        span: Span<'_>,
+    ) -> Result<Vec<Subscribed>, ServiceError> {
+        let resource = Resource::Subscription(topic, span.prefix);
+        self.authorize(principal, Action::List, resource).await?;
+        let catalog = self.fresh().await?;
+        let route = lookup::topic(&catalog, topic)?;
+        let found = span.of(&route.subscriptions).into_iter();
+        Ok(found.map(|one| (Arc::clone(route), one)).collect())
+    }
+
+    /// Shows a subscription.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, or what keeps the node from
+    /// telling.
+    pub async fn subscription(
+        &self,
+        principal: Principal,
+        topic: &str,
+        name: &str,
+    ) -> Result<Arc<Subscription>, ServiceError> {
+        self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
+            .await?;
+        let catalog = self.fresh().await?;
+        let route = lookup::topic(&catalog, topic)?;
+        Ok(Arc::clone(lookup::subscription(route, name)?))
+    }
+
+    /// The queue that a subscription leads to, for whoever consumes by the name of the
+    /// subscription.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, or what keeps the node from
+    /// telling; `invalid_value` when the subscription leads elsewhere as well.
+    pub async fn queue_of_subscription(
+        &self,
+        principal: Principal,
+        topic: &str,
+        name: &str,
+    ) -> Result<Name, ServiceError> {
+        self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
+            .await?;
+        let is_there = |catalog: &Catalog| {
+            let route = catalog.topics.get(topic);
+            route.is_some_and(|route| route.subscriptions.contains_key(name))
+        };
+        let catalog = self.catalog_with(is_there).await?;
+        let subscription = lookup::subscription(lookup::topic(&catalog, topic)?, name)?;
+        match &subscription.settings.config.to {
+            Destinations::Queue(queue) => Ok(queue.clone()),
+            _ => {
+                let detail = "the subscription does not lead to one queue: receive from its queues";
+                Err(ServiceError::problem(
+                    "subscription",
+                    "invalid_value",
+                    detail,
+                ))
+            }
+        }
+    }
+
+    /// Creates, changes or confirms a subscription; its plugin has taken its configuration then.
+    ///
+    /// # Errors
+    /// What is wrong with the configuration, `plugin_refused_config`, `impure_plugin`, what its
+    /// names do not find, `precondition_failed`, or what keeps the catalog from being changed.
+    pub async fn put_subscription(
+        &self,
+        principal: Principal,
+        topic: Name,
+        name: Name,
+        config: SubscriptionConfig,
+        precondition: &Precondition,
+    ) -> Result<Put<Subscription>, ServiceError> {
+        let names = (topic, name);
+        let found = self.check_subscription(principal, &names, &config, precondition);
+        let found = found.await?;
+        self.check_new_plugins(principal, names.0.as_str(), found.0.as_deref(), &config)
+            .await?;
+        self.write_subscription(principal, names, (config, Cause::default()), found)
+            .await
+    }
+
+    /// Like `put_subscription`, with the cause of a plugin change and without the purity check. The
+    /// plugin was checked before, or this is a rollback, which nothing may block.
+    pub(crate) async fn change_subscription(
+        &self,
+        principal: Principal,
+        names: (Name, Name),
+        (config, cause): (SubscriptionConfig, Cause),
+        precondition: &Precondition,
+    ) -> Result<Put<Subscription>, ServiceError> {
+        let found = self.check_subscription(principal, &names, &config, precondition);
+        let found = found.await?;
+        self.write_subscription(principal, names, (config, cause), found)
+            .await
+    }
+
+    /// Refuses a configuration that `principal` may not set, or that does not hold. Gives the
+    /// present subscription, and what must still be so when the configuration is written.
+    async fn check_subscription(
+        &self,
+        principal: Principal,
+        (topic, name): &(Name, Name),
+        config: &SubscriptionConfig,
+        precondition: &Precondition,
+    ) -> Result<(Option<Arc<Subscription>>, Expect), ServiceError> {
+        let resource = Resource::Subscription(topic.as_str(), name.as_str());
+        self.authorize(principal, Action::Put, resource).await?;
+        self.authorize_destinations(principal, topic.as_str(), config)
+            .await?;
+        for (_, binding) in config.plugins() {
+            let plugin = Resource::Plugin(binding.name.as_str());
+            self.authorize(principal, Action::Use, plugin).await?;
+        }
+        ServiceError::check(config.problems())?;
+        let catalog = self.fresh().await?;
+        let route = lookup::topic(&catalog, topic.as_str())?;
+        self.authorize_subscription_effects(principal, route, name, config)
+            .await?;
+        // A subscription may keep a stored filter that exceeds the limit for new ones.
+        let stored = route.subscriptions.get(name);
+        if stored.is_none_or(|stored| stored.settings.config.filter != config.filter) {
+            let problem = config.filter.as_ref().and_then(FilterConfig::path_problem);
+            ServiceError::check(problem.into_iter().collect())?;
+        }
+        let expect = precondition.expect(version(&catalog, topic, name))?;
+        for (_, binding) in config.plugins() {
+            self.check_plugin(&catalog, binding, Some(&config.to))
+                .await?;
+        }
+        check_memory(&catalog, config)?;
+        Ok((route.subscriptions.get(name).cloned(), expect))
+    }
+
+    /// Authorizes sending to each place that a subscription of `topic` leads to.
+    pub(crate) async fn authorize_destinations(
+        &self,
+        principal: Principal,
+        topic: &str,
+        config: &SubscriptionConfig,
+    ) -> Result<(), ServiceError> {
+        let destinations = config.to.iter().map(|(_, to)| to);
+        let dead_letter = config.dead_letter().map(DestinationRef::Queue);
+        let destinations: Vec<_> = destinations.chain(dead_letter).collect();
+        for destination in destinations {
+            self.authorize_delivery(principal, topic, destination)
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn write_subscription(
+        &self,
+        principal: Principal,
+        (topic, name): (Name, Name),
+        (config, cause): (SubscriptionConfig, Cause),
+        (present, expect): (Option<Arc<Subscription>>, Expect),
+    ) -> Result<Put<Subscription>, ServiceError> {
+        let ends = present.filter(|it| it.settings.config.canary != config.canary);
+        let score = match ends {
+            Some(present) => self.score(&present).await,
+            None => None,
+        };
+        let command = CatalogCommand::PutSubscription {
+            topic,
+            name,
+            config,
+            cause: Cause {
+                score: score.map(|score| score.figures()),
+                ..cause
+            },
+            expect,
+        };
+        self.put(principal, command).await
+    }
+
+    /// Deletes a subscription with its parked events.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `subscription_not_found`, `precondition_failed`, or what keeps the
+    /// catalog from being changed.
+    pub async fn delete_subscription(
+        &self,
+        principal: Principal,
+        topic: Name,
+        name: Name,
+        precondition: &Precondition,
+    ) -> Result<(), ServiceError> {
+        let resource = Resource::Subscription(topic.as_str(), name.as_str());
+        self.authorize(principal, Action::Delete, resource).await?;
+        let present = version(&*self.fresh().await?, &topic, &name);
+        let expect = precondition.expect(present)?;
+        self.delete(
+            principal,
+            CatalogCommand::DeleteSubscription {
+                topic,
+                name,
+                expect,
+            },
+        )
+        .await
+    }
+
+    /// Checks a binding: the version exists, it is of a world that can be used there, its schema
+    /// takes the configuration, which is not too large, and so does the plugin itself. Gives what
+    /// the plugin may do. Without destinations it is to admit events to a topic.
+    pub(crate) async fn check_plugin(
+        &self,
+        catalog: &Catalog,
+        binding: &PluginBinding,
+        to: Option<&Destinations>,
+    ) -> Result<Permissions, ServiceError> {
+        let name = format!("{}@{}", binding.name, binding.version);
+        let version = catalog.plugin(&binding.name, &binding.version);
+        let version = version.ok_or_else(|| Refusal::PluginNotFound(name.clone()))?;
+        let world = version.description.world;
+        if (world == World::Admission) != to.is_none() {
+            let detail = format!(
+                "{name} is a plugin of the world {world}: `admission` is for topics, and the \
+                 others are for subscriptions"
+            );
+            return Err(ServiceError::problem("/plugin", "wrong_world", detail));
+        }
+        ServiceError::check(binding.problem("/plugin").into_iter().collect())?;
+        let problems = self.config_problems(version, &binding.config).await?;
+        ServiceError::check(in_plugin_config(problems))?;
+        let (own, binding) = (Arc::clone(version), binding.clone());
+        let destinations = to.map(Destinations::names).unwrap_or_default();
+        let configured = self.router().configure(own, binding, destinations);
+        let wishes = configured.await?;
+        Ok(Permissions::new(&version.description, Some(wishes)))
+    }
+}
+
+fn version(catalog: &Catalog, topic: &Name, name: &Name) -> Option<Revision> {
+    let route = catalog.topics.get(topic)?;
+    let subscription = route.subscriptions.get(name)?;
+    Some(subscription.settings.version)
+}

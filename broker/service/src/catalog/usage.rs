@@ -1,0 +1,182 @@
+//! Counts for lists: what each of many queues, topics and subscriptions holds.
+//!
+//! A list asks one question for each thing, many at a time. What cannot be counted now has no
+//! count, and holds the list up no further: the thing was deleted or moves, or its group has no
+//! leader.
+
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use futures::future::join_all;
+use millrace_model::catalog::{Queue, Subscription, Topic, TopicRoute};
+use millrace_model::queue::QueueCounters;
+use millrace_model::{Answer, Catalog, GroupId, Query, limit};
+
+use crate::auth::access::{Action, Resource};
+use crate::context::commit::Answered;
+use crate::{Principal, Service, ServiceError, Span};
+
+/// Most questions that a list asks at one time.
+const QUESTIONS_MAX: usize = 64;
+
+/// How many events a topic has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TopicUsage {
+    /// Events that the topic has accepted since it was created.
+    pub published: u64,
+    /// Events that the topic keeps.
+    pub kept: u64,
+}
+
+/// A subscription, and the topic that it belongs to.
+pub type Subscribed = (Arc<TopicRoute>, Arc<Subscription>);
+
+impl Service {
+    /// Counts the entries of `queues`, which a list with `prefix` has found.
+    ///
+    /// # Errors
+    /// `forbidden`, or what keeps the node from telling.
+    pub async fn queue_usage(
+        &self,
+        principal: Principal,
+        prefix: &str,
+        queues: &[Arc<Queue>],
+    ) -> Result<Vec<Option<QueueCounters>>, ServiceError> {
+        let all = format!("{prefix}*");
+        self.authorize(principal, Action::Get, Resource::Queue(&all))
+            .await?;
+        let count = |queue: Arc<Queue>| async move { self.count(&queue).await };
+        Ok(each(queues, |queue| queue.group, count).await)
+    }
+
+    /// Counts the events of `topics`, which a list with `prefix` has found.
+    ///
+    /// # Errors
+    /// As [`Service::queue_usage`].
+    pub async fn topic_usage(
+        &self,
+        principal: Principal,
+        prefix: &str,
+        topics: &[Arc<Topic>],
+    ) -> Result<Vec<Option<TopicUsage>>, ServiceError> {
+        let all = format!("{prefix}*");
+        self.authorize(principal, Action::Get, Resource::Topic(&all))
+            .await?;
+        let count = |topic: Arc<Topic>| async move { Ok(Ok(self.events_of(&topic).await?)) };
+        Ok(each(topics, |topic| topic.group, count).await)
+    }
+
+    /// Counts the events of one topic.
+    ///
+    /// # Errors
+    /// As [`Service::topic`], or what keeps the topic's group from answering.
+    pub async fn counted_topic(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<TopicUsage, ServiceError> {
+        let topic = self.topic(principal, name).await?;
+        self.events_of(&topic).await
+    }
+
+    async fn events_of(&self, topic: &Topic) -> Result<TopicUsage, ServiceError> {
+        let (first, last) = self.kept_range(topic).await?;
+        Ok(TopicUsage {
+            published: last,
+            kept: (last + 1).saturating_sub(first),
+        })
+    }
+
+    /// Counts the parked events of `subscriptions`, each up to [`limit::PAGE_ITEMS_MAX`], which a
+    /// list with `prefix` has found: of those of `topic`, or else of those of all topics.
+    ///
+    /// # Errors
+    /// As [`Service::queue_usage`].
+    pub async fn parked_usage(
+        &self,
+        principal: Principal,
+        topic: Option<&str>,
+        prefix: &str,
+        subscriptions: &[Subscribed],
+    ) -> Result<Vec<Option<u64>>, ServiceError> {
+        let names = format!("{prefix}*");
+        let resource = match topic {
+            Some(topic) => Resource::Subscription(topic, &names),
+            None => Resource::Subscription(&names, "*"),
+        };
+        self.authorize(principal, Action::Get, resource).await?;
+        let count = |(route, subscription): Subscribed| async move {
+            let question = Query::Parked {
+                subscription: subscription.id,
+                after: None,
+                limit: limit::PAGE_ITEMS_MAX,
+            };
+            let parked = |answer| match answer {
+                Answer::Parked(events) => Some(events.len() as u64),
+                _ => None,
+            };
+            self.ask(route.topic.group, question, parked).await
+        };
+        Ok(each(subscriptions, |(route, _)| route.topic.group, count).await)
+    }
+
+    /// Lists the subscriptions of all topics, by topic and name, one more than [`Span::limit`] if
+    /// there is one. The prefix is that of the topics, and `after` is `TOPIC/NAME`.
+    ///
+    /// # Errors
+    /// What keeps the node from telling.
+    pub async fn all_subscriptions(
+        &self,
+        principal: Principal,
+        span: Span<'_>,
+    ) -> Result<Vec<Subscribed>, ServiceError> {
+        let topics = format!("{}*", span.prefix);
+        self.authorize(principal, Action::List, Resource::Subscription(&topics, ""))
+            .await?;
+        Ok(subscribed(&*self.fresh().await?, span))
+    }
+}
+
+/// The wanted part of the subscriptions of all topics.
+fn subscribed(catalog: &Catalog, span: Span<'_>) -> Vec<Subscribed> {
+    let (topic, name) = span.after.split_once('/').unwrap_or((span.after, ""));
+    let from = Bound::Included(topic.max(span.prefix));
+    let topics = catalog.topics.range::<_, str>((from, Bound::Unbounded));
+    let topics = topics.take_while(|(name, _)| name.as_str().starts_with(span.prefix));
+    let found = topics.flat_map(|(own, route)| {
+        let after = if own.as_str() == topic { name } else { "" };
+        let after = Bound::Excluded(after);
+        let subscriptions = route
+            .subscriptions
+            .range::<_, str>((after, Bound::Unbounded));
+        subscriptions.map(|(_, one)| (Arc::clone(route), Arc::clone(one)))
+    });
+    found.take(span.limit as usize + 1).collect()
+}
+
+/// Counts each of `things`. A group that does not answer is asked no more.
+async fn each<T: Clone, C, F>(
+    things: &[T],
+    group: impl Fn(&T) -> GroupId,
+    count: impl Fn(T) -> F,
+) -> Vec<Option<C>>
+where
+    F: Future<Output = Answered<C>>,
+{
+    let (mut counts, mut silent) = (Vec::with_capacity(things.len()), BTreeSet::new());
+    for some in things.chunks(QUESTIONS_MAX) {
+        let asked = some.iter().map(|thing| {
+            let question = (!silent.contains(&group(thing))).then(|| count(thing.clone()));
+            async move { Some(question?.await) }
+        });
+        for (thing, answer) in some.iter().zip(join_all(asked).await) {
+            if matches!(answer, Some(Err(_))) {
+                silent.insert(group(thing));
+            }
+            counts.push(answer.and_then(Result::ok).and_then(Result::ok));
+        }
+    }
+    counts
+}

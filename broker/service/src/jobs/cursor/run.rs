@@ -1,0 +1,279 @@
+//! Runs the `from_events` subscriptions of the topics whose group this node leads.
+//!
+//! Each has a task of its own, which reads the next events, plans them, and commits what they lead
+//! to with the new place of the cursor. Nothing in memory matters: the group refuses what was
+//! planned for another place, so a new leader goes on from there, and two that both think they lead
+//! do nothing twice.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
+use millrace_model::command::Advance;
+use millrace_model::cursor::{Cursor, Obstacle};
+use millrace_model::query::{EventsWanted, KeptEvent};
+use millrace_model::{Name, Refusal, Revision, SubscriptionId, limit};
+use tokio::sync::Semaphore;
+use tokio::task::AbortHandle;
+
+use super::StepMemory;
+use super::step::{Here, Tried};
+use crate::catalog::pushes::PushScope;
+use crate::messaging::plugin_state::changes::Changes;
+use crate::{Service, ServiceError};
+
+/// How often the node looks for changes of the subscriptions, and what it leads.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// How long a subscription waits for an event before it looks by itself.
+const EVENT_WAIT: Duration = Duration::from_secs(2);
+
+/// Bytes of events that the subscriptions of a node read at one time.
+const READ_BYTES: usize = 32 << 20;
+
+/// How many subscriptions plan and commit at one time: plans may take much memory.
+const TURNS: usize = 8;
+
+/// The first pause before an event is tried again. Each is twice as long as the one before.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The longest pause after a plugin has failed …
+const PLUGIN_PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// … and while there is no room, or no leader.
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// The task of one subscription. Dropping this ends the task.
+struct Running {
+    version: Revision,
+    task: AbortHandle,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// A subscription in the catalog.
+pub(super) type Place<'p> = (&'p Arc<Catalog>, &'p Arc<TopicRoute>, &'p Arc<Subscription>);
+
+/// What a task knows between two steps.
+#[derive(Default)]
+struct Known {
+    /// Where the subscription is, unless the group has to be asked.
+    cursor: Option<Cursor>,
+    tried: Tried,
+    /// Events that were planned, and so counted in scores and tallies, but not applied.
+    counted: BTreeSet<u64>,
+    /// What a version that is tried has changed in its copy of the state, and the step of the
+    /// cursor that this belongs to. At any other step the copy begins anew.
+    copied: Option<(u64, Changes)>,
+    /// Whether the last step that was committed changed nothing.
+    was_in_vain: bool,
+}
+
+impl Service {
+    /// Runs subscriptions over the events of topics whose group this node leads. Never ends.
+    pub async fn follow_events(self) {
+        let service = self.everywhere().apart(READ_BYTES);
+        let turns = Arc::new(Semaphore::new(TURNS));
+        let mut running = BTreeMap::new();
+        let mut followed = None;
+        loop {
+            let scope = service.push_scope();
+            if followed.as_ref() != Some(&scope) {
+                service.run_each(&scope, &turns, &mut running);
+                followed = Some(scope);
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Brings the tasks up to date: one for each subscription as it is configured now.
+    fn run_each(
+        &self,
+        scope: &PushScope,
+        turns: &Arc<Semaphore>,
+        running: &mut BTreeMap<SubscriptionId, Running>,
+    ) {
+        let mut before = std::mem::take(running);
+        let catalog = self.ledger().catalog();
+        let led = catalog.topics.values();
+        let led = led.filter(|route| scope.leads(route.topic.group));
+        for (route, follower) in led.flat_map(|it| it.followers().map(move |one| (it, one))) {
+            let config = &follower.settings.config;
+            if config.paused && config.migration().is_none() {
+                continue;
+            }
+            let version = follower.settings.version;
+            let same = before.remove(&follower.id);
+            let same = same.filter(|it| it.version == version);
+            let task = same.unwrap_or_else(|| {
+                let names = (route.topic.name.clone(), follower.name.clone());
+                let running = run(self.clone(), names, version, Arc::clone(turns));
+                let task = tokio::spawn(running).abort_handle();
+                Running { version, task }
+            });
+            running.insert(follower.id, task);
+        }
+    }
+
+    /// Advances a subscription over the next events, or waits for some. If it is blocked, returns
+    /// the longest pause before the next try.
+    async fn take_on(
+        &self,
+        (catalog, route, subscription): Place<'_>,
+        turns: &Semaphore,
+        known: &mut Known,
+    ) -> Result<Option<Duration>, ServiceError> {
+        let config = &subscription.settings.config;
+        if config.migration().is_some() {
+            let _turn = turns.acquire().await;
+            let place = (catalog, route, subscription);
+            return self.migrate(place, &mut known.cursor).await;
+        }
+        if config.paused {
+            // The task ends soon. Until then nothing may be planned, which would park the events.
+            return Ok(Some(PAUSE_MAX));
+        }
+        let group = route.topic.group;
+        let cursor = match known.cursor.take() {
+            Some(cursor) => cursor,
+            None => self.cursor_of(group, subscription.id).await??.0,
+        };
+        // An event that found no room, or no plugin to take it, is tried alone.
+        let most = match cursor.obstacle {
+            Some(_) => 1,
+            None => limit::PAGE_ITEMS_MAX,
+        };
+        let wanted = EventsWanted::From(cursor.next);
+        let mut read = self.read_kept(&route.topic, wanted, most).await?;
+        let first = read.items.first().map(|(event, _)| event.sequence);
+        if first.is_none() {
+            let next = self
+                .ledger()
+                .next_event(group, route.topic.id, cursor.next - 1);
+            // A replay wakes nobody: it is noticed after `EVENT_WAIT` at the latest. The topic may
+            // have dropped what came: the group is asked for the cursor in any case.
+            let _ = tokio::time::timeout(EVENT_WAIT, next).await;
+            return Ok(None);
+        }
+        if first != Some(cursor.next) {
+            // The topic has dropped what is between: the group knows how far the subscription is.
+            return Ok(None);
+        }
+        let last = cursor.replay.map_or(u64::MAX, |replay| replay.to);
+        read.items.retain(|(event, _)| event.sequence <= last);
+        let here = Here {
+            catalog,
+            route,
+            subscription,
+            cursor: &cursor,
+        };
+        let _turn = turns.acquire().await;
+        self.take_step(here, &read.items, known).await
+    }
+
+    /// Plans and commits a step, and keeps in `known` only what the group has applied of it.
+    async fn take_step(
+        &self,
+        here: Here<'_>,
+        events: &[(KeptEvent, Bytes)],
+        known: &mut Known,
+    ) -> Result<Option<Duration>, ServiceError> {
+        let names = (&**here.route, &**here.subscription);
+        let memory = self.memory(here.catalog, names, Some(here.cursor)).await?;
+        let copied = known.copied.take();
+        let copied = copied.filter(|(step, _)| *step == here.cursor.step);
+        if let (Some(memory), Some((_, changed))) = (&memory, copied) {
+            memory.go_on(changed);
+        }
+        let stepped = self.commit_step((here, memory.as_ref()), events, known);
+        let stepped = stepped.await;
+        // If a commit with an unknown outcome was applied, the cursor is at another step than this.
+        let reached = known.cursor.as_ref().unwrap_or(here.cursor);
+        let changed = memory.and_then(|memory| memory.changed_beside(reached.next));
+        known.copied = changed.map(|changed| (reached.step, changed));
+        known.counted = known.counted.split_off(&reached.next);
+        known.cursor.take_if(|cursor| cursor.obstacle.is_some());
+        stepped
+    }
+
+    /// Plans and commits a step. If the group takes it, `known` has the new cursor.
+    async fn commit_step(
+        &self,
+        (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
+        events: &[(KeptEvent, Bytes)],
+        known: &mut Known,
+    ) -> Result<Option<Duration>, ServiceError> {
+        let cursor = here.cursor;
+        let earlier = (&mut known.tried, &mut known.counted);
+        let step = self.plan_step((here, memory), events, earlier);
+        let step = step.await?;
+        let Advance { upto, obstacle, .. } = &step.command;
+        // Each step removes some expired values, which may be what the plugin needs to go on.
+        let may_make_room = cursor.state.keys > 0 && !known.was_in_vain;
+        if *upto < cursor.next && *obstacle == cursor.obstacle && !may_make_room {
+            return Ok(rest(obstacle.as_ref()));
+        }
+        match self.commit(here.route.topic.group, step).await? {
+            Ok(reached) => {
+                known.was_in_vain = reached.step == cursor.step;
+                let rest = rest(reached.obstacle.as_ref());
+                known.cursor = Some(reached);
+                Ok(rest)
+            }
+            // The catalog has changed, or the cursor has: both are looked at again.
+            Err(Refusal::StalePlan(_)) => Ok(Some(PAUSE_MAX)),
+            Err(refusal) => Err(refusal.into()),
+        }
+    }
+}
+
+/// The longest pause before a subscription retries after this obstacle.
+fn rest(obstacle: Option<&Obstacle>) -> Option<Duration> {
+    obstacle.map(|obstacle| match obstacle.plugin {
+        Some(_) => PLUGIN_PAUSE_MAX,
+        None => PAUSE_MAX,
+    })
+}
+
+/// Runs one version of a subscription. The next version gets a task of its own, so that what a task
+/// knows is neither used for another deployment nor lost in the middle of one.
+async fn run(
+    service: Service,
+    (topic, name): (Name, Name),
+    version: Revision,
+    turns: Arc<Semaphore>,
+) {
+    let mut known = Known::default();
+    let mut pause = PAUSE;
+    loop {
+        let catalog = service.ledger().catalog();
+        let route = catalog.topics.get(&topic);
+        let found = route.and_then(|route| {
+            let subscription = route.subscriptions.get(&name)?;
+            (subscription.settings.version == version).then_some((&catalog, route, subscription))
+        });
+        let Some(place) = found else { return };
+        let taken = ServiceError::caught(service.take_on(place, &turns, &mut known));
+        let rest = match taken.await {
+            Ok(None) => {
+                pause = PAUSE;
+                continue;
+            }
+            Ok(Some(most)) => most,
+            Err(denied) => {
+                let code = denied.code();
+                tracing::debug!(%topic, subscription = %name, code, %denied, "it waits");
+                PAUSE_MAX
+            }
+        };
+        drop(catalog);
+        tokio::time::sleep(pause.min(rest)).await;
+        pause = (pause * 2).min(rest);
+    }
+}

@@ -1,0 +1,157 @@
+//! What a plugin remembers, as people see and set it.
+
+use millrace_model::catalog::Catalog;
+use millrace_model::command::SetState;
+use millrace_model::cursor::Cursor;
+use millrace_model::plugin::World;
+use millrace_model::state::{Entry, Size, Wanted, Write};
+use millrace_model::subscription::PluginBinding;
+use millrace_model::{Answer, Query, SubscriptionConfig, limit};
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::rollout::deployments::check_rest;
+use crate::{Charge, Principal, Service, ServiceError};
+
+/// About how many bytes of values end a page.
+const PAGE_BYTES: usize = 3 * 1024 * 1024;
+
+/// Some of what a plugin remembers.
+#[derive(Debug)]
+pub struct StatePage {
+    /// Keys with their values, in order.
+    pub entries: Vec<Entry>,
+    /// Where to go on, if there may be more.
+    pub next: Option<String>,
+    /// How much there is in all.
+    pub size: Size,
+    /// Bytes of the entries.
+    pub bytes: usize,
+    /// The room of the answer.
+    pub charge: Charge,
+}
+
+impl Service {
+    /// Shows what the plugin of a subscription remembers.
+    ///
+    /// # Errors
+    /// As [`Service::cursor`], and `overloaded`.
+    pub async fn state(
+        &self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+        wanted: Wanted,
+    ) -> Result<StatePage, ServiceError> {
+        let resource = Resource::Subscription(topic, name);
+        self.authorize(principal, Action::Peek, resource).await?;
+        let catalog = self.fresh().await?;
+        let route = lookup::topic(&catalog, topic)?;
+        let found = lookup::subscription(route, name)?;
+        super::check_run(found)?;
+        let (cursor, _) = self.cursor_of(route.topic.group, found.id).await??;
+        let most = match &wanted {
+            Wanted::Keys(_) => usize::MAX,
+            Wanted::Prefix { limit, .. } => *limit as usize,
+        };
+        let question = Query::State {
+            subscription: found.id,
+            step: None,
+            of_next: false,
+            wanted,
+        };
+        let entries = self.ask(route.topic.group, question, |answer| match answer {
+            Answer::State(entries) => Some(entries),
+            _ => None,
+        });
+        let entries = entries.await??;
+        let bytes = entries
+            .iter()
+            .map(|(key, value)| key.len() + value.bytes.len());
+        let bytes = bytes.sum();
+        let is_cut = entries.len() >= most || bytes >= PAGE_BYTES;
+        let last = entries.last().filter(|_| is_cut);
+        Ok(StatePage {
+            next: last.map(|(key, _)| key.clone()),
+            size: cursor.state,
+            bytes,
+            charge: self.answers().take(bytes).await?,
+            entries,
+        })
+    }
+
+    /// Sets what the plugin of a subscription remembers: these keys, in place of all others if it
+    /// `clears`.
+    ///
+    /// # Errors
+    /// As [`Service::cursor`]; `out_of_range`, `limit_reached`, or `deployment_open` while another
+    /// version migrates the state.
+    pub async fn set_state(
+        &self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+        (clears, writes): (bool, Vec<Write>),
+    ) -> Result<Cursor, ServiceError> {
+        let resource = Resource::Subscription(topic, name);
+        self.authorize(principal, Action::Put, resource).await?;
+        let most = limit::PAGE_ITEMS_MAX.into();
+        ServiceError::check_range("/items", writes.len() as u64, 0, most)?;
+        for (at, Write { key, value }) in writes.iter().enumerate() {
+            let (place, most) = (format!("/items/{at}/key"), limit::STATE_KEY_BYTES_MAX);
+            ServiceError::check_range(&place, key.len() as u64, 1, most as u64)?;
+            let bytes = value.as_ref().map_or(0, |value| value.bytes.len());
+            let (place, most) = (format!("/items/{at}/value"), limit::STATE_VALUE_BYTES_MAX);
+            ServiceError::check_range(&place, bytes as u64, 0, most as u64)?;
+        }
+        let catalog = self.fresh().await?;
+        let route = lookup::topic(&catalog, topic)?;
+        let found = lookup::subscription(route, name)?;
+        super::check_run(found)?;
+        check_rest(&found.settings.config)?;
+        self.note(principal, Action::Put, resource).await?;
+        let set = SetState {
+            subscription: found.id,
+            clears,
+            writes,
+        };
+        let changed = self.change(self.topic_target(&route.topic, None), set);
+        changed.await?.first()
+    }
+}
+
+/// Refuses settings under which a stateful plugin cannot work: it needs the events in order, each
+/// once.
+pub(crate) fn check_memory(
+    catalog: &Catalog,
+    config: &SubscriptionConfig,
+) -> Result<(), ServiceError> {
+    let described = |plugin: &PluginBinding| {
+        let version = catalog.plugin(&plugin.name, &plugin.version);
+        version.map(|version| &version.description)
+    };
+    let all = config.plugins().filter_map(|(_, plugin)| described(plugin));
+    let all: Vec<_> = all.map(|it| it.world == World::Stateful).collect();
+    let remembers = all.contains(&true);
+    let is_tried = config.canary.as_ref().is_some_and(|it| !it.migrates);
+    let are_alike = config.plugin.is_some() && !all.contains(&false);
+    let migration = config.migration().and_then(described);
+    let (pointer, detail) = if remembers && config.run.is_at_publish() {
+        (
+            "/run",
+            "a plugin of the world stateful needs `run: from_events`",
+        )
+    } else if migration.is_some_and(|it| !it.migrates) {
+        let detail = "the version has no `migrate`: it can go on with the state, or reset it";
+        ("/canary/migrates", detail)
+    } else if remembers && is_tried && !are_alike {
+        let detail = "a plugin of the world stateful can only be tried beside another one of that \
+                      world: switch at once";
+        ("/canary", detail)
+    } else {
+        return Ok(());
+    };
+    Err(ServiceError::problem(
+        pointer,
+        "conflicting_settings",
+        detail,
+    ))
+}

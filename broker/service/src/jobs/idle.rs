@@ -1,0 +1,136 @@
+//! Deletes queues from which nobody receives any more, if they are configured so.
+//!
+//! The node that leads the group of a queue does that. It grants each queue its full time from the
+//! moment on when it begins to lead.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::catalog::Queue;
+use millrace_model::command::{CatalogCommand, CloseIf, Expect, Receive};
+use millrace_model::{Answer, Proposal, Query, QueueConfig, QueueId, Timestamp};
+
+use crate::catalog::detach::{leading_only_to, sources, unchanged};
+use crate::{Principal, Service, ServiceError};
+
+/// How often the node looks for queues whose time is over.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// Pause before a queue that could not be deleted is looked at again, in milliseconds.
+const TRY_AGAIN_MS: u64 = 60_000;
+
+/// Each queue that can become idle, with the earliest time at which it may be.
+type Timers = BTreeMap<QueueId, (Arc<Queue>, Timestamp)>;
+
+impl Service {
+    /// Deletes idle queues of the groups that this node leads. Never ends.
+    pub async fn follow_idle_queues(self) {
+        let mut followed = None;
+        // No queue is idle for long enough before its time here.
+        let mut timers = Timers::new();
+        loop {
+            let (scope, now) = (self.push_scope(), self.clock().now());
+            if followed.as_ref() != Some(&scope) {
+                timers = carried_over(&timers, self.led(&scope, can_be_idle), now);
+                followed = Some(scope);
+            }
+            for (queue, until) in timers.values_mut() {
+                if *until <= now {
+                    *until = self.end_if_idle(queue, now).await.unwrap_or_else(|denied| {
+                        let (queue, code) = (&queue.name, denied.code());
+                        tracing::debug!(%queue, code, "an idle queue stays");
+                        now.plus_ms(TRY_AGAIN_MS)
+                    });
+                }
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Deletes a queue, or tells when its time is over.
+    async fn end_if_idle(&self, queue: &Queue, now: Timestamp) -> Result<Timestamp, ServiceError> {
+        let used_at = self.ask(
+            queue.group,
+            Query::LastUse(queue.id),
+            |answer| match answer {
+                Answer::LastUse(at) => Some(at),
+                _ => None,
+            },
+        );
+        let until = used_at.await??.plus_ms(idle_ms(queue));
+        if until > now {
+            return Ok(until);
+        }
+        // Checked before any subscription is deleted: a queue that stays must keep getting events.
+        let catalog = self.fresh().await?;
+        let known = catalog.queues.get(&queue.name);
+        let expect =
+            unchanged(queue.settings.version).expect(known.map(|it| it.settings.version))?;
+        let sources = sources(&catalog, &queue.name);
+        let subscriptions = leading_only_to(&catalog, &queue.name);
+        let Some(subscriptions) = subscriptions.filter(|_| sources.is_empty()) else {
+            return Ok(now.plus_ms(TRY_AGAIN_MS));
+        };
+        let idle = CloseIf::IdleFor(idle_ms(queue));
+        let Some(closed) = self.close(&catalog, queue, idle).await?? else {
+            // A consumer came back. The next round reads when.
+            return Ok(now);
+        };
+        for (topic, name, version) in subscriptions {
+            let deletion = CatalogCommand::DeleteSubscription {
+                topic,
+                name,
+                expect: Expect::Version(version),
+            };
+            self.delete(Principal::BROKER, closed.guard(deletion))
+                .await?;
+        }
+        let name = queue.name.clone();
+        let deletion = CatalogCommand::DeleteQueue { name, expect };
+        self.delete(Principal::BROKER, closed.guard(deletion))
+            .await?;
+        let seconds = queue.settings.config.idle_seconds;
+        tracing::info!(queue = %queue.name, seconds, "deleted: nobody received from the queue");
+        Ok(now.plus_ms(TRY_AGAIN_MS))
+    }
+
+    /// Records an empty receive as a use of the queue, if the queue has `idle_seconds`.
+    pub(crate) async fn note_use(&self, queue: &Queue) {
+        if queue.settings.config.idle_seconds.is_none() {
+            return;
+        }
+        let nothing = Receive {
+            queue: queue.id,
+            max: 0,
+            visibility_ms: None,
+            nonce: 0,
+        };
+        if let Err(denied) = self.commit(queue.group, Proposal::bare(nothing)).await {
+            let (queue, code) = (&queue.name, denied.code());
+            tracing::debug!(%queue, code, "the queue does not know that it is used");
+        }
+    }
+}
+
+/// A queue with an endpoint is never idle: nothing is received while the endpoint is busy, away or
+/// paused, but the messages are still wanted.
+fn can_be_idle(config: &QueueConfig) -> bool {
+    config.idle_seconds.is_some() && config.push.is_none()
+}
+
+/// The timers of `queues`. A timer restarts whenever the catalog has rewritten its queue. That
+/// includes a move there and back, since a move does not hand over the time of the last receive.
+fn carried_over(timers: &Timers, queues: Vec<Arc<Queue>>, now: Timestamp) -> Timers {
+    let timer = |queue: Arc<Queue>| {
+        let running = timers.get(&queue.id);
+        let running = running.filter(|(known, _)| Arc::ptr_eq(known, &queue));
+        let until = running.map_or(now.plus_ms(idle_ms(&queue)), |(_, until)| *until);
+        (queue.id, (queue, until))
+    };
+    queues.into_iter().map(timer).collect()
+}
+
+fn idle_ms(queue: &Queue) -> u64 {
+    queue.settings.config.idle_seconds.unwrap_or(0) * 1_000
+}

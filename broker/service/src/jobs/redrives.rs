@@ -1,0 +1,168 @@
+//! Redrives that go on by themselves.
+
+use millrace_model::catalog::Queue;
+use millrace_model::command::{StartRedrive, StopRedrive};
+use millrace_model::redrive::RedriveTask;
+use millrace_model::{Answer, Name, Proposal, Query, Refusal, limit};
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::context::idempotency::{Execution, numbers};
+use crate::{IdempotencyKey, Principal, Service, ServiceError};
+
+/// The order for a redrive that goes on by itself.
+#[derive(Clone, Debug)]
+pub struct RedriveOrder {
+    /// Where the dead letters go, in place of the queues that they came from.
+    pub to: Option<Name>,
+    /// Most messages a second.
+    pub per_second: Option<u32>,
+    /// Most messages.
+    pub max: Option<u64>,
+}
+
+impl Service {
+    /// Begins to move the dead letters of a queue back.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `out_of_range`, `cannot_redrive`, `kinds_differ`,
+    /// `redrive_running`, `queue_moving`, or what keeps the queue's group from answering.
+    pub async fn start_redrive(
+        &self,
+        principal: Principal,
+        queue: &str,
+        order: &RedriveOrder,
+    ) -> Result<RedriveTask, ServiceError> {
+        self.start_redrive_once(principal, queue, order, None).await
+    }
+
+    /// As [`Service::start_redrive`]. A retry with `key` gets the first redrive as it stands now.
+    ///
+    /// # Errors
+    /// As [`Service::start_redrive`].
+    pub async fn start_redrive_once(
+        &self,
+        principal: Principal,
+        queue: &str,
+        order: &RedriveOrder,
+        key: Option<IdempotencyKey>,
+    ) -> Result<RedriveTask, ServiceError> {
+        self.authorize(principal, Action::Redrive, Resource::Queue(queue))
+            .await?;
+        if let Some(to) = &order.to {
+            self.authorize_moving(principal, queue, to).await?;
+        }
+        let most = limit::REDRIVES_PER_SECOND_MAX.into();
+        ServiceError::check_range("/per_second", order.per_second.unwrap_or(1).into(), 1, most)?;
+        ServiceError::check_range("/max", order.max.unwrap_or(1), 1, u64::MAX)?;
+        self.note(principal, Action::Redrive, Resource::Queue(queue))
+            .await?;
+        self.fresh().await?;
+        let started = self.located(queue, |catalog, queue| async move {
+            let to = order.to.as_ref();
+            let to = to.map(|name| lookup::queue(&catalog, name.as_str()));
+            let to = to.transpose()?;
+            if let Some(to) = to {
+                to_same_kind(&queue, to)?;
+            }
+            if let Some(far) = to.filter(|to| to.group != queue.group) {
+                let reason = format!(
+                    "queue {:?} is in another data group: leave `per_second` out, or move it with \
+                     `millrace cluster move`",
+                    far.name
+                );
+                return Err(Refusal::CannotRedrive(reason).into());
+            }
+            let start = StartRedrive {
+                queue: queue.id,
+                to: to.map(|to| (to.id, to.name.clone())),
+                per_second: order.per_second,
+                max: order.max,
+            };
+            let target = self.queue_target(&queue, key);
+            self.commit_keyed(target, &[], Proposal::bare(start)).await
+        });
+        match started.await? {
+            Execution::First(task) => Ok(task),
+            Execution::Repeat(record) => {
+                let [id] = numbers(&record)?;
+                self.redrive_task(Principal::BROKER, queue, id).await
+            }
+        }
+    }
+
+    /// Cancels a redrive. What has moved stays where it is.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `redrive_not_found`, `queue_moving`, or what keeps the
+    /// queue's group from answering.
+    pub async fn stop_redrive(
+        &self,
+        principal: Principal,
+        queue: &str,
+        id: u64,
+    ) -> Result<RedriveTask, ServiceError> {
+        self.authorize(principal, Action::Redrive, Resource::Queue(queue))
+            .await?;
+        self.note(principal, Action::Redrive, Resource::Queue(queue))
+            .await?;
+        let stopped = self.located(queue, |_, queue| async move {
+            let stop = StopRedrive {
+                queue: queue.id,
+                id,
+            };
+            self.commit(queue.group, Proposal::bare(stop)).await
+        });
+        stopped.await
+    }
+
+    /// The last redrives of a queue, the oldest first.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `queue_moving`, or what keeps the queue's group from
+    /// answering.
+    pub async fn redrives(
+        &self,
+        principal: Principal,
+        queue: &str,
+    ) -> Result<Vec<RedriveTask>, ServiceError> {
+        self.authorize(principal, Action::Get, Resource::Queue(queue))
+            .await?;
+        let found = self.located(queue, |_, queue| {
+            self.ask(
+                queue.group,
+                Query::Redrives(queue.id),
+                |answer| match answer {
+                    Answer::Redrives(redrives) => Some(redrives),
+                    _ => None,
+                },
+            )
+        });
+        found.await
+    }
+
+    /// One of them.
+    ///
+    /// # Errors
+    /// As [`Service::redrives`], and `redrive_not_found`.
+    pub async fn redrive_task(
+        &self,
+        principal: Principal,
+        queue: &str,
+        id: u64,
+    ) -> Result<RedriveTask, ServiceError> {
+        let mut redrives = self.redrives(principal, queue).await?.into_iter();
+        let found = redrives.find(|redrive| redrive.id == id);
+        Ok(found.ok_or(Refusal::RedriveNotFound(id))?)
+    }
+}
+
+/// Refuses to redrive from one kind of queue to another.
+pub(crate) fn to_same_kind(from: &Queue, to: &Queue) -> Result<(), ServiceError> {
+    if from.settings.config.kind == to.settings.config.kind {
+        return Ok(());
+    }
+    let (from, to) = (&from.name, &to.name);
+    let reason = format!("queues {from:?} and {to:?} must be of the same `kind`");
+    Err(Refusal::KindsDiffer(reason).into())
+}

@@ -1,0 +1,61 @@
+//! Finds where a schedule was when its task began, by the keys that its destination remembers.
+
+use millrace_model::catalog::Schedule;
+use millrace_model::subscription::Destination;
+use millrace_model::{DeduplicationKey, KeyScope, Name, Timestamp};
+
+use crate::Service;
+use crate::catalog::schedules::times::Times;
+use crate::messaging::event::key_of;
+
+/// The key under which an event is accepted once.
+pub(super) fn key(name: &Name, at: Timestamp) -> DeduplicationKey {
+    key_of("schedule", format!("{name}\n{}", at.0).as_bytes())
+}
+
+impl Service {
+    /// The last event of a run of accepted ones, from `first` up to `until`; `None` if `first` is
+    /// not known to be accepted. Events are published in order, so none before the result is owed.
+    pub(super) async fn last_accepted(
+        &self,
+        schedule: &Schedule,
+        times: &Times,
+        first: Timestamp,
+        until: Timestamp,
+    ) -> Option<Timestamp> {
+        if first > until || !self.is_accepted(schedule, first).await {
+            return None;
+        }
+        let (mut last, mut until) = (first, until);
+        while times.after(last).is_some_and(|next| next <= until) {
+            let middle = last.plus_ms(until.since(last) / 2);
+            match times.after(middle).filter(|at| *at <= until) {
+                Some(at) if self.is_accepted(schedule, at).await => last = at,
+                _ => until = middle,
+            }
+        }
+        Some(last)
+    }
+
+    /// False if the group cannot say: the event is then published again, under its key.
+    async fn is_accepted(&self, schedule: &Schedule, at: Timestamp) -> bool {
+        let place = {
+            let catalog = self.ledger().catalog();
+            match &schedule.settings.config.to {
+                Destination::Topic(name) => {
+                    let topic = catalog.topics.get(name).map(|route| &route.topic);
+                    topic.map(|topic| (topic.group, KeyScope::Topic(topic.id)))
+                }
+                Destination::Queue(name) => {
+                    let queue = catalog.queues.get(name);
+                    queue.map(|queue| (queue.group, KeyScope::Queue(queue.id)))
+                }
+            }
+        };
+        let Some((group, scope)) = place else {
+            return false;
+        };
+        let results = self.remembered(group, scope, key(&schedule.name, at), false);
+        matches!(results.await, Ok(Ok(Some(_))))
+    }
+}

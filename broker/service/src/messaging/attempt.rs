@@ -1,0 +1,72 @@
+//! Receives that are asked again, since their answer was lost: the messages are leased already.
+
+use millrace_model::catalog::Queue;
+use millrace_model::command::{Receive, Settle, Verb};
+use millrace_model::ledger::Message;
+use millrace_model::outcome::Lease;
+use millrace_model::{Answer, Proposal, Query, limit};
+
+use crate::context::commit::Answered;
+use crate::messaging::event::key_of;
+use crate::{Service, ServiceError};
+
+/// The name that a client gives a receive, to ask the same again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Attempt(pub(crate) u64);
+
+impl Attempt {
+    /// The attempt of this name.
+    ///
+    /// # Errors
+    /// `out_of_range` when it has no character, or more than
+    /// [`limit::ATTEMPT_BYTES_MAX`] bytes.
+    pub fn new(name: &str) -> Result<Self, ServiceError> {
+        let most = limit::ATTEMPT_BYTES_MAX as u64;
+        ServiceError::check_range("/attempt", name.len() as u64, 1, most)?;
+        let key = key_of("attempt", name.as_bytes()).key;
+        let nonce = u64::from_be_bytes(std::array::from_fn(|at| key[at]));
+        Ok(Self(nonce | Receive::AGAIN))
+    }
+}
+
+impl Service {
+    /// What an earlier request of the same attempt has leased and nobody has settled. The leases
+    /// begin anew.
+    pub(crate) async fn leased_before(
+        &self,
+        queue: &Queue,
+        receive: Receive,
+    ) -> Answered<Vec<Message>> {
+        let leases = match self.leases_of(queue, receive.nonce).await? {
+            Ok(leases) if !leases.is_empty() => leases,
+            answer => return Ok(answer.map(|_| Vec::new())),
+        };
+        let own = u64::from(queue.settings.config.visibility_seconds) * 1_000;
+        let visibility_ms = receive.visibility_ms.unwrap_or(own);
+        let receipts = leases.iter().map(|lease| lease.receipt);
+        let extend = Settle::all(queue.id, receipts, Verb::Extend { visibility_ms });
+        if let Err(refusal) = self.commit(queue.group, Proposal::bare(extend)).await? {
+            return Ok(Err(refusal));
+        }
+        let leases = self.leases_of(queue, receive.nonce).await?;
+        Ok(leases.map(|leases| {
+            let message = |lease| Message {
+                lease,
+                event: bytes::Bytes::new(),
+            };
+            leases.into_iter().map(message).collect()
+        }))
+    }
+
+    async fn leases_of(&self, queue: &Queue, nonce: u64) -> Answered<Vec<Lease>> {
+        let question = Query::LeasesOf {
+            queue: queue.id,
+            nonce,
+        };
+        let leases = self.ask(queue.group, question, |answer| match answer {
+            Answer::LeasesOf(leases) => Some(leases),
+            _ => None,
+        });
+        leases.await
+    }
+}

@@ -1,0 +1,194 @@
+//! Empties a queue: dead letters go back, or everything is dropped.
+
+use millrace_model::catalog::Queue;
+use millrace_model::command::{Purge, Redrive, RedriveStep};
+use millrace_model::redrive::{RedriveCursor, RedriveProgress};
+use millrace_model::{Catalog, Feature, Name, Proposal, Refusal, limit};
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::context::idempotency::{Execution, numbers};
+use crate::jobs::redrives::to_same_kind;
+use crate::{IdempotencyKey, Principal, Service, ServiceError};
+
+/// Which dead letters move, and where to.
+#[derive(Clone, Debug)]
+pub struct RedriveRequest {
+    /// Where to, in place of the queues that the dead letters came from.
+    pub to: Option<Name>,
+    /// Most messages.
+    pub max: u32,
+}
+
+impl Service {
+    /// Moves dead letters of a queue back: how many.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `out_of_range`, `cannot_redrive`, `kinds_differ`,
+    /// `queue_moving`, or what keeps the queue's group from answering.
+    pub async fn redrive(
+        &self,
+        principal: Principal,
+        queue: &str,
+        request: &RedriveRequest,
+        key: Option<IdempotencyKey>,
+    ) -> Result<u64, ServiceError> {
+        self.authorize(principal, Action::Redrive, Resource::Queue(queue))
+            .await?;
+        if let Some(to) = &request.to {
+            self.authorize_moving(principal, queue, to).await?;
+        }
+        self.note(principal, Action::Redrive, Resource::Queue(queue))
+            .await?;
+        let most = limit::REDRIVE_MESSAGES_MAX;
+        ServiceError::check_range("/max", request.max.into(), 1, most.into())?;
+        self.fresh().await?;
+        // Each step is bounded, and may find only entries that have to stay.
+        let (mut moved, mut cursor) = (0, None);
+        for number in 0.. {
+            let left = u64::from(request.max) - moved;
+            let key = key.map(|key| key.step(number));
+            let step = self.redrive_step(queue, request, left, cursor.as_ref(), key);
+            let (count, has_more);
+            (count, has_more, cursor) = match step.await? {
+                Execution::First(step) => (step.moved, step.next.is_some(), step.next),
+                // The cursor is not remembered: a step that is still to do starts at the front.
+                Execution::Repeat(record) => {
+                    let [moved, has_more] = numbers(&record)?;
+                    (moved, has_more == 1, None)
+                }
+            };
+            moved += count;
+            if !has_more || moved >= u64::from(request.max) {
+                break;
+            }
+        }
+        Ok(moved)
+    }
+
+    /// Moves at most `left` dead letters from `cursor` on. At format 1 the first step is the last.
+    async fn redrive_step(
+        &self,
+        queue: &str,
+        request: &RedriveRequest,
+        left: u64,
+        cursor: Option<&RedriveCursor>,
+        key: Option<IdempotencyKey>,
+    ) -> Result<Execution<RedriveProgress>, ServiceError> {
+        let step = self.located(queue, |catalog, queue| async move {
+            let mut redrive = command(&catalog, &queue, request)?;
+            redrive.max = u32::try_from(left).unwrap_or(request.max);
+            if !catalog.has(Feature::RedriveCursor) {
+                let moved = self.commit(queue.group, Proposal::bare(redrive)).await?;
+                let step = moved.map(|moved| RedriveProgress { moved, next: None });
+                return Ok(step.map(Execution::First));
+            }
+            let cursor = cursor.cloned();
+            let step = RedriveStep { redrive, cursor };
+            let target = self.queue_target(&queue, key);
+            self.commit_keyed(target, &[], Proposal::bare(step)).await
+        });
+        step.await
+    }
+
+    /// Refuses whoever may not have messages of a queue moved to another one that he chooses: he
+    /// could read them there.
+    pub(crate) async fn authorize_moving(
+        &self,
+        principal: Principal,
+        queue: &str,
+        to: &Name,
+    ) -> Result<(), ServiceError> {
+        self.authorize(principal, Action::Receive, Resource::Queue(queue))
+            .await?;
+        self.authorize(principal, Action::Send, Resource::Queue(to.as_str()))
+            .await
+    }
+
+    /// Drops everything in a queue: how many entries.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `queue_moving`, or what keeps the queue's group from
+    /// answering.
+    pub async fn purge(&self, principal: Principal, queue: &str) -> Result<u64, ServiceError> {
+        self.purge_once(principal, queue, None).await
+    }
+
+    /// As [`Service::purge`]. A retry with `key` drops nothing, and gets the first count.
+    ///
+    /// # Errors
+    /// As [`Service::purge`].
+    pub async fn purge_once(
+        &self,
+        principal: Principal,
+        queue: &str,
+        key: Option<IdempotencyKey>,
+    ) -> Result<u64, ServiceError> {
+        self.authorize(principal, Action::Purge, Resource::Queue(queue))
+            .await?;
+        self.note(principal, Action::Purge, Resource::Queue(queue))
+            .await?;
+        let purged = self.located(queue, |_, queue| async move {
+            let purge = Purge {
+                queue: queue.id,
+                sequence: None,
+            };
+            let target = self.queue_target(&queue, key);
+            self.commit_keyed(target, &[], Proposal::bare(purge)).await
+        });
+        purged.await?.count()
+    }
+
+    /// Deletes one message that no consumer has.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `message_not_found`, `message_leased`, `queue_moving`, or
+    /// what keeps the queue's group from answering.
+    pub async fn cancel(
+        &self,
+        principal: Principal,
+        queue: &str,
+        sequence: u64,
+    ) -> Result<(), ServiceError> {
+        self.authorize(principal, Action::Purge, Resource::Queue(queue))
+            .await?;
+        let purged = self.located(queue, |_, queue| async move {
+            let purge = Purge {
+                queue: queue.id,
+                sequence: Some(sequence),
+            };
+            self.commit(queue.group, Proposal::bare(purge)).await
+        });
+        match purged.await? {
+            0 => Err(Refusal::MessageNotFound(sequence).into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn command(
+    catalog: &Catalog,
+    queue: &Queue,
+    request: &RedriveRequest,
+) -> Result<Redrive, ServiceError> {
+    let to = request.to.as_ref();
+    let to = to.map(|name| lookup::queue(catalog, name.as_str()));
+    let to = to.transpose()?;
+    if let Some(to) = to {
+        to_same_kind(queue, to)?;
+    }
+    // Like deliveries, messages for a moving queue go to its old group, which forwards them. If the
+    // old group is this one, they go to the new group.
+    let far = to.filter(|to| to.group != queue.group);
+    let group = far.map(|to| match to.delivered_to() {
+        group if group != queue.group => group,
+        _ => to.group,
+    });
+    Ok(Redrive {
+        queue: queue.id,
+        to: to.map(|to| to.id),
+        group,
+        revision: catalog.revision,
+        max: request.max,
+    })
+}

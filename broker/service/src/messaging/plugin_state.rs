@@ -1,0 +1,449 @@
+//! What a plugin remembers while a step of its subscription is planned.
+
+pub(crate) mod changes;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
+use millrace_model::cursor::Cursor;
+use millrace_model::memory::{Memory, Moved, Scanned};
+use millrace_model::plugin::World;
+use millrace_model::state::{Entry, Migration, Refusal, Size, Value, Wanted, Write};
+use millrace_model::{Answer, BoxFuture, GroupId, Query, SubscriptionId, Timestamp, limit};
+
+use crate::{Service, ServiceError};
+use changes::Changes;
+
+/// Bytes that a version may write into its copy of the state while it is tried. After half of that,
+/// the copy begins anew with the next step.
+const COPY_BYTES_MAX: usize = 16 << 20;
+
+/// The same for keys.
+const COPY_KEYS_MAX: usize = 50_000;
+
+/// Most prefixes for which a step keeps where their expired values end.
+const EXPIRED_PREFIXES_MAX: usize = 1_024;
+
+/// The state as it was committed with the last step of a subscription, and what the events of the
+/// next one have changed so far. It is dropped with the step, and never reused.
+pub(crate) struct StepMemory {
+    committed: Option<Committed>,
+    changes: Mutex<Changes>,
+    /// By prefix: a time, and the key up to which all committed values had expired by then. It
+    /// saves each later event of the step from reading them again.
+    expired: Mutex<BTreeMap<String, (Timestamp, String)>>,
+    /// The state for a version that is tried beside the present one.
+    copy: Option<Arc<Self>>,
+    /// Whether this is such a copy.
+    is_copy: bool,
+}
+
+/// Where the state is. It is read from this node's replica, and the read fails unless the replica
+/// is at exactly this step.
+#[derive(Clone)]
+struct Committed {
+    service: Service,
+    group: GroupId,
+    subscription: SubscriptionId,
+    step: u64,
+    size: Size,
+    /// Whether it is the state that the next plugin makes.
+    of_next: bool,
+}
+
+impl fmt::Debug for StepMemory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let committed = self.committed.as_ref();
+        let place = committed.map(|it| (it.subscription, it.step));
+        f.debug_tuple("StepMemory").field(&place).finish()
+    }
+}
+
+impl Service {
+    /// The state of a subscription's plugin; `None` unless the plugin is stateful. Without
+    /// `cursor`, the group is asked for it.
+    pub(crate) async fn memory(
+        &self,
+        catalog: &Catalog,
+        (route, subscription): (&TopicRoute, &Subscription),
+        cursor: Option<&Cursor>,
+    ) -> Result<Option<Arc<StepMemory>>, ServiceError> {
+        let plugin = subscription.settings.config.plugin.as_ref();
+        let version = plugin.and_then(|it| catalog.plugin(&it.name, &it.version));
+        if version.is_none_or(|version| version.description.world != World::Stateful) {
+            return Ok(None);
+        }
+        let group = route.topic.group;
+        let (step, size) = match cursor {
+            Some(cursor) => (cursor.step, cursor.state),
+            None => {
+                let (cursor, _) = self.cursor_of(group, subscription.id).await??;
+                (cursor.step, cursor.state)
+            }
+        };
+        let memory = StepMemory::of(Committed {
+            service: self.clone(),
+            group,
+            subscription: subscription.id,
+            step,
+            size,
+            of_next: false,
+        });
+        let tried = subscription.settings.config.canary.as_ref();
+        let tried = tried.filter(|canary| !canary.migrates);
+        let copy = tried.map(|_| Arc::new(memory.copied()));
+        Ok(Some(Arc::new(StepMemory { copy, ..memory })))
+    }
+
+    /// The state that the next plugin of a subscription makes.
+    pub(crate) fn next_memory(
+        &self,
+        (group, subscription): (GroupId, SubscriptionId),
+        (step, migration): (u64, &Migration),
+    ) -> Arc<StepMemory> {
+        Arc::new(StepMemory::of(Committed {
+            service: self.clone(),
+            group,
+            subscription,
+            step,
+            size: migration.size,
+            of_next: true,
+        }))
+    }
+}
+
+impl StepMemory {
+    fn of(committed: Committed) -> Self {
+        Self {
+            committed: Some(committed),
+            ..Self::empty()
+        }
+    }
+
+    /// The same state for another version. The copy is made key by key: what the version has not
+    /// changed is as the present one has left it.
+    fn copied(&self) -> Self {
+        Self {
+            committed: self.committed.clone(),
+            is_copy: true,
+            ..Self::empty()
+        }
+    }
+
+    /// A state that begins with nothing, and is kept nowhere.
+    pub(crate) fn empty() -> Self {
+        Self {
+            committed: None,
+            changes: Mutex::default(),
+            expired: Mutex::default(),
+            copy: None,
+            is_copy: false,
+        }
+    }
+
+    /// Gives the canary version the changes that it made in earlier steps, unless they are too
+    /// many.
+    pub(crate) fn go_on(&self, changed: Changes) {
+        let are_few = changed.left.len() <= COPY_KEYS_MAX && changed.bytes <= COPY_BYTES_MAX / 2;
+        if let Some(copy) = self.copy.as_ref().filter(|_| are_few) {
+            *copy.changes() = changed;
+        }
+    }
+
+    /// The changes of the version that is tried; `None` while no version is.
+    pub(crate) fn copy_changes(&self) -> Option<MutexGuard<'_, Changes>> {
+        self.copy.as_ref().map(|copy| copy.changes())
+    }
+
+    /// Takes what the version that is tried has changed for the events before `next`. The others
+    /// will be handled again, and must not find their own writes then.
+    pub(crate) fn changed_beside(&self, next: u64) -> Option<Changes> {
+        let mut changes = std::mem::take(&mut *self.copy_changes()?);
+        changes.roll_back(next);
+        changes.release_savepoints();
+        Some(changes)
+    }
+
+    /// The state, for whoever plans the step.
+    pub(crate) fn lend(self: &Arc<Self>) -> Arc<dyn Memory> {
+        Arc::<Self>::clone(self)
+    }
+
+    /// The step of the cursor that the state is of.
+    pub(crate) fn step(&self) -> u64 {
+        self.committed.as_ref().map_or(0, |it| it.step)
+    }
+
+    fn changes(&self) -> MutexGuard<'_, Changes> {
+        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn read(&self, wanted: Wanted) -> Result<Vec<Entry>, Moved> {
+        let Some(committed) = &self.committed else {
+            return Ok(Vec::new());
+        };
+        if committed.size.keys == 0 {
+            return Ok(Vec::new());
+        }
+        let question = Query::State {
+            subscription: committed.subscription,
+            step: Some(committed.step),
+            of_next: committed.of_next,
+            wanted,
+        };
+        let ledger = committed.service.ledger();
+        match ledger.look(committed.group, question).await {
+            Ok(Answer::State(entries)) => Ok(entries),
+            _ => Err(Moved),
+        }
+    }
+
+    async fn find(&self, keys: Vec<String>) -> Result<Vec<Option<Value>>, Moved> {
+        let (at, left): (_, Vec<_>) = {
+            let changes = self.changes();
+            let left = keys.iter().map(|key| changes.left.get(key).cloned());
+            (changes.at, left.collect())
+        };
+        let pairs = keys.iter().zip(&left);
+        let unknown: Vec<_> = pairs
+            .filter(|(_, left)| left.is_none())
+            .map(|(key, _)| key.clone())
+            .collect();
+        let mut committed = BTreeMap::new();
+        if !unknown.is_empty() {
+            committed.extend(self.read(Wanted::Keys(unknown)).await?);
+        }
+        let values = keys.iter().zip(left);
+        let values = values.map(|(key, left)| left.unwrap_or_else(|| committed.get(key).cloned()));
+        Ok(values
+            .map(|value| value.filter(|value| value.is_there(at)))
+            .collect())
+    }
+
+    /// Reads at most two pages of the committed state.
+    async fn list(
+        &self,
+        prefix: String,
+        mut after: Option<String>,
+        limit: u32,
+    ) -> Result<Scanned, Moved> {
+        let limit = limit.clamp(1, limit::PAGE_ITEMS_MAX);
+        let (mut most, at) = (limit, self.changes().at);
+        loop {
+            let page = self.read_page(&prefix, after.clone(), most, at).await?;
+            let end = page.last().map(|(key, _)| key.clone());
+            let mut part: BTreeMap<_, _> = page
+                .into_iter()
+                .map(|(key, value)| (key, Some(value)))
+                .collect();
+            let range = (after.as_deref(), end.as_deref());
+            part.extend(self.changes().part(&prefix, range, limit));
+            let values = part
+                .into_iter()
+                .filter_map(|(key, value)| Some((key, value?)));
+            let values = values.filter(|(_, value)| value.is_there(at));
+            let found: Vec<_> = values.take(limit as usize).collect();
+            let Some(end) = end.filter(|_| found.is_empty()) else {
+                return Ok(Scanned::Entries(found));
+            };
+            if most == limit::PAGE_ITEMS_MAX {
+                return Ok(Scanned::Skipped(end));
+            }
+            (after, most) = (Some(end), limit::PAGE_ITEMS_MAX);
+        }
+    }
+
+    /// The next committed values with a prefix, less those known to have expired by `at`.
+    async fn read_page(
+        &self,
+        prefix: &str,
+        after: Option<String>,
+        limit: u32,
+        at: Timestamp,
+    ) -> Result<Vec<Entry>, Moved> {
+        let expired = || self.expired.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = expired().get(prefix).cloned();
+        let known = known.and_then(|(since, key)| (since <= at).then_some(key));
+        let is_front = after <= known;
+        let wanted = Wanted::Prefix {
+            prefix: prefix.to_owned(),
+            after: after.max(known),
+            limit,
+        };
+        let page = self.read(wanted).await?;
+        let front = page.iter().take_while(|(_, value)| !value.is_there(at));
+        if let Some((key, _)) = front.last().filter(|_| is_front) {
+            let mut expired = expired();
+            if expired.len() < EXPIRED_PREFIXES_MAX || expired.contains_key(prefix) {
+                expired.insert(prefix.to_owned(), (at, key.clone()));
+            }
+        }
+        Ok(page)
+    }
+
+    /// Whether the state has room for this value.
+    async fn has_room(&self, key: &str, value: &Value) -> Result<bool, Moved> {
+        if self.is_copy {
+            return Ok(self.changes().bytes < COPY_BYTES_MAX);
+        }
+        let size = self
+            .committed
+            .as_ref()
+            .map(|it| it.size)
+            .unwrap_or_default();
+        let (keys, bytes) = {
+            let changes = self.changes();
+            (changes.left.len() as u64, changes.bytes as u64)
+        };
+        let more = (key.len() + value.bytes.len()) as u64;
+        if size.keys + keys < limit::STATE_KEYS_MAX
+            && size.bytes + bytes + more <= limit::STATE_BYTES_MAX
+        {
+            return Ok(true);
+        }
+        // Values that are there already may change as long as they do not grow.
+        let present = self.find(vec![key.to_owned()]).await?.pop().flatten();
+        Ok(present.is_some_and(|present| present.bytes.len() >= value.bytes.len()))
+    }
+
+    async fn change(&self, write: Write) -> Result<Result<(), Refusal>, Moved> {
+        if !(1..=limit::STATE_KEY_BYTES_MAX).contains(&write.key.len()) {
+            return Ok(Err(Refusal::BadKey));
+        }
+        let value = write.value.as_ref();
+        if value.is_some_and(|value| value.bytes.len() > limit::STATE_VALUE_BYTES_MAX) {
+            return Ok(Err(Refusal::TooLarge));
+        }
+        if let Some(value) = value
+            && !self.has_room(&write.key, value).await?
+        {
+            return Ok(Err(Refusal::Full));
+        }
+        Ok(self.changes().write(write))
+    }
+}
+
+impl Memory for StepMemory {
+    fn beside(&self) -> Option<Arc<dyn Memory>> {
+        self.copy.as_ref().map(Self::lend)
+    }
+
+    fn begin(&self, at: Timestamp) {
+        self.changes().begin(at);
+    }
+
+    fn end(&self, holds: bool) -> Vec<Write> {
+        self.changes().end(holds)
+    }
+
+    fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, Moved>> {
+        Box::pin(self.find(keys))
+    }
+
+    fn scan(
+        &self,
+        prefix: String,
+        after: Option<String>,
+        limit: u32,
+    ) -> BoxFuture<'_, Result<Scanned, Moved>> {
+        Box::pin(self.list(prefix, after, limit))
+    }
+
+    fn write(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
+        Box::pin(self.change(write))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn value(text: &str, expires_at: Option<u64>) -> Value {
+        Value {
+            bytes: text.to_owned().into(),
+            expires_at: expires_at.map(Timestamp),
+        }
+    }
+
+    async fn put(memory: &StepMemory, key: &str, value: Option<Value>) {
+        let key = key.to_owned();
+        let written = memory.write(Write { key, value }).await;
+        assert_eq!(written, Ok(Ok(())));
+    }
+
+    async fn keys(memory: &StepMemory, prefix: &str) -> Vec<String> {
+        let entries = memory.scan(prefix.to_owned(), None, 10).await;
+        let Ok(Scanned::Entries(entries)) = entries else {
+            unreachable!("nothing is committed: {entries:?}");
+        };
+        entries.into_iter().map(|(key, _)| key).collect()
+    }
+
+    #[tokio::test]
+    async fn an_event_sees_those_before_it_and_leaves_nothing_when_it_fails() {
+        let memory = StepMemory::empty();
+        memory.begin(Timestamp(5));
+        put(&memory, "a1", Some(value("x", None))).await;
+        put(&memory, "a2", Some(value("y", Some(8)))).await;
+        put(&memory, "b", Some(value("z", None))).await;
+        put(&memory, "b", None).await;
+        assert_eq!(memory.end(true).len(), 3);
+        memory.begin(Timestamp(7));
+        assert_eq!(keys(&memory, "a").await, ["a1", "a2"]);
+        put(&memory, "a1", None).await;
+        put(&memory, "c", Some(value("x", None))).await;
+        assert_eq!(keys(&memory, "").await, ["a2", "c"]);
+        assert_eq!(memory.end(false), []);
+        memory.begin(Timestamp(8));
+        assert_eq!(keys(&memory, "").await, ["a1"], "a2 has expired");
+        let found = memory.get(vec!["a2".to_owned(), "a1".to_owned()]).await;
+        assert_eq!(found, Ok(vec![None, Some(value("x", None))]));
+    }
+
+    #[tokio::test]
+    async fn a_version_that_is_tried_goes_on_with_its_own_changes() {
+        let tried = || StepMemory {
+            copy: Some(Arc::new(StepMemory::empty().copied())),
+            ..StepMemory::empty()
+        };
+        let first = tried();
+        let copy = first.copy.as_ref().expect("a copy");
+        for (sequence, key) in [(1, "a"), (2, "b")] {
+            copy.changes().save(sequence);
+            put(copy, key, Some(value("x", None))).await;
+            assert_eq!(copy.end(true).len(), 1);
+        }
+        assert_eq!(keys(&first, "").await, [""; 0], "the present version");
+        let next = tried();
+        next.go_on(first.changed_beside(2).expect("changes"));
+        assert_eq!(keys(next.copy.as_ref().expect("a copy"), "").await, ["a"]);
+        assert_eq!(keys(copy, "").await, [""; 0]);
+    }
+
+    #[tokio::test]
+    async fn keys_values_and_changes_have_limits() {
+        let memory = StepMemory::empty();
+        memory.begin(Timestamp(0));
+        let write = |key: usize, bytes: usize| Write {
+            key: "k".repeat(key),
+            value: Some(value(&"v".repeat(bytes), None)),
+        };
+        let most = (limit::STATE_KEY_BYTES_MAX, limit::STATE_VALUE_BYTES_MAX);
+        for (write, refusal) in [
+            (write(0, 1), Err(Refusal::BadKey)),
+            (write(most.0 + 1, 1), Err(Refusal::BadKey)),
+            (write(1, most.1 + 1), Err(Refusal::TooLarge)),
+            (write(most.0, most.1), Ok(())),
+        ] {
+            assert_eq!(memory.write(write).await, Ok(refusal));
+        }
+        let mut refused = 0;
+        for _ in 0..20 {
+            let written = memory.write(write(1, most.1)).await.expect("nothing moves");
+            refused += usize::from(written.is_err());
+        }
+        assert!((1..20).contains(&refused), "{refused}");
+    }
+}

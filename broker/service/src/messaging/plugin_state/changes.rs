@@ -1,0 +1,133 @@
+//! [`Changes`]: the writes of a plugin that are not in the committed state.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use millrace_model::state::{Refusal, Value, Write};
+use millrace_model::{Timestamp, limit};
+
+/// What some keys had in [`Changes::left`] before they were written.
+type Before = BTreeMap<String, Option<Option<Value>>>;
+
+/// Uncommitted writes, layered over the committed state.
+#[derive(Default)]
+pub(crate) struct Changes {
+    /// When the present event was accepted.
+    pub(crate) at: Timestamp,
+    /// The values that the events have written, by key. `None` is a deletion.
+    pub(crate) left: BTreeMap<String, Option<Value>>,
+    /// Bytes written to `left` so far.
+    pub(crate) bytes: usize,
+    /// What stood in `left` before the present event.
+    before: Before,
+    /// Bytes that the present event has changed.
+    changed: usize,
+    /// The events that can still be undone, oldest first.
+    savepoints: Vec<Savepoint>,
+}
+
+/// Undoes the writes of one event.
+struct Savepoint {
+    sequence: u64,
+    bytes: usize,
+    before: Before,
+}
+
+impl Changes {
+    /// Begins an event that was accepted at `at`.
+    pub(crate) fn begin(&mut self, at: Timestamp) {
+        self.end(false);
+        (self.at, self.changed) = (at, 0);
+    }
+
+    /// Changes a key for the present event, within the limits of one event.
+    pub(crate) fn write(&mut self, Write { key, value }: Write) -> Result<(), Refusal> {
+        let bytes = key.len() + value.as_ref().map_or(0, |value| value.bytes.len());
+        self.changed += bytes;
+        let is_new = !self.before.contains_key(&key);
+        if is_new && self.before.len() >= limit::STATE_EVENT_KEYS_MAX
+            || self.changed > limit::STATE_EVENT_BYTES_MAX
+        {
+            return Err(Refusal::TooLarge);
+        }
+        self.bytes += bytes;
+        let before = self.left.insert(key.clone(), value);
+        self.before.entry(key).or_insert(before);
+        Ok(())
+    }
+
+    /// Ends the present event and returns its writes; undoes them unless the event `holds`.
+    pub(crate) fn end(&mut self, holds: bool) -> Vec<Write> {
+        let before = std::mem::take(&mut self.before);
+        if !holds {
+            self.restore(before);
+            return Vec::new();
+        }
+        let writes = before.keys().map(|key| Write {
+            key: key.clone(),
+            value: self.left[key].clone(),
+        });
+        let writes = writes.collect();
+        if let Some(savepoint) = self.savepoints.last_mut() {
+            for (key, value) in before {
+                savepoint.before.entry(key).or_insert(value);
+            }
+        }
+        writes
+    }
+
+    /// The next writes belong to the event with this sequence.
+    pub(crate) fn save(&mut self, sequence: u64) {
+        self.savepoints.push(Savepoint {
+            sequence,
+            bytes: self.bytes,
+            before: Before::new(),
+        });
+    }
+
+    /// Undoes the events from `sequence` on.
+    pub(crate) fn roll_back(&mut self, sequence: u64) {
+        self.end(false);
+        while let Some(savepoint) = self.savepoints.pop_if(|it| it.sequence >= sequence) {
+            self.bytes = savepoint.bytes;
+            self.restore(savepoint.before);
+        }
+    }
+
+    /// Makes all events so far final.
+    pub(crate) fn release_savepoints(&mut self) {
+        self.savepoints.clear();
+    }
+
+    fn restore(&mut self, before: Before) {
+        for (key, value) in before {
+            match value {
+                Some(value) => self.left.insert(key, value),
+                None => self.left.remove(&key),
+            };
+        }
+    }
+
+    /// The changes of keys with a prefix that are behind `after`, and not behind `end`, up to the
+    /// one that makes `limit` live values.
+    pub(crate) fn part(
+        &self,
+        prefix: &str,
+        (after, end): (Option<&str>, Option<&str>),
+        mut limit: u32,
+    ) -> Vec<(String, Option<Value>)> {
+        let from = match after.filter(|after| *after >= prefix) {
+            Some(after) => Bound::Excluded(after),
+            None => Bound::Included(prefix),
+        };
+        let mut part = Vec::new();
+        for (key, value) in self.left.range::<str, _>((from, Bound::Unbounded)) {
+            if limit == 0 || !key.starts_with(prefix) || end.is_some_and(|end| key.as_str() > end) {
+                break;
+            }
+            limit -= u32::from(value.as_ref().is_some_and(|it| it.is_there(self.at)));
+            part.push((key.clone(), value.clone()));
+        }
+        part
+    }
+}

@@ -1,0 +1,242 @@
+//! Publishes events to a topic: check, plan, commit.
+
+mod admit;
+mod commit;
+mod repeated;
+mod results;
+mod size;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::catalog::Topic;
+use millrace_model::outcome::Accepted;
+use millrace_model::router::Explained;
+use millrace_model::{Event, KeyScope, Refusal, limit};
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::limits::rates::Limited;
+use crate::messaging::event::Taken;
+use crate::{Incoming, Options, Permit, Principal, Refused, Service, ServiceError};
+
+pub(crate) use commit::{late, routed, wait};
+pub(crate) use results::{deduplication, fates, refused, results};
+
+/// The result of one event.
+#[derive(Debug)]
+pub struct EventResult {
+    /// Its place in the topic or queue, or why it was refused.
+    pub result: Result<Accepted, ServiceError>,
+    /// What each subscription did, if that was asked.
+    pub explained: Vec<Explained>,
+    /// How many parked lists it went to.
+    pub parked: usize,
+}
+
+impl EventResult {
+    /// Converts the outcome that the state machine gave for an event.
+    pub(crate) fn of(result: Result<Accepted, Refusal>) -> Self {
+        Self {
+            result: result.map_err(ServiceError::from),
+            explained: Vec::new(),
+            parked: 0,
+        }
+    }
+}
+
+/// The results of the events of a request, in order.
+#[derive(Debug)]
+pub struct Published {
+    request: Request,
+    results: Vec<EventResult>,
+}
+
+impl Published {
+    /// Joins the results with the events of `request`.
+    pub(crate) fn new(request: Request, results: Vec<EventResult>) -> Result<Self, ServiceError> {
+        if results.len() != request.slots.len() {
+            return Err(ServiceError::bug("there is not one result for each event"));
+        }
+        Ok(Self { request, results })
+    }
+
+    /// The events, each with its id if it has one.
+    pub fn events(&self) -> impl Iterator<Item = (Option<&str>, &EventResult)> {
+        let ids = self.request.slots.iter().map(|slot| match slot {
+            Slot::Going(at) => Some(self.request.going.events[*at].id.as_str()),
+            Slot::Refused(refused) => refused.id.as_deref(),
+        });
+        ids.zip(&self.results)
+    }
+
+    pub(crate) fn results_mut(&mut self) -> &mut [EventResult] {
+        &mut self.results
+    }
+}
+
+/// Where each event of a request stands.
+#[derive(Debug)]
+pub(crate) enum Slot {
+    /// The event passed the checks. The number is its index in `Going`.
+    Going(usize),
+    /// It is refused.
+    Refused(Refused),
+}
+
+/// The events of a request that passed the checks so far.
+#[derive(Debug)]
+pub(crate) struct Going {
+    pub(crate) events: Arc<[Event]>,
+    /// Their stored forms.
+    pub(crate) stored: Vec<Bytes>,
+    /// Their sizes as they were published.
+    pub(crate) bytes: Arc<[usize]>,
+}
+
+/// The events of a request, in order.
+#[derive(Debug)]
+pub(crate) struct Request {
+    pub(crate) slots: Vec<Slot>,
+    pub(crate) going: Going,
+}
+
+impl Request {
+    /// Separates the events that passed the checks from the refused ones, and keeps their order.
+    pub(crate) fn sort(events: Vec<Result<Taken, Refused>>) -> Self {
+        let mut going = Vec::with_capacity(events.len());
+        let mut stored = Vec::with_capacity(events.len());
+        let mut bytes = Vec::with_capacity(events.len());
+        let slot = |event: Result<Taken, Refused>| match event {
+            Err(refused) => Slot::Refused(refused),
+            Ok(taken) => {
+                going.push(taken.event);
+                stored.push(taken.stored);
+                bytes.push(taken.bytes);
+                Slot::Going(stored.len() - 1)
+            }
+        };
+        let slots = events.into_iter().map(slot).collect();
+        let going = Going {
+            events: going.into(),
+            stored,
+            bytes: bytes.into(),
+        };
+        Self { slots, going }
+    }
+}
+
+impl Service {
+    /// The topic of this name, for [`Service::publish`]: asked before the events are read, so that
+    /// an unknown topic costs nothing.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `invalid_name`, `account_full`, or what keeps the node from telling.
+    pub async fn topic_for_events(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Arc<Topic>, ServiceError> {
+        self.authorize(principal, Action::Publish, Resource::Topic(name))
+            .await?;
+        self.check_stored()?;
+        let catalog = self.catalog_with(|it| it.topics.contains_key(name)).await?;
+        Ok(Arc::clone(&lookup::topic(&catalog, name)?.topic))
+    }
+
+    /// Publishes events to a topic. `explain` asks what each subscription did. The memory that the
+    /// plans take is added to `permit`.
+    ///
+    /// # Errors
+    /// When nothing of the request was accepted for a reason that holds for all events, or when the
+    /// outcome is not known. What is wrong with one event is told by its result.
+    pub async fn publish(
+        &self,
+        topic: &Arc<Topic>,
+        events: Vec<Result<Incoming, Refused>>,
+        options: Options,
+        explain: bool,
+        permit: &mut Permit,
+    ) -> Result<Published, ServiceError> {
+        let count = events.len() as u64;
+        let published = self.take_in(topic, events, options, explain, permit).await;
+        self.note_refused(topic, count, &published);
+        published
+    }
+
+    async fn take_in(
+        &self,
+        topic: &Arc<Topic>,
+        events: Vec<Result<Incoming, Refused>>,
+        options: Options,
+        explain: bool,
+        permit: &mut Permit,
+    ) -> Result<Published, ServiceError> {
+        self.take_bytes(events.iter().flatten())?;
+        let config = &topic.settings.config;
+        // With an admission plugin, the topic's rules are checked later, after the plugin has run.
+        let is_judged = config.admission.is_none();
+        let taken = |event: Incoming| match is_judged {
+            true => event.taken_by(config),
+            false => event.taken(limit::EVENT_BYTES_MAX),
+        };
+        let events = events.into_iter().map(|event| taken(event?));
+        let mut events: Vec<_> = events.collect();
+        if let Some(results) = self.recalled(topic, options).await? {
+            return Published::new(Request::sort(events), results);
+        }
+        let (limited, rate) = (
+            Limited::Published(topic.id),
+            config.max_published_per_second,
+        );
+        self.rates().take(limited, rate, events.len())?;
+        let catalog = self.ledger().catalog();
+        if is_judged && let Some(schema) = self.schemas().of(&catalog, topic).await? {
+            events = self.checked(topic, schema, events).await?;
+        }
+        let request = Request::sort(events);
+        let publishing = commit::Publishing {
+            service: self,
+            topic,
+            request: &request,
+            options,
+            explain,
+        };
+        let results = publishing.first_or_recalled(permit).await?;
+        self.flow().published(&results);
+        Published::new(request, results)
+    }
+
+    /// Counts the events for which the publisher gets an error.
+    fn note_refused(&self, topic: &Topic, count: u64, published: &Result<Published, ServiceError>) {
+        let errors: Vec<_> = match published {
+            Ok(published) => {
+                let results = published.results.iter();
+                let errors = results.filter_map(|event| event.result.as_ref().err());
+                errors.map(|denied| (denied, 1)).collect()
+            }
+            Err(denied) => vec![(denied, count)],
+        };
+        for (denied, events) in errors {
+            self.flow().refused(denied.code(), events);
+            self.router().note_refused(topic.id, events);
+        }
+    }
+
+    /// The results of an earlier request with the same idempotency key, if there was one.
+    async fn recalled(
+        &self,
+        topic: &Topic,
+        options: Options,
+    ) -> Result<Option<Vec<EventResult>>, ServiceError> {
+        let Some(key) = options.deduplication else {
+            return Ok(None);
+        };
+        let scope = KeyScope::Topic(topic.id);
+        let results = self.remembered(topic.group, scope, key, false).await??;
+        if results.is_some() {
+            Box::pin(self.await_repeated_publish(topic)).await?;
+        }
+        Ok(results)
+    }
+}

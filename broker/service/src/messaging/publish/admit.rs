@@ -1,0 +1,197 @@
+//! The checks of a topic on incoming events: its admission plugin, its size limit and its schema.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use millrace_model::catalog::{Catalog, Topic, TopicRoute};
+use millrace_model::router::Scope;
+use millrace_model::topic::SchemaMode;
+use millrace_model::{Event, PlanRequest, Problem, problem};
+
+use super::Going;
+use crate::messaging::event::{Taken, lacks_key, too_large};
+use crate::schema::{Budget, Schema};
+use crate::{Incoming, Refused, Service, ServiceError, schema};
+
+/// After so long, a request's checks give their slot in the lane to the next request. If its client
+/// has left, they end there.
+const TURN: Duration = Duration::from_millis(20);
+
+impl Service {
+    /// Runs the topic's admission plugin and then checks the topic's rules, so that the rules hold
+    /// for the events as they are stored.
+    pub(crate) async fn taken_in(
+        &self,
+        catalog: &Arc<Catalog>,
+        route: &Arc<TopicRoute>,
+        mut events: Vec<Result<Incoming, Refused>>,
+    ) -> Result<Vec<Result<Taken, Refused>>, ServiceError> {
+        let config = &route.topic.settings.config;
+        if config.admission.is_some() {
+            self.ask_admission(catalog, route, &mut events).await?;
+        }
+        let taken = events.into_iter().map(|event| event?.taken_by(config));
+        let taken = taken.collect();
+        match self.schemas().of(catalog, &route.topic).await? {
+            Some(schema) => self.checked(&route.topic, schema, taken).await,
+            None => Ok(taken),
+        }
+    }
+
+    /// Lets the admission plugin of a topic change or refuse events.
+    async fn ask_admission(
+        &self,
+        catalog: &Arc<Catalog>,
+        route: &Arc<TopicRoute>,
+        events: &mut [Result<Incoming, Refused>],
+    ) -> Result<(), ServiceError> {
+        let asked: Arc<[Event]> = events.iter().flatten().map(|it| it.event.clone()).collect();
+        let count = asked.len();
+        let request = PlanRequest {
+            catalog: Arc::clone(catalog),
+            route: Arc::clone(route),
+            scope: Scope::Topic,
+            events: asked,
+            accepted_at: self.clock().now(),
+            explain: false,
+            memory: None,
+        };
+        let answers = self.router().admit(request).await?;
+        if answers.len() != count {
+            return Err(ServiceError::bug(
+                "an admission has not one answer for each event",
+            ));
+        }
+        let mut answers = answers.into_iter();
+        for slot in events {
+            let Ok(incoming) = slot else { continue };
+            match answers.next().expect("their number was looked at") {
+                Ok(None) => {}
+                Ok(Some(changed)) => *incoming = Incoming::new(changed),
+                Err(rejection) => {
+                    let id = Some(std::mem::take(&mut incoming.event.id));
+                    let denied = rejection.into();
+                    *slot = Err(Refused { id, denied });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the data of events: inline if that is quick, else on a blocking thread.
+    pub(crate) async fn checked(
+        &self,
+        topic: &Arc<Topic>,
+        schema: Arc<Schema>,
+        mut events: Vec<Result<Taken, Refused>>,
+    ) -> Result<Vec<Result<Taken, Refused>>, ServiceError> {
+        let data = |taken: &Taken| taken.event.data.bytes().len();
+        let bytes: usize = events.iter().flatten().map(data).sum();
+        if schema.is_quick(bytes) {
+            let mut budget = Budget::new(bytes);
+            for slot in &mut events {
+                self.check_schema(topic, &schema, slot, &mut budget);
+            }
+            return Ok(events);
+        }
+        let (own, of) = (self.clone(), Arc::clone(topic));
+        let check = move |mut slot, budget: &mut Budget| {
+            own.check_schema(&of, &schema, &mut slot, budget);
+            slot
+        };
+        self.in_turns(topic, events, bytes, check).await
+    }
+
+    /// Runs `check` on each item in the lane of the topic's account. The items have so many `bytes`
+    /// of data together.
+    async fn in_turns<T: Send + 'static, R: Send + 'static>(
+        &self,
+        topic: &Topic,
+        items: Vec<T>,
+        bytes: usize,
+        check: impl Fn(T, &mut Budget) -> R + Send + 'static,
+    ) -> Result<Vec<R>, ServiceError> {
+        let account = schema::owner(topic, self.account());
+        let mut done = Vec::with_capacity(items.len());
+        let mut state = (items.into_iter(), Budget::new(bytes), check);
+        while state.0.len() > 0 {
+            let turn = move || {
+                let (began, (items, budget, check)) = (Instant::now(), &mut state);
+                for item in items {
+                    done.push(check(item, budget));
+                    if began.elapsed() >= TURN {
+                        break;
+                    }
+                }
+                (state, done)
+            };
+            (state, done) = schema::in_lane(account, turn).await?;
+        }
+        Ok(done)
+    }
+
+    /// Refuses an event whose data breaks the topic's schema.
+    fn check_schema(
+        &self,
+        topic: &Topic,
+        schema: &Schema,
+        slot: &mut Result<Taken, Refused>,
+        budget: &mut Budget,
+    ) {
+        let Ok(taken) = slot else { return };
+        if let Some(denied) = self.violation(topic, schema, &taken.event, budget) {
+            let id = Some(std::mem::take(&mut taken.event.id));
+            *slot = Err(Refused { id, denied });
+        }
+    }
+
+    /// Why the topic's schema refuses an event. Where the topic only warns, a violation is counted
+    /// and logged.
+    fn violation(
+        &self,
+        topic: &Topic,
+        schema: &Schema,
+        event: &Event,
+        budget: &mut Budget,
+    ) -> Option<ServiceError> {
+        let problems = schema.data_problems(event, budget);
+        let Problem {
+            pointer, detail, ..
+        } = problems.first()?;
+        if topic.settings.config.schema_mode == SchemaMode::Warn {
+            let (topic, event) = (&topic.name, problem::excerpt(event.id.as_str()));
+            tracing::warn!(%topic, event, pointer, detail, "data breaks the schema of its topic");
+            self.flow().warned();
+            return None;
+        }
+        Some(ServiceError::Problems(problems))
+    }
+
+    /// Checks events again after their topic has changed. Returns the refusal of each, if any.
+    pub(super) async fn refusals(
+        &self,
+        catalog: &Catalog,
+        topic: &Arc<Topic>,
+        going: &Going,
+    ) -> Result<Vec<Option<ServiceError>>, ServiceError> {
+        let schema = self.schemas().of(catalog, topic).await?;
+        let (most, key_required) = {
+            let config = &topic.settings.config;
+            (config.event_bytes_max(), config.key_required)
+        };
+        let (own, of) = (self.clone(), Arc::clone(topic));
+        let (events, sizes) = (Arc::clone(&going.events), Arc::clone(&going.bytes));
+        let refusal = move |at: usize, budget: &mut Budget| {
+            let (event, bytes) = (&events[at], sizes[at]);
+            if bytes > most {
+                return Some(too_large(bytes, most));
+            }
+            if key_required && event.partition_key().is_none() {
+                return Some(lacks_key());
+            }
+            own.violation(&of, schema.as_ref()?, event, budget)
+        };
+        let (all, bytes) = ((0..going.events.len()).collect(), going.bytes.iter().sum());
+        self.in_turns(topic, all, bytes, refusal).await
+    }
+}

@@ -1,0 +1,251 @@
+//! Plans events and commits them with their plans, again as often as the catalog changes in
+//! between.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::catalog::{Catalog, Topic, TopicRoute};
+use millrace_model::command::{Elsewhere, EventOptions, Publish, Routed};
+use millrace_model::router::{Plan, PlanRequest, Scope};
+use millrace_model::trace::SPANS;
+use millrace_model::{Proposal, Refusal, limit};
+use tracing::{Instrument as _, info_span};
+
+use super::results::{Fate, deduplication, fates, refused, results};
+use super::{EventResult, Request, Slot, size};
+use crate::base::{lookup, spans};
+use crate::messaging::cross_group;
+use crate::messaging::event::{Recognition, outlives};
+use crate::messaging::retained::id_crc;
+use crate::{Incoming, Options, Permit, Service, ServiceError};
+
+/// Events on their way to a topic.
+#[derive(Clone, Copy)]
+pub(super) struct Publishing<'a> {
+    pub(super) service: &'a Service,
+    /// The topic as it was when it took the events.
+    pub(super) topic: &'a Topic,
+    pub(super) request: &'a Request,
+    pub(super) options: Options,
+    pub(super) explain: bool,
+}
+
+/// The longest wait between two attempts is two to the power of this, in milliseconds.
+const WAIT_POWER_MAX: usize = 7;
+
+/// Backs off, so that a change of the catalog can reach this node or the data group: 1, 2, 4 … 128
+/// milliseconds.
+pub(crate) async fn wait(attempt: usize) {
+    let ms = 1 << attempt.saturating_sub(1).min(WAIT_POWER_MAX);
+    tokio::time::sleep(Duration::from_millis(ms)).await;
+}
+
+impl Publishing<'_> {
+    /// Publishes the events that passed the checks, and charges their plans to `permit`. Returns
+    /// one result for each event of the request. If the request has an idempotency key and no event
+    /// is accepted, another attempt may have succeeded meanwhile: its results are returned.
+    pub(super) async fn first_or_recalled(
+        &self,
+        permit: &mut Permit,
+    ) -> Result<Vec<EventResult>, ServiceError> {
+        let results = if self.request.going.stored.is_empty() {
+            refused(fates(self.request))?
+        } else {
+            self.commit(permit).await?
+        };
+        if results.iter().any(|event| event.result.is_ok()) {
+            return Ok(results);
+        }
+        let recalled = self.service.recalled(self.topic, self.options).await?;
+        Ok(recalled.unwrap_or(results))
+    }
+
+    async fn commit(&self, permit: &mut Permit) -> Result<Vec<EventResult>, ServiceError> {
+        let (name, body_bytes) = (self.topic.name.as_str(), permit.bytes());
+        let mut attempt = 0;
+        loop {
+            attempt += 1;
+            let is_there = |catalog: &Catalog| catalog.topics.contains_key(name);
+            let catalog = self.service.catalog_with(is_there).await?;
+            let route = lookup::topic(&catalog, name)?;
+            let admitted = self.admitted(&catalog, route).await?;
+            let own = admitted.as_ref().map_or(*self, |request| Publishing {
+                topic: &route.topic,
+                request,
+                ..*self
+            });
+            let refusals = own.refusals(&catalog, route).await?;
+            let span = info_span!(target: SPANS, "plan", "messaging.batch.message_count" = own.request.going.stored.len());
+            let plans = own.plan(&catalog, route).instrument(span).await?;
+            let changed = admitted.iter().flat_map(|request| &request.going.stored);
+            let changed = changed.map(Bytes::len).sum::<usize>();
+            permit.grow_to(body_bytes + changed + plans.iter().map(size::memory).sum::<usize>())?;
+            let (proposal, fates) = own.planned(&catalog, route, plans, refusals);
+            if proposal.payloads.is_empty() {
+                return refused(fates);
+            }
+            let group = route.topic.group;
+            let answered = self.service.commit(group, proposal);
+            match answered.instrument(spans::commit(group)).await? {
+                Ok(accepted) => {
+                    return results(fates, accepted, self.options.deduplication.is_some());
+                }
+                Err(Refusal::StalePlan(_)) if attempt < limit::PLAN_ATTEMPTS_MAX => {
+                    wait(attempt).await;
+                }
+                Err(refusal) => return Err(refusal.into()),
+            }
+        }
+    }
+
+    /// The request after the topic's admission plugin has run; `None` if the topic has none. Each
+    /// attempt begins with the events as they came: so one version of the plugin admits an event.
+    async fn admitted(
+        &self,
+        catalog: &Arc<Catalog>,
+        route: &Arc<TopicRoute>,
+    ) -> Result<Option<Request>, ServiceError> {
+        if route.topic.settings.config.admission.is_none() {
+            return Ok(None);
+        }
+        let going = &self.request.going;
+        let event = |slot: &Slot| match slot {
+            Slot::Refused(refused) => Err(refused.clone()),
+            Slot::Going(at) => Ok(Incoming::of_size(
+                going.events[*at].clone(),
+                going.bytes[*at],
+            )),
+        };
+        let events = self.request.slots.iter().map(event).collect();
+        // Boxed: events that meet no such plugin pay nothing for it.
+        let taken = Box::pin(self.service.taken_in(catalog, route, events)).await?;
+        Ok(Some(Request::sort(taken)))
+    }
+
+    /// The refusal of each event, if any. Empty unless the topic has changed since the first check.
+    async fn refusals(
+        &self,
+        catalog: &Catalog,
+        route: &TopicRoute,
+    ) -> Result<Vec<Option<ServiceError>>, ServiceError> {
+        if route.topic.settings.version == self.topic.settings.version {
+            return Ok(Vec::new());
+        }
+        self.service
+            .refusals(catalog, &route.topic, &self.request.going)
+            .await
+    }
+
+    /// One plan for each event that goes on.
+    async fn plan(
+        &self,
+        catalog: &Arc<Catalog>,
+        route: &Arc<TopicRoute>,
+    ) -> Result<Vec<Plan>, ServiceError> {
+        let events = &self.request.going.events;
+        let request = PlanRequest {
+            catalog: Arc::clone(catalog),
+            route: Arc::clone(route),
+            scope: Scope::Topic,
+            events: Arc::clone(events),
+            accepted_at: self.service.clock().now(),
+            explain: self.explain,
+            memory: None,
+        };
+        let plans = self.service.router().plan(request).await?;
+        if plans.len() != events.len() {
+            return Err(ServiceError::bug("there is not one plan for each event"));
+        }
+        Ok(plans)
+    }
+
+    /// The events with their plans, ready to be committed.
+    fn planned(
+        &self,
+        catalog: &Catalog,
+        route: &TopicRoute,
+        plans: Vec<Plan>,
+        refusals: Vec<Option<ServiceError>>,
+    ) -> (Proposal<Publish>, Vec<Fate>) {
+        let Request { slots, going } = self.request;
+        let mut events = Vec::with_capacity(plans.len());
+        let mut payloads = Vec::with_capacity(plans.len());
+        let config = &route.topic.settings.config;
+        let window_ms = config.deduplication_seconds * 1_000;
+        let known = Recognition::of_topic(config);
+        let asked = going.events.iter();
+        let asked = asked.map(|event| (self.options.of(event, known), id_crc(&event.id)));
+        let since = plans.iter().map(|plan| plan.since).max();
+        let mut plans = plans.into_iter().zip(asked).zip(&going.stored);
+        let mut refusals = refusals.into_iter();
+        let now = self.service.clock().now();
+        let fate = |slot: &Slot| match slot {
+            Slot::Refused(refused) => Fate {
+                refused: Some(refused.denied.clone()),
+                ..Fate::default()
+            },
+            Slot::Going(_) => {
+                let ((mut plan, asked), stored) =
+                    plans.next().expect("each that goes on has a plan");
+                let refused = refusals.next().flatten();
+                let refused = refused.or_else(|| late(catalog, &plan, asked.0.delay_ms_at(now)));
+                let fate = fate_of(&mut plan, refused);
+                if fate.refused.is_none() {
+                    payloads.push(stored.clone());
+                    events.push(routed(plan, asked, &mut payloads));
+                }
+                fate
+            }
+        };
+        let fates: Vec<_> = slots.iter().map(fate).collect();
+        let key = self.options.deduplication;
+        let window_ms = self.options.window_ms.unwrap_or(window_ms);
+        let publish = Publish {
+            topic: route.topic.id,
+            revision: catalog.revision,
+            since: since.unwrap_or_default(),
+            elsewhere: Elsewhere::default(),
+            deduplication: key.map(|key| deduplication(key, window_ms, &fates)),
+            events,
+        };
+        let command = cross_group::publish(catalog, route.topic.group, publish);
+        (Proposal { command, payloads }, fates)
+    }
+}
+
+/// What an event brings into the command beside its plan: its options, and the checksum of its id.
+type Asked = (EventOptions, [u8; 4]);
+
+/// Why an event with this delay cannot go to all queues of its plan. The delay of a delivery wins
+/// over the delay of the event.
+pub(crate) fn late(catalog: &Catalog, plan: &Plan, delay_ms: Option<u64>) -> Option<ServiceError> {
+    plan.deliveries.iter().find_map(|delivery| {
+        let delay_ms = delivery.delay_ms.or(delay_ms)?;
+        outlives(catalog.queue(delivery.queue)?, Some(delay_ms))
+    })
+}
+
+/// Takes the rejection and the explanation out of a plan. `refused` wins over the rejection.
+fn fate_of(plan: &mut Plan, refused: Option<ServiceError>) -> Fate {
+    let rejection = plan.rejection.take();
+    Fate {
+        refused: refused.or_else(|| rejection.map(ServiceError::from)),
+        explained: std::mem::take(&mut plan.explained),
+        parked: plan.parked.len(),
+    }
+}
+
+/// Converts a plan for the command. Bodies that plugins changed are appended to `payloads`.
+pub(crate) fn routed(plan: Plan, (options, id_crc): Asked, payloads: &mut Vec<Bytes>) -> Routed {
+    let routed = Routed {
+        payloads: 1 + u32::try_from(plan.bodies.len()).expect("bounded by the deliveries"),
+        deliveries: plan.deliveries,
+        parked: plan.parked,
+        options,
+        id_crc,
+        decisions: plan.decisions,
+    };
+    payloads.extend(plan.bodies);
+    routed
+}

@@ -1,0 +1,316 @@
+//! Leases messages, waiting for the first if asked to.
+
+mod limited;
+mod pushed;
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::Either;
+use millrace_model::catalog::Queue;
+use millrace_model::command::{Receive, Settle, Verb};
+use millrace_model::ledger::Message;
+use millrace_model::{GroupId, Proposal, Refusal, limit};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use crate::auth::access::{Action, Resource};
+use crate::base::spans;
+use crate::context::commit::Answered;
+use crate::context::locate::Binding;
+use crate::limits::memory::shares::{Holder, Share};
+use crate::limits::memory::{Charge, answer_bytes};
+use crate::{Attempt, Principal, Service, ServiceError};
+
+/// What is asked of a receive.
+#[derive(Clone, Copy, Debug)]
+pub struct ReceiveRequest {
+    /// Most messages.
+    pub max: u32,
+    /// How long to wait for the first, in seconds; the queue's own time when there is none.
+    pub wait_seconds: Option<u32>,
+    /// Length of the leases, in seconds; the queue's own when there is none.
+    pub visibility_seconds: Option<u32>,
+}
+
+/// Leased messages with their events; none when nothing came in time.
+#[derive(Debug, Default)]
+pub struct Received {
+    /// The messages.
+    pub messages: Vec<Message>,
+    /// About how many bytes the answer has.
+    pub bytes: usize,
+    /// The memory reserved for the answer; none when there is no message.
+    pub charge: Option<Charge>,
+}
+
+/// The messages that a receive leased. If this is dropped before they are handed out, because the
+/// client went away, they are returned to the queue.
+struct Leased {
+    service: Service,
+    group: GroupId,
+    holder: Holder,
+    messages: Vec<Message>,
+}
+
+impl Drop for Leased {
+    fn drop(&mut self) {
+        // Without a runtime the node has stopped, and the leases end by themselves.
+        if let (false, Ok(runtime)) = (self.messages.is_empty(), Handle::try_current()) {
+            let messages = std::mem::take(&mut self.messages);
+            let (service, group, holder) = (self.service.clone(), self.group, self.holder);
+            runtime.spawn(async move { service.return_leases(group, holder, &messages).await });
+        }
+    }
+}
+
+impl Service {
+    /// Leases messages of a queue, waiting for the first while the node runs and the client is
+    /// there: `left` makes a future that is ready when nobody would take a message any more.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `out_of_range`, `queue_moving`, or what keeps the queue's
+    /// group from answering. Nothing stays leased then. A receive whose queue is deleted gets
+    /// `queue_not_found`, even if a new queue has the name by then.
+    pub fn receive<L: Future<Output = ()>>(
+        &self,
+        principal: &Principal,
+        queue: &str,
+        request: ReceiveRequest,
+        left: impl Fn() -> L,
+    ) -> impl Future<Output = Result<Received, ServiceError>> {
+        self.receive_bound(Binding::First, principal, queue, request, left)
+    }
+
+    /// Like `receive`, from the queue that `binding` means.
+    pub(crate) fn receive_bound<L: Future<Output = ()>>(
+        &self,
+        binding: Binding,
+        principal: &Principal,
+        queue: &str,
+        request: ReceiveRequest,
+        left: impl Fn() -> L,
+    ) -> impl Future<Output = Result<Received, ServiceError>> {
+        let nonce = self.entropy().number() & !Receive::AGAIN;
+        self.receive_with(nonce, binding, principal, queue, request, left)
+    }
+
+    /// Like `receive`, for a named attempt. If an earlier request with this name leased messages
+    /// that are not settled yet, those messages are returned again.
+    ///
+    /// # Errors
+    /// As [`Service::receive`].
+    pub async fn receive_again<L: Future<Output = ()>>(
+        &self,
+        Attempt(nonce): Attempt,
+        principal: &Principal,
+        queue: &str,
+        request: ReceiveRequest,
+        left: impl Fn() -> L,
+    ) -> Result<Received, ServiceError> {
+        self.authorize(*principal, Action::Receive, Resource::Queue(queue))
+            .await?;
+        request.check()?;
+        let leased = self.located(queue, |_, queue| async move {
+            let (receive, _) = request.of(&queue, nonce);
+            let messages = self.leased_before(&queue, receive).await?;
+            Ok(messages.map(|messages| self.leased(&queue, messages)))
+        });
+        let leased = leased.await?;
+        if !leased.messages.is_empty() {
+            return Box::pin(self.hand_out(leased, None)).await;
+        }
+        self.receive_with(nonce, Binding::First, principal, queue, request, left)
+            .await
+    }
+
+    /// Ends a receive as soon as its caller loses the right to receive. The future of a principal
+    /// that cannot lose it is not boxed.
+    fn receive_with<L: Future<Output = ()>>(
+        &self,
+        nonce: u64,
+        binding: Binding,
+        principal: &Principal,
+        queue: &str,
+        request: ReceiveRequest,
+        left: impl Fn() -> L,
+    ) -> impl Future<Output = Result<Received, ServiceError>> {
+        let received = self.receive_freely(nonce, binding, principal, queue, request, left);
+        match principal.who.is_revocable() {
+            true => Either::Right(Box::pin(async {
+                tokio::select! {
+                    // First: what comes at the same time is not for this user any more.
+                    biased;
+                    () = self.withdrawn(*principal, queue) => Ok(Received::default()),
+                    received = received => received,
+                }
+            })),
+            false => Either::Left(received),
+        }
+    }
+
+    async fn receive_freely<L: Future<Output = ()>>(
+        &self,
+        nonce: u64,
+        binding: Binding,
+        principal: &Principal,
+        queue: &str,
+        request: ReceiveRequest,
+        left: impl Fn() -> L,
+    ) -> Result<Received, ServiceError> {
+        self.authorize(*principal, Action::Receive, Resource::Queue(queue))
+            .await?;
+        request.check()?;
+        self.answers().check()?;
+        let begun = Instant::now();
+        let leased = self.located_as(queue, binding, |catalog, queue| {
+            // A long poll must not keep an old catalog alive.
+            drop(catalog);
+            let (receive, wait) = request.of(&queue, nonce);
+            let wait = wait.saturating_sub(begun.elapsed());
+            self.lease(queue, receive, wait, &left)
+        });
+        let leased = leased.await?;
+        if leased.messages.is_empty() {
+            return Ok(Received::default());
+        }
+        // Boxed, to keep the future of a waiting long poll small.
+        Box::pin(self.hand_out(leased, None)).await
+    }
+
+    /// No `async fn`: that would hold the command as long as a long poll waits.
+    fn lease<'a, L: Future<Output = ()> + 'a>(
+        &'a self,
+        queue: Arc<Queue>,
+        receive: Receive,
+        wait: Duration,
+        left: &'a impl Fn() -> L,
+    ) -> impl Future<Output = Answered<Leased>> + 'a {
+        let is_limited = queue.settings.config.max_received_per_second.is_some();
+        let messages = match is_limited {
+            false => self.ledger().receive(queue.group, receive, wait),
+            true => Box::pin(self.receive_slowly(Arc::clone(&queue), receive, wait)),
+        };
+        let waits = !wait.is_zero();
+        async move {
+            let messages = tokio::select! {
+                messages = messages => messages?,
+                () = self.stopped(), if waits => Ok(Vec::new()),
+                () = left(), if waits => Ok(Vec::new()),
+            };
+            if messages.as_ref().is_ok_and(Vec::is_empty) {
+                Box::pin(self.note_use(&queue)).await;
+            } else if waits
+                && let Ok(messages) = &messages
+                && self.must_follow_new_limit(&queue)
+            {
+                Box::pin(self.give_back(self.leased(&queue, messages.clone()))).await;
+                // The caller tries again with the present configuration.
+                return Ok(Err(Refusal::StalePlan(queue.settings.version)));
+            }
+            Ok(messages.map(|messages| self.leased(&queue, messages)))
+        }
+    }
+
+    fn leased(&self, queue: &Queue, messages: Vec<Message>) -> Leased {
+        Leased {
+            service: self.clone(),
+            group: queue.group,
+            holder: Holder::of(queue),
+            messages,
+        }
+    }
+
+    /// Reserves memory for the messages and reads their events. If that fails, the messages are
+    /// returned to the queue before the error is reported.
+    /// `share` is the queue's part of that memory, if the caller has taken it already.
+    async fn hand_out(
+        &self,
+        mut leased: Leased,
+        share: Option<Share>,
+    ) -> Result<Received, ServiceError> {
+        match self.fill(&mut leased, share).await {
+            Ok((charge, bytes)) => {
+                let messages = std::mem::take(&mut leased.messages);
+                self.flow().received(messages.len());
+                spans::link(&messages);
+                Ok(Received {
+                    messages,
+                    bytes,
+                    charge: Some(charge),
+                })
+            }
+            Err(denied) => {
+                self.give_back(leased).await;
+                Err(denied)
+            }
+        }
+    }
+
+    /// Makes room, and reads the events that did not come along.
+    async fn fill(
+        &self,
+        leased: &mut Leased,
+        share: Option<Share>,
+    ) -> Result<(Charge, usize), ServiceError> {
+        let messages = &mut leased.messages;
+        let bytes = answer_bytes(messages.iter().map(|one| one.lease.payload));
+        let charge = match share {
+            Some(share) => self.answers().take(bytes).await?.with(share),
+            None => self.answers().take_for(leased.holder, bytes).await?,
+        };
+        if messages.iter().any(|message| message.event.is_empty()) {
+            self.ledger().fill(leased.group, messages).await?;
+        }
+        Ok((charge, bytes))
+    }
+
+    /// Returns messages that cannot be handed out, and waits until that is done. If the future is
+    /// dropped, `leased` returns them itself.
+    async fn give_back(&self, mut leased: Leased) {
+        self.return_leases(leased.group, leased.holder, &leased.messages)
+            .await;
+        leased.messages.clear();
+    }
+
+    /// Ends leases that nobody saw. When that fails, they end by themselves.
+    async fn return_leases(&self, group: GroupId, holder: Holder, messages: &[Message]) {
+        let receipts = messages.iter().map(|one| one.lease.receipt);
+        let settle = Settle::all(holder.queue, receipts, Verb::unseen(self.whole().version));
+        if let Err(denied) = self.commit(group, Proposal::bare(settle)).await {
+            tracing::debug!(code = denied.code(), "leases could not be given back");
+        }
+    }
+}
+
+impl ReceiveRequest {
+    fn check(&self) -> Result<(), ServiceError> {
+        let (max, wait) = (limit::RECEIVE_MESSAGES_MAX, limit::WAIT_SECONDS_MAX);
+        ServiceError::check_range("/max", self.max.into(), 1, max.into())?;
+        let wait_seconds = self.wait_seconds.unwrap_or(0);
+        ServiceError::check_range("/wait_seconds", wait_seconds.into(), 0, wait.into())?;
+        check_visibility(self.visibility_seconds.unwrap_or(0))
+    }
+
+    /// The command for a queue, and how long to wait.
+    fn of(&self, queue: &Queue, nonce: u64) -> (Receive, Duration) {
+        let wait = self
+            .wait_seconds
+            .unwrap_or(queue.settings.config.wait_seconds);
+        let visibility = self.visibility_seconds;
+        let receive = Receive {
+            queue: queue.id,
+            max: self.max,
+            visibility_ms: visibility.map(|seconds| u64::from(seconds) * 1_000),
+            nonce,
+        };
+        (receive, Duration::from_secs(wait.into()))
+    }
+}
+
+/// Refuses leases that are too long.
+pub(crate) fn check_visibility(seconds: u32) -> Result<(), ServiceError> {
+    let most = limit::VISIBILITY_SECONDS_MAX;
+    ServiceError::check_range("/visibility_seconds", seconds.into(), 0, most.into())
+}

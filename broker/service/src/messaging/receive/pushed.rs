@@ -1,0 +1,117 @@
+//! The receive of a pusher, which leases no more than its queue's share of the memory for pushes.
+
+use std::time::Duration;
+
+use millrace_model::catalog::Queue;
+use millrace_model::command::{Receive, ReceiveAfter};
+use millrace_model::ledger::Message;
+use millrace_model::{Feature, Proposal};
+use tokio::time::Instant;
+
+use super::{Leased, ReceiveRequest, Received};
+use crate::context::commit::Answered;
+use crate::limits::memory::answer_bytes;
+use crate::limits::memory::shares::Holder;
+use crate::{Service, ServiceError};
+
+impl Service {
+    /// Whether the cluster's format lets a pusher return leases uncounted, and skip messages.
+    #[must_use]
+    pub fn has_uncounted_return(&self) -> bool {
+        self.whole().has(Feature::UncountedReturn)
+    }
+
+    /// Leases messages of a queue to push them. With `after`, only those behind that sequence, and
+    /// without a long poll; this needs [`Service::has_uncounted_return`]. Waits as long as the
+    /// queue has used up its share of memory, and holds no lease meanwhile.
+    ///
+    /// # Errors
+    /// As [`Service::receive`].
+    pub async fn receive_to_push(
+        &self,
+        queue: &Queue,
+        request: ReceiveRequest,
+        after: Option<u64>,
+    ) -> Result<Received, ServiceError> {
+        let (holder, shares) = (Holder::of(queue), self.answers().shares());
+        let mut needed = 1;
+        loop {
+            drop(shares.take(holder, needed).await);
+            let mut leased = self.lease_to_push(queue, request, after).await?;
+            let Some(first) = leased.messages.first() else {
+                return Ok(Received::default());
+            };
+            needed = bytes(first);
+            let mut share = shares.open(holder);
+            let messages = leased.messages.iter();
+            let fitting = messages.take_while(|it| share.try_grow(bytes(it))).count();
+            if !self.has_uncounted_return() {
+                // Giving the rest back would use up their attempts.
+                share.grow(leased.messages[fitting..].iter().map(bytes).sum());
+            } else if fitting < leased.messages.len() {
+                let rest = leased.messages.split_off(fitting);
+                self.give_back(self.leased_like(&leased, rest)).await;
+            }
+            if !leased.messages.is_empty() {
+                return self.hand_out(leased, Some(share)).await;
+            }
+        }
+    }
+
+    async fn lease_to_push(
+        &self,
+        queue: &Queue,
+        request: ReceiveRequest,
+        after: Option<u64>,
+    ) -> Result<Leased, ServiceError> {
+        let nonce = self.entropy().number() & !Receive::AGAIN;
+        let (id, stays) = (queue.id, std::future::pending::<()>);
+        let stays = &stays;
+        let leased = self.located(queue.name.as_str(), |_, queue| async move {
+            let (receive, wait) = request.of(&queue, nonce);
+            match after {
+                // The queue was created again: its own task pushes it.
+                _ if queue.id != id => Ok(Ok(self.leased(&queue, Vec::new()))),
+                Some(after) => self.lease_after(&queue, receive, (after, wait)).await,
+                None => self.lease(queue, receive, wait, stays).await,
+            }
+        });
+        leased.await
+    }
+
+    /// `wait` bounds the wait for the queue's `max_received_per_second`.
+    async fn lease_after(
+        &self,
+        queue: &Queue,
+        receive: Receive,
+        (after, wait): (u64, Duration),
+    ) -> Answered<Leased> {
+        let until = Instant::now() + wait;
+        let reservation = self.rates().reserve(queue, receive.max, until).await;
+        let max = reservation.count;
+        let receive = Receive { max, ..receive };
+        let command = Proposal::bare(ReceiveAfter { after, receive });
+        let leases = self.commit(queue.group, command).await?;
+        Ok(leases.map(|leases| {
+            reservation.spend(leases.len());
+            let unread = |lease| Message {
+                lease,
+                event: bytes::Bytes::new(),
+            };
+            self.leased(queue, leases.into_iter().map(unread).collect())
+        }))
+    }
+
+    fn leased_like(&self, other: &Leased, messages: Vec<Message>) -> Leased {
+        Leased {
+            service: self.clone(),
+            group: other.group,
+            holder: other.holder,
+            messages,
+        }
+    }
+}
+
+fn bytes(message: &Message) -> usize {
+    answer_bytes(std::iter::once(message.lease.payload))
+}

@@ -1,0 +1,145 @@
+//! Stored events get new plans: those that are parked, and those that a subscription runs over.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::catalog::{Catalog, TopicRoute};
+use millrace_model::command::{Park, Replanned};
+use millrace_model::memory::Memory;
+use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
+use millrace_model::{Event, SubscriptionId, Timestamp};
+
+use crate::messaging::publish::late;
+use crate::{Service, ServiceError};
+
+impl Service {
+    /// New plans of stored events, one each.
+    ///
+    /// # Errors
+    /// What keeps plans from being made.
+    pub(crate) async fn plan_anew(
+        &self,
+        (catalog, route): (&Arc<Catalog>, &Arc<TopicRoute>),
+        scope: Scope,
+        (events, accepted_at): (Arc<[Event]>, Timestamp),
+        memory: Option<Arc<dyn Memory>>,
+    ) -> Result<Vec<Plan>, ServiceError> {
+        let count = events.len();
+        if count == 0 {
+            return Ok(Vec::new());
+        }
+        let request = PlanRequest {
+            catalog: Arc::clone(catalog),
+            route: Arc::clone(route),
+            scope,
+            events,
+            accepted_at,
+            explain: false,
+            memory,
+        };
+        let plans = self.router().plan(request).await?;
+        match plans.len() == count {
+            true => Ok(plans),
+            false => Err(ServiceError::bug("there is not one plan for each event")),
+        }
+    }
+}
+
+/// The stored events that can be read, with their sequences. The others are parked, each with the
+/// reason: they must not hold up their neighbours.
+pub(crate) fn readable(
+    found: impl Iterator<Item = (u64, Bytes)>,
+    subscription: SubscriptionId,
+) -> (Vec<u64>, Vec<Event>, Vec<Replanned>) {
+    let (mut sequences, mut events, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
+    for (sequence, text) in found {
+        match Event::from_json(text) {
+            Ok(event) => {
+                sequences.push(sequence);
+                events.push(event);
+            }
+            Err(problems) => {
+                let first = problems.first();
+                let detail = first.map_or("", |problem| problem.detail.as_str());
+                tracing::error!(%subscription, sequence, detail, "a stored event cannot be read");
+                let detail = format!("the stored event cannot be read: {detail}");
+                unreadable.push(stays(sequence, subscription, "unreadable_event", detail));
+            }
+        }
+    }
+    (sequences, events, unreadable)
+}
+
+/// Delays the deliveries of an event that has a time of its own, if that is still to come. If a
+/// queue would drop the event before its time, the plan fails and the subscription parks the event:
+/// there is no publisher to tell.
+pub(crate) fn delay_until(
+    (catalog, subscription): (&Catalog, SubscriptionId),
+    plan: &mut Plan,
+    due: Option<Timestamp>,
+    now: Timestamp,
+) {
+    let delay_ms = due.map(|due| due.since(now)).filter(|delay| *delay > 0);
+    for delivery in &mut plan.deliveries {
+        delivery.delay_ms = delivery.delay_ms.or(delay_ms);
+    }
+    if let Some(denied) = late(catalog, plan, None).filter(|_| plan.rejection.is_none()) {
+        let (code, detail) = (denied.code().to_owned(), denied.to_string());
+        *plan = Plan {
+            parked: vec![Park::new(subscription, 0, code, detail, None)],
+            since: plan.since,
+            has_failed: true,
+            ..Plan::default()
+        };
+    }
+}
+
+/// Whether the plan failed, so that the plugin's state changes for the event are discarded.
+pub(crate) fn failed(plan: &Plan) -> bool {
+    plan.has_failed || plan.rejection.is_some()
+}
+
+/// What the new plan makes of one event; nothing when the request had no room left to plan it. An
+/// event that is refused is parked: there is no publisher to tell.
+pub(crate) fn replanned(
+    sequence: u64,
+    plan: Plan,
+    subscription: SubscriptionId,
+) -> Option<(Replanned, Vec<Bytes>)> {
+    match plan.rejection {
+        None => {}
+        Some(Rejection::PlansTooLarge) => return None,
+        Some(rejection) => {
+            let (code, detail) = (rejection.code(), rejection.to_string());
+            let event = stays(sequence, subscription, code, detail);
+            return Some((event, Vec::new()));
+        }
+    }
+    let event = Replanned {
+        sequence,
+        payloads: u32::try_from(plan.bodies.len()).expect("bounded by the deliveries"),
+        deliveries: plan.deliveries,
+        parked: plan.parked,
+        decisions: plan.decisions,
+        writes: plan.writes,
+    };
+    Some((event, plan.bodies))
+}
+
+/// An event that its own subscription parks, or leaves there with a new reason.
+pub(crate) fn stays(
+    sequence: u64,
+    subscription: SubscriptionId,
+    code: &str,
+    detail: String,
+) -> Replanned {
+    let park = Park::new(subscription, 0, code.to_owned(), detail, None);
+    Replanned {
+        sequence,
+        payloads: 0,
+        deliveries: Vec::new(),
+        parked: vec![park],
+        decisions: Vec::new(),
+        writes: Vec::new(),
+    }
+}

@@ -1,0 +1,210 @@
+//! Events that a topic keeps, whatever became of their deliveries.
+
+use std::time::Duration;
+
+use millrace_model::catalog::Topic;
+use millrace_model::query::{EventsWanted, KeptEvent, KeptEvents};
+use millrace_model::{Answer, PayloadRef, Query, Timestamp, Unavailable};
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::limits::memory::{Listed, answer_bytes, cut};
+use crate::{Principal, Service, ServiceError};
+
+/// Most tries to read events that the topic drops meanwhile.
+const ATTEMPTS_MAX: usize = 3;
+
+/// How long one request looks for an id.
+const SEARCH_MAX: Duration = Duration::from_secs(2);
+
+/// Which events of a topic are wanted.
+#[derive(Clone, Copy, Debug)]
+pub enum Wanted<'a> {
+    /// From this sequence on, oldest first.
+    From(u64),
+    /// Accepted at this time or later, oldest first.
+    Since(Timestamp),
+    /// The events with this id, newest first.
+    WithId {
+        /// The id.
+        id: &'a str,
+        /// Only smaller sequences.
+        before: u64,
+    },
+}
+
+/// The checksum by which a topic finds an event again.
+pub(crate) fn id_crc(id: &str) -> [u8; 4] {
+    crc32c::crc32c(id.as_bytes()).to_be_bytes()
+}
+
+impl Service {
+    /// Shows events that a topic keeps. A search for an id ends with the first that is found, or
+    /// when it has taken long enough: [`Listed::next`] says where to go on.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `invalid_name`, `overloaded`, or what keeps the topic's group from
+    /// answering.
+    pub async fn topic_events(
+        &self,
+        principal: Principal,
+        topic: &str,
+        wanted: Wanted<'_>,
+        limit: u32,
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
+        self.authorize(principal, Action::Peek, Resource::Topic(topic))
+            .await?;
+        let catalog = self.fresh().await?;
+        let topic = &lookup::topic(&catalog, topic)?.topic;
+        match wanted {
+            Wanted::From(sequence) => {
+                let wanted = EventsWanted::From(sequence);
+                self.read_kept(topic, wanted, limit).await
+            }
+            Wanted::Since(at) => {
+                let wanted = EventsWanted::Since(at);
+                self.read_kept(topic, wanted, limit).await
+            }
+            Wanted::WithId { id, before } => self.search(topic, id, before, limit).await,
+        }
+    }
+
+    /// The first and the last sequence that a topic keeps.
+    pub(crate) async fn kept_range(&self, topic: &Topic) -> Result<(u64, u64), ServiceError> {
+        let question = Query::Events {
+            topic: topic.id,
+            wanted: EventsWanted::From(u64::MAX),
+            limit: 1,
+        };
+        let kept = self.ask(topic.group, question, |answer| match answer {
+            Answer::Events(page) => Some(page),
+            _ => None,
+        });
+        let kept = kept.await??;
+        Ok((kept.first, kept.last))
+    }
+
+    /// The newest events that a topic keeps, up to `count` of them, oldest first.
+    pub(crate) async fn newest_events(
+        &self,
+        topic: &Topic,
+        count: u32,
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
+        let (_, last) = self.kept_range(topic).await?;
+        let from = (last + 1).saturating_sub(count.into());
+        self.read_kept(topic, EventsWanted::From(from), count).await
+    }
+
+    /// Shows one event that a topic keeps.
+    ///
+    /// # Errors
+    /// As [`Service::topic_events`], and `event_not_kept`.
+    pub async fn topic_event(
+        &self,
+        principal: Principal,
+        name: &str,
+        sequence: u64,
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
+        let found = self.topic_events(principal, name, Wanted::From(sequence), 1);
+        let found = found.await?;
+        let first = found.items.first().map(|(event, _)| event.sequence);
+        if first == Some(sequence) {
+            return Ok(found);
+        }
+        let detail = match first {
+            Some(first) => format!("the oldest event that topic {name} keeps is {first}"),
+            None => format!("topic {name} keeps no event from {sequence} on"),
+        };
+        Err(ServiceError::problem("", "event_not_kept", detail))
+    }
+
+    /// Looks for an id from new to old.
+    async fn search(
+        &self,
+        topic: &Topic,
+        id: &str,
+        mut before: u64,
+        limit: u32,
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
+        let (until, id_crc) = (Instant::now() + SEARCH_MAX, id_crc(id));
+        loop {
+            let wanted = EventsWanted::WithId { id_crc, before };
+            let mut listed = self.read_kept(topic, wanted, limit).await?;
+            listed.items.retain(|(_, event)| has_id(event, id));
+            match listed.next {
+                Some(next) if listed.items.is_empty() && Instant::now() < until => before = next,
+                _ => return Ok(listed),
+            }
+        }
+    }
+
+    /// Some of the events that a topic keeps, with as much as fits into one answer.
+    pub(crate) async fn read_kept(
+        &self,
+        topic: &Topic,
+        wanted: EventsWanted,
+        limit: u32,
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
+        let mut attempt = 0;
+        loop {
+            attempt += 1;
+            let question = Query::Events {
+                topic: topic.id,
+                wanted,
+                limit,
+            };
+            let page = self.ask(topic.group, question, |answer| match answer {
+                Answer::Events(page) => Some(page),
+                _ => None,
+            });
+            match self.with_events(topic, wanted, page.await??).await {
+                // The topic may have dropped some of them meanwhile.
+                Err(ServiceError::Unavailable(Unavailable::Fault(_))) if attempt < ATTEMPTS_MAX => {
+                }
+                listed => return listed,
+            }
+        }
+    }
+
+    /// Reads the events of a page.
+    async fn with_events(
+        &self,
+        topic: &Topic,
+        wanted: EventsWanted,
+        page: KeptEvents,
+    ) -> Result<Listed<KeptEvent>, ServiceError> {
+        let KeptEvents {
+            mut events, next, ..
+        } = page;
+        let is_cut = cut(&mut events, |event| event.payload);
+        let last = events.last().map(|event| event.sequence);
+        let next = match wanted {
+            _ if is_cut => last,
+            EventsWanted::WithId { .. } => next,
+            EventsWanted::From(_) | EventsWanted::Since(_) | EventsWanted::Following(_) => {
+                next.and(last)
+            }
+        };
+        let places: Vec<PayloadRef> = events.iter().map(|event| event.payload).collect();
+        let bytes = answer_bytes(places.iter().copied());
+        let charge = self.answers().take(bytes).await?;
+        let stored = self.ledger().payloads(topic.group, places).await?;
+        Ok(Listed {
+            items: events.into_iter().zip(stored).collect(),
+            next,
+            bytes,
+            charge,
+        })
+    }
+}
+
+/// Whether a stored event has this id.
+fn has_id(stored: &[u8], id: &str) -> bool {
+    #[derive(Deserialize)]
+    struct Identified {
+        id: String,
+    }
+    serde_json::from_slice::<Identified>(stored).is_ok_and(|event| event.id == id)
+}

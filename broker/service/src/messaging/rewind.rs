@@ -1,0 +1,97 @@
+//! Brings acked messages of a queue back.
+
+use millrace_model::command::Rewind;
+use millrace_model::outcome::Rewound;
+use millrace_model::{Proposal, Refusal, Timestamp};
+
+use crate::auth::access::{Action, Resource};
+use crate::context::idempotency::{Execution, numbers};
+use crate::{IdempotencyKey, Principal, Service, ServiceError};
+
+/// Which acked messages come back.
+#[derive(Clone, Copy, Debug)]
+pub enum RewindTo {
+    /// Messages that were accepted at this time or later.
+    Time(Timestamp),
+    /// Messages with this sequence or a larger one.
+    Sequence(u64),
+}
+
+impl Service {
+    /// Brings acked messages back, in their order, and gives how many: those that the queue still
+    /// has. They come behind what waits, with new sequences.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `rewind_off`, `queue_moving`, `account_full`,
+    /// `queue_full`, or what keeps the queue's group from answering: then some are back.
+    pub async fn rewind(
+        &self,
+        principal: Principal,
+        queue: &str,
+        to: RewindTo,
+    ) -> Result<u64, ServiceError> {
+        self.rewind_once(principal, queue, to, None).await
+    }
+
+    /// As [`Service::rewind`]. A retry with `key` skips the steps that were done.
+    ///
+    /// # Errors
+    /// As [`Service::rewind`].
+    pub async fn rewind_once(
+        &self,
+        principal: Principal,
+        queue: &str,
+        to: RewindTo,
+        key: Option<IdempotencyKey>,
+    ) -> Result<u64, ServiceError> {
+        self.authorize(principal, Action::Redrive, Resource::Queue(queue))
+            .await?;
+        self.note(principal, Action::Redrive, Resource::Queue(queue))
+            .await?;
+        let (since, mut from) = match to {
+            RewindTo::Time(since) => (since, 0),
+            RewindTo::Sequence(from) => (Timestamp(0), from),
+        };
+        let (mut rewound, mut until) = (0, None);
+        loop {
+            self.check_stored()?;
+            let key = key.map(|key| key.step(from));
+            let step = self.located(queue, |_, queue| async move {
+                if queue.settings.config.rewind_seconds == 0 {
+                    let detail = "the queue keeps no acked messages: set its `rewind_seconds`";
+                    return Err(ServiceError::problem("", "rewind_off", detail));
+                }
+                let rewind = Rewind {
+                    queue: queue.id,
+                    since,
+                    from,
+                    until,
+                };
+                let target = self.queue_target(&queue, key);
+                self.commit_keyed(target, &[], Proposal::bare(rewind)).await
+            });
+            let step = match step.await? {
+                Execution::First(step) => step,
+                Execution::Repeat(record) => recorded_step(&record)?,
+            };
+            rewound += step.moved;
+            let Some((next, end)) = step.next else {
+                return Ok(rewound);
+            };
+            // Only a full queue keeps a step from advancing.
+            if next == from {
+                return Err(Refusal::QueueFull(queue.to_owned()).into());
+            }
+            (from, until) = (next, Some(end));
+        }
+    }
+}
+
+fn recorded_step(record: &[u64]) -> Result<Rewound, ServiceError> {
+    if let [moved] = *record {
+        return Ok(Rewound { moved, next: None });
+    }
+    let [moved, from, until] = numbers(record)?;
+    let next = Some((from, until));
+    Ok(Rewound { moved, next })
+}

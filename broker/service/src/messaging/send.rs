@@ -1,0 +1,187 @@
+//! Sends events to a queue.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::Queue;
+use millrace_model::command::Send;
+use millrace_model::{
+    DeduplicationKey, Event, Feature, GroupId, KeyScope, Marks, Proposal, QueueKind, Stamp,
+};
+use tracing::Instrument as _;
+
+use crate::auth::access::{Action, Resource};
+use crate::base::{lookup, spans};
+use crate::context::commit::Answered;
+use crate::context::locate::moving;
+use crate::limits::rates::Limited;
+use crate::messaging::event::Recognition;
+use crate::messaging::publish::{Request, deduplication, fates, refused, results};
+use crate::{EventResult, Incoming, Options, Principal, Published, Refused, Service, ServiceError};
+
+/// A condition on the queue that a send goes to.
+type Check<'a> = dyn Fn(&Queue) -> Result<(), ServiceError> + Sync + 'a;
+
+/// Events on their way to a queue.
+#[derive(Clone, Copy)]
+struct Sending<'a> {
+    service: &'a Service,
+    request: &'a Request,
+    check: &'a Check<'a>,
+    options: Options,
+}
+
+impl Service {
+    /// The queue of this name, for [`Service::send`]: asked before the events are read, so that an
+    /// unknown queue costs nothing.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `account_full`, or what keeps the node from telling.
+    pub async fn queue_for_events(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Arc<Queue>, ServiceError> {
+        self.authorize(principal, Action::Send, Resource::Queue(name))
+            .await?;
+        self.check_stored()?;
+        let catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
+        Ok(Arc::clone(lookup::queue(&catalog, name)?))
+    }
+
+    /// A random number for the stamps of one command, if the cluster's format has stamps.
+    pub(crate) fn stamp_seed(&self) -> Option<u64> {
+        // 55 bits, so that a stamp is encoded in 8 bytes.
+        let has_stamps = self.whole().has(Feature::UniqueIds);
+        has_stamps.then(|| self.entropy().number() >> 9)
+    }
+
+    /// Sends events to a queue, past all topics.
+    ///
+    /// # Errors
+    /// As [`Service::publish`].
+    pub fn send(
+        &self,
+        queue: &Queue,
+        events: Vec<Result<Incoming, Refused>>,
+        options: Options,
+    ) -> impl Future<Output = Result<Published, ServiceError>> {
+        self.send_if(queue, events, options, &|_| Ok(()))
+    }
+
+    /// As [`Service::send`]. Before each attempt, `check` may refuse the queue as it is then.
+    pub(crate) async fn send_if(
+        &self,
+        queue: &Queue,
+        events: Vec<Result<Incoming, Refused>>,
+        options: Options,
+        check: &Check<'_>,
+    ) -> Result<Published, ServiceError> {
+        self.take_bytes(events.iter().flatten())?;
+        let config = &queue.settings.config;
+        let (limited, rate) = (Limited::Sent(queue.id), config.max_sent_per_second);
+        self.rates().take(limited, rate, events.len())?;
+        let delay = (self.clock().now(), options.delay_ms);
+        let events = events.into_iter().map(|event| {
+            let event = event?.fits(config.kind)?.in_time(queue, delay)?;
+            event.taken(config.event_bytes_max())
+        });
+        let request = Request::sort(events.collect());
+        let sending = Sending {
+            service: self,
+            request: &request,
+            check,
+            options,
+        };
+        let results = self.located(queue.name.as_str(), |_, queue| sending.commit(queue));
+        let results = results.await?;
+        self.flow().sent(&results);
+        Published::new(request, results)
+    }
+}
+
+impl Sending<'_> {
+    /// Commits the events that passed the checks in the queue's current group. Returns one result
+    /// for each event of the request.
+    async fn commit(self, queue: Arc<Queue>) -> Answered<Vec<EventResult>> {
+        let config = &queue.settings.config;
+        let window_ms = config.deduplication_seconds * 1_000;
+        let key_ms = self.options.window_ms.unwrap_or(window_ms);
+        let key = self.options.deduplication.filter(|_| key_ms > 0);
+        if let Some(key) = key {
+            match self.recalled(&queue, key).await? {
+                Ok(None) => {}
+                Ok(Some(results)) => return Ok(Ok(results)),
+                Err(refusal) => return Ok(Err(refusal)),
+            }
+        }
+        (self.check)(&queue)?;
+        let fates = fates(self.request);
+        let payloads = self.request.going.stored.clone();
+        if payloads.is_empty() {
+            return Ok(Ok(refused(fates)?));
+        }
+        let known = Recognition::of_queue(config);
+        let going = &self.request.going.events;
+        let events: Vec<_> = going.iter().map(|it| self.options.of(it, known)).collect();
+        if queue.moving.is_some_and(|it| it.leaves)
+            && events.iter().any(|options| options.once.is_some())
+        {
+            // Their ids may still be on the way to the new group.
+            return Ok(Err(moving(queue.name.as_str())));
+        }
+        let command = Send {
+            queue: queue.id,
+            deduplication: key.map(|key| deduplication(key, key_ms, &fates)),
+            events,
+            marks: marks(going, config.kind, self.service.stamp_seed()),
+        };
+        let proposal = Proposal { command, payloads };
+        let answered = self.service.commit(queue.group, proposal);
+        match answered.instrument(spans::commit(queue.group)).await? {
+            Ok(accepted) => Ok(Ok(results(fates, accepted, key.is_some())?)),
+            Err(refusal) => Ok(Err(refusal)),
+        }
+    }
+
+    /// The earlier results of the request, in the two cases where the command cannot find them. A
+    /// moving queue hands its keys over last, so its old group is asked. If all events were
+    /// refused, there is no command, so the current group is asked.
+    async fn recalled(
+        &self,
+        queue: &Queue,
+        key: DeduplicationKey,
+    ) -> Answered<Option<Vec<EventResult>>> {
+        if let Some(moving) = queue.moving.filter(|moving| moving.leaves) {
+            let left = self.asked(moving.from, queue, key, true).await?;
+            if !matches!(left, Ok(None)) {
+                return Ok(left);
+            }
+        }
+        if !self.request.going.stored.is_empty() {
+            return Ok(Ok(None));
+        }
+        self.asked(queue.group, queue, key, false).await
+    }
+
+    async fn asked(
+        &self,
+        group: GroupId,
+        queue: &Queue,
+        key: DeduplicationKey,
+        has_left: bool,
+    ) -> Answered<Option<Vec<EventResult>>> {
+        let scope = KeyScope::Queue(queue.id);
+        self.service.remembered(group, scope, key, has_left).await
+    }
+}
+
+/// The marks that the queue needs for each event. Empty if no event has any.
+fn marks(events: &[Event], kind: QueueKind, seed: Option<u64>) -> Vec<Marks> {
+    let marks = (0..).zip(events).map(|(at, event)| Marks {
+        stamp: seed.map_or(Stamp::None, |seed| Stamp::Random(seed + at)),
+        ..kind.marks(event, "")
+    });
+    let marks: Vec<_> = marks.collect();
+    let has_any = marks.iter().any(|marks| *marks != Marks::default());
+    if has_any { marks } else { Vec::new() }
+}

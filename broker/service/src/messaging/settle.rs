@@ -1,0 +1,246 @@
+//! What consumers do with their leases: ack, nack, extend, reject.
+
+use millrace_model::command::{Settle, Settlement, Verb};
+use millrace_model::outcome::Settled;
+use millrace_model::{Feature, FormatVersion, Proposal, Receipt, Refusal, limit};
+use tokio::time::Instant;
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::context::locate::{MOVE_MAX, moving};
+use crate::messaging::publish::wait;
+use crate::messaging::receive::check_visibility;
+use crate::{Principal, Service, ServiceError};
+
+/// What becomes of the leases.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Settling {
+    /// They end: the messages are done.
+    Ack {
+        /// Whether that counts although a lease has ended, or its message has a newer one. Not in a
+        /// FIFO queue.
+        is_late: bool,
+    },
+    /// They end: the messages are ready again after so many seconds, or after what the queue says.
+    Nack(Option<u64>),
+    /// They end: the messages are dead letters, for this reason. Without a dead-letter queue they
+    /// are deleted.
+    Reject(Option<String>),
+    /// They end so many seconds from now; at once with 0.
+    Extend {
+        /// The seconds.
+        seconds: u32,
+        /// As with an ack.
+        is_late: bool,
+    },
+    /// Nobody saw the messages: they are ready again, and the receive does not count.
+    Return,
+    /// An endpoint accepted the messages. It counts even if their leases have ended.
+    Succeed,
+    /// An endpoint did not accept the messages. The queue decides whether they come again.
+    Fail {
+        /// How long they rest if they come again, in seconds.
+        rest_seconds: u64,
+        /// Stored with them if they become dead letters.
+        reason: String,
+    },
+}
+
+impl Settling {
+    /// The leases that hold end: their messages are done.
+    pub const ACK: Self = Self::Ack { is_late: false };
+
+    fn is_late(&self) -> bool {
+        matches!(
+            self,
+            Self::Ack { is_late: true } | Self::Extend { is_late: true, .. } | Self::Succeed
+        )
+    }
+
+    fn action(&self) -> Action {
+        match self {
+            Self::Ack { .. } | Self::Succeed => Action::Ack,
+            Self::Nack(_) | Self::Return => Action::Nack,
+            Self::Reject(_) | Self::Fail { .. } => Action::Reject,
+            Self::Extend { .. } => Action::Extend,
+        }
+    }
+
+    fn check(&self) -> Result<(), ServiceError> {
+        match self {
+            Self::Ack { .. } | Self::Return | Self::Succeed => Ok(()),
+            Self::Nack(seconds) => {
+                let most = limit::DURATION_SECONDS_MAX;
+                ServiceError::check_range("/delay_seconds", seconds.unwrap_or(0), 0, most)
+            }
+            Self::Reject(_) | Self::Fail { .. } => {
+                let bytes = self.reason().map_or(0, String::len) as u64;
+                let most = limit::REJECT_REASON_BYTES_MAX as u64;
+                ServiceError::check_range("/reason", bytes, 0, most)
+            }
+            Self::Extend { seconds, .. } => check_visibility(*seconds),
+        }
+    }
+
+    fn reason(&self) -> Option<&String> {
+        match self {
+            Self::Reject(reason) => reason.as_ref(),
+            Self::Fail { reason, .. } => Some(reason),
+            _ => None,
+        }
+    }
+
+    fn verb(&self, format: FormatVersion) -> Verb {
+        match self {
+            Self::Ack { .. } => Verb::Ack,
+            Self::Nack(seconds) => Verb::Nack {
+                delay_ms: seconds.map(|seconds| seconds * 1_000),
+            },
+            Self::Reject(_) => Verb::Reject,
+            Self::Extend { seconds, .. } => Verb::Extend {
+                visibility_ms: u64::from(*seconds) * 1_000,
+            },
+            Self::Return => Verb::unseen(format),
+            Self::Succeed => Verb::Succeed,
+            Self::Fail { rest_seconds, .. } => Verb::Fail {
+                delay_ms: rest_seconds.saturating_mul(1_000),
+            },
+        }
+    }
+}
+
+impl Service {
+    /// Settles receipts of one queue, each for itself. A text that was no receipt is `None` here.
+    /// The answer names those that failed by their places, in order.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `out_of_range`, `batch_too_large`, or what keeps the
+    /// queue's group from answering; nothing is settled then.
+    pub async fn settle(
+        &self,
+        principal: Principal,
+        queue: &str,
+        receipts: Vec<Option<Receipt>>,
+        settling: Settling,
+    ) -> Result<Settled, ServiceError> {
+        self.authorize(principal, settling.action(), Resource::Queue(queue))
+            .await?;
+        settling.check()?;
+        let most = limit::RECEIVE_MESSAGES_MAX;
+        if receipts.len() > most as usize {
+            let detail =
+                format!("a request may have at most {most} receipts: send several requests");
+            return Err(ServiceError::problem(
+                "/receipts",
+                "batch_too_large",
+                detail,
+            ));
+        }
+        let (mut open, mut settled) = (Vec::with_capacity(receipts.len()), Settled::default());
+        for (place, receipt) in (0..).zip(receipts) {
+            match receipt {
+                Some(receipt) => open.push((place, receipt)),
+                None => settled.failed.push((place, Refusal::ReceiptInvalid)),
+            }
+        }
+        let last_attempts = self.last_attempts(queue, &settling, &open);
+        if open.is_empty() {
+            // The queue must be there all the same.
+            let catalog = self
+                .catalog_with(|it| it.queues.contains_key(queue))
+                .await?;
+            lookup::queue(&catalog, queue)?;
+        } else {
+            self.settle_all(queue, open, &settling, &mut settled)
+                .await?;
+        }
+        settled.failed.sort_unstable_by_key(|(place, _)| *place);
+        match settling {
+            Settling::Ack { .. } => self.flow().acked(settled.done),
+            Settling::Reject(_) => self.flow().rejected(settled.done),
+            Settling::Succeed if !self.keeps_transactions(queue) => self.flow().acked(settled.done),
+            _ => self.flow().rejected(last_attempts.min(settled.done)),
+        }
+        Ok(settled)
+    }
+
+    /// How many failed pushes are expected to become dead letters. For the metrics only.
+    fn last_attempts(&self, queue: &str, settling: &Settling, open: &[(u32, Receipt)]) -> u32 {
+        if !matches!(settling, Settling::Fail { .. }) {
+            return 0;
+        }
+        let queue = self.known_queue(queue);
+        let max = queue.and_then(|it| Some(it.settings.config.dead_letter.as_ref()?.max_receives));
+        let is_last = |receipt: &Receipt| max.is_some_and(|max| receipt.receive_count >= max);
+        open.iter().map(|(_, it)| u32::from(is_last(it))).sum()
+    }
+
+    fn keeps_transactions(&self, queue: &str) -> bool {
+        let queue = self.known_queue(queue);
+        queue.is_some_and(|queue| queue.settings.config.transactions.is_some())
+    }
+
+    /// Settles receipts. Those whose entries are still moving to another group are retried for up
+    /// to `MOVE_MAX`.
+    async fn settle_all(
+        &self,
+        queue: &str,
+        mut open: Vec<(u32, Receipt)>,
+        settling: &Settling,
+        all: &mut Settled,
+    ) -> Result<(), ServiceError> {
+        let until = Instant::now() + MOVE_MAX;
+        let mut attempt = 0;
+        loop {
+            let settled = match self.settle_once(queue, &open, settling).await {
+                Ok(settled) => settled,
+                // An earlier attempt may have settled some receipts, and the caller must learn
+                // that.
+                Err(_) if attempt > 0 => {
+                    all.failed
+                        .extend(open.iter().map(|(place, _)| (*place, moving(queue))));
+                    return Ok(());
+                }
+                Err(denied) => return Err(denied),
+            };
+            all.done += settled.done;
+            let refused = settled.failed.into_iter();
+            let refused = refused.map(|(at, refusal)| (open[at as usize], refusal));
+            let is_last = Instant::now() >= until;
+            let (again, over): (Vec<_>, Vec<_>) = refused
+                .partition(|(_, refusal)| matches!(refusal, Refusal::QueueMoving(_)) && !is_last);
+            all.failed
+                .extend(over.into_iter().map(|((place, _), why)| (place, why)));
+            if again.is_empty() {
+                return Ok(());
+            }
+            open = again.into_iter().map(|(receipt, _)| receipt).collect();
+            attempt += 1;
+            wait(attempt).await;
+        }
+    }
+
+    async fn settle_once(
+        &self,
+        queue: &str,
+        open: &[(u32, Receipt)],
+        settling: &Settling,
+    ) -> Result<Settled, ServiceError> {
+        let settled = self.located(queue, |catalog, queue| async move {
+            let receipts = open.iter().map(|(_, receipt)| *receipt);
+            let mut settle = Settle::all(queue.id, receipts, settling.verb(catalog.version));
+            settle.is_late = settling.is_late();
+            settle.reason = settling.reason().cloned();
+            if !catalog.has(Feature::UncountedReturn) {
+                // Never a reject, which deletes the message if the dead-letter queue has just been
+                // removed. A nack makes a dead letter too, though without the reason.
+                let transactions = queue.settings.config.transactions;
+                for Settlement { receipt, verb } in &mut settle.items {
+                    *verb = verb.resolve(receipt.receive_count, transactions, None);
+                }
+            }
+            self.commit(queue.group, Proposal::bare(settle)).await
+        });
+        settled.await
+    }
+}

@@ -1,0 +1,226 @@
+//! Messages as they come: a stream leases ahead of its client, and only so far.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::{Answer, Query, QueueId, Receipt, limit};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::context::locate::Binding;
+use crate::messaging::receive::check_visibility;
+use crate::{Principal, ReceiveRequest, Received, Service, ServiceError, Settling};
+
+/// How long a stream is silent at most. Proxies and clients that hear nothing for longer may take a
+/// connection for dead.
+const SILENT_SECONDS_MAX: u32 = 15;
+
+/// Most messages that come at once.
+const MESSAGES_AT_ONCE_MAX: u32 = 100;
+
+/// The shortest and the longest pause between two checks whether the client has settled messages.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
+
+/// What is asked of a stream.
+#[derive(Clone, Copy, Debug)]
+pub struct StreamRequest {
+    /// Most messages that the client may have and has not settled.
+    pub in_flight_max: u32,
+    /// Length of the leases, in seconds; the queue's own when there is none.
+    pub visibility_seconds: Option<u32>,
+    /// Whether messages are acked by the broker once they are on their way to the client.
+    pub acks: bool,
+}
+
+/// The messages of a queue for one client.
+pub struct MessageStream {
+    service: Service,
+    principal: Principal,
+    queue: String,
+    /// The stream ends with this queue, even if a new one takes its name.
+    id: QueueId,
+    /// The length of the last leases, in seconds. Never 0.
+    lease_seconds: u32,
+    request: StreamRequest,
+    /// What the client has and may not have settled yet.
+    in_flight: Vec<Receipt>,
+    /// The first messages: they were received before the answer began.
+    first: Option<Received>,
+    _place: OwnedSemaphorePermit,
+}
+
+impl Service {
+    /// Begins a stream. An invalid request is refused here, before the answer starts.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `out_of_range`, `too_many_streams`, or what keeps the
+    /// queue's group from answering.
+    pub async fn stream(
+        &self,
+        principal: Principal,
+        queue: &str,
+        request: StreamRequest,
+    ) -> Result<MessageStream, ServiceError> {
+        let most = u64::from(limit::RECEIVE_MESSAGES_MAX);
+        ServiceError::check_range("max_in_flight", request.in_flight_max.into(), 1, most)?;
+        check_visibility(request.visibility_seconds.unwrap_or(0))?;
+        self.authorize(principal, Action::Receive, Resource::Queue(queue))
+            .await?;
+        if request.acks {
+            self.authorize(principal, Action::Ack, Resource::Queue(queue))
+                .await?;
+        }
+        let own = self.fresh().await?;
+        let own = Arc::clone(lookup::queue(&own, queue)?);
+        let lease_seconds = request.visibility_seconds;
+        let lease_seconds = lease_seconds.unwrap_or(own.settings.config.visibility_seconds);
+        if lease_seconds == 0 {
+            // The stream would send the same message without end.
+            let detail = "a stream needs leases of a second or more: set `visibility_seconds`";
+            return Err(ServiceError::problem(
+                "visibility_seconds",
+                "out_of_range",
+                detail,
+            ));
+        }
+        let place = self.streams().clone().try_acquire_owned();
+        let place = place.map_err(|_| {
+            let detail = "this node keeps as many streams open as it may: try another node";
+            ServiceError::problem("", "too_many_streams", detail)
+        })?;
+        let mut stream = MessageStream {
+            service: self.clone(),
+            principal,
+            queue: queue.to_owned(),
+            id: own.id,
+            lease_seconds,
+            request,
+            in_flight: Vec::new(),
+            first: None,
+            _place: place,
+        };
+        self.flow().streams().inc();
+        stream.first = Some(stream.receive(0, std::future::pending).await?);
+        Ok(stream)
+    }
+}
+
+impl Drop for MessageStream {
+    fn drop(&mut self) {
+        self.service.flow().streams().dec();
+    }
+}
+
+impl MessageStream {
+    /// The next messages: none when nothing came for a while, and `None` when the node stops.
+    /// `left` makes a future that is ready when nobody would take a message any more.
+    ///
+    /// # Errors
+    /// As [`Service::receive`].
+    pub async fn next<L: Future<Output = ()>>(
+        &mut self,
+        left: impl Fn() -> L,
+    ) -> Result<Option<Received>, ServiceError> {
+        if self.service.is_stopping() {
+            return Ok(None);
+        }
+        if let Some(first) = self.first.take() {
+            return Ok(Some(first));
+        }
+        if self.request.acks {
+            // The caller asks for more only after it has passed on the previous messages.
+            self.ack().await?;
+        }
+        let until = Instant::now() + Duration::from_secs(SILENT_SECONDS_MAX.into());
+        let mut pause = PAUSE.0;
+        while self.room() == 0 {
+            // A full stream does not receive, so nothing else would notice a revoked right.
+            let queue = Resource::Queue(&self.queue);
+            self.service
+                .authorize(self.principal, Action::Receive, queue)
+                .await?;
+            self.forget_settled().await?;
+            if self.room() > 0 || Instant::now() >= until {
+                break;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(pause) => pause = (pause * 2).min(PAUSE.1),
+                () = self.service.stopped() => return Ok(None),
+                () = left() => return Ok(None),
+            }
+        }
+        // The wait for room was silent too.
+        let seconds = until.saturating_duration_since(Instant::now()).as_secs();
+        let seconds = u32::try_from(seconds).unwrap_or(SILENT_SECONDS_MAX);
+        match self.room() {
+            0 => Ok(Some(Received::default())),
+            _ => Ok(Some(self.receive(seconds, left).await?)),
+        }
+    }
+
+    /// How many more messages the client may have.
+    fn room(&self) -> u32 {
+        let in_flight = u32::try_from(self.in_flight.len()).unwrap_or(u32::MAX);
+        self.request.in_flight_max.saturating_sub(in_flight)
+    }
+
+    async fn receive<L: Future<Output = ()>>(
+        &mut self,
+        wait_seconds: u32,
+        left: impl Fn() -> L,
+    ) -> Result<Received, ServiceError> {
+        let request = ReceiveRequest {
+            max: self.room().min(MESSAGES_AT_ONCE_MAX),
+            wait_seconds: Some(wait_seconds),
+            visibility_seconds: Some(self.next_lease_seconds()),
+        };
+        let (service, binding) = (&self.service, Binding::Id(self.id));
+        let received = service.receive_bound(binding, &self.principal, &self.queue, request, left);
+        let received = received.await?;
+        let receipts = received.messages.iter().map(|one| one.lease.receipt);
+        self.in_flight.extend(receipts);
+        Ok(received)
+    }
+
+    /// The length of the next leases: that of the request, or the queue's last one that was not 0.
+    /// The command always names it, because the queue's may become 0 during the wait.
+    fn next_lease_seconds(&mut self) -> u32 {
+        let queue = self.service.known_queue(&self.queue);
+        let own = queue.map(|queue| queue.settings.config.visibility_seconds);
+        let seconds = self.request.visibility_seconds.or(own);
+        self.lease_seconds = seconds.filter(|it| *it > 0).unwrap_or(self.lease_seconds);
+        self.lease_seconds
+    }
+
+    /// Forgets the messages that the client has settled, through whatever node, or whose leases
+    /// have ended.
+    async fn forget_settled(&mut self) -> Result<(), ServiceError> {
+        let service = &self.service;
+        let leased = service.located_as(&self.queue, Binding::Id(self.id), |_, queue| {
+            let question = Query::Leased {
+                queue: queue.id,
+                receipts: self.in_flight.clone(),
+            };
+            service.ask(queue.group, question, |answer| match answer {
+                Answer::Leased(receipts) => Some(receipts),
+                _ => None,
+            })
+        });
+        self.in_flight = leased.await?;
+        Ok(())
+    }
+
+    async fn ack(&mut self) -> Result<(), ServiceError> {
+        let receipts: Vec<_> = self.in_flight.drain(..).map(Some).collect();
+        if !receipts.is_empty() {
+            let settled = self
+                .service
+                .settle(self.principal, &self.queue, receipts, Settling::ACK);
+            settled.await?;
+        }
+        Ok(())
+    }
+}

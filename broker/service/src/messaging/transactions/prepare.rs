@@ -1,0 +1,267 @@
+//! The prepare of a transaction. It refuses events that a commit could not accept, because the
+//! producer can still turn back at this point.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::catalog::{Catalog, Queue, TopicRoute};
+use millrace_model::query::States;
+use millrace_model::queue::Overflow;
+use millrace_model::subscription::Destination;
+use millrace_model::topic::SchemaMode;
+use millrace_model::{Data, Event, Refusal, Timestamp, limit};
+use serde_json::value::RawValue;
+
+use super::{Held, HeldEvent, KIND, checked, groups_differ};
+use crate::base::lookup;
+use crate::context::fifo_order::reachable;
+use crate::messaging::event::outlives;
+use crate::{IdempotencyKey, Incoming, Options, PeekRequest, Principal, Service, ServiceError};
+
+/// How often one idempotency key prepares again after a rollback. Further prepares ignore the key.
+const PREPARES_PER_KEY_MAX: u64 = 16;
+
+/// A transaction that waits.
+#[derive(Clone, Copy, Debug)]
+pub struct Prepared {
+    /// Its sequence in the queue.
+    pub sequence: u64,
+    /// When it can be received, if nobody decides before.
+    pub first_query_at: Timestamp,
+}
+
+/// The event that holds a transaction, and the topics that it names.
+#[derive(Clone)]
+struct Draft {
+    holder: Event,
+    topics: Vec<Arc<TopicRoute>>,
+}
+
+impl Service {
+    /// Puts events into a queue, where they wait for [`Service::commit_transaction`] or
+    /// [`Service::roll_back_transaction`]. Admission plugins and full queues decide at the commit.
+    /// A retry with `key` gets the same transaction, unless that one was rolled back.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `topic_not_found`, `no_transactions`, `out_of_range`, `groups_differ`,
+    /// the reason why a destination refuses an event, or an availability error.
+    pub async fn prepare_transaction(
+        &self,
+        principal: Principal,
+        queue: &str,
+        messages: Vec<(Destination, Incoming)>,
+        key: Option<IdempotencyKey>,
+    ) -> Result<Prepared, ServiceError> {
+        let queue = self.queue_for_events(principal, queue).await?;
+        let rules = queue.settings.config.transactions.ok_or_else(none_kept)?;
+        let most = limit::TRANSACTION_EVENTS_MAX as u64;
+        ServiceError::check_range("/messages", messages.len() as u64, 1, most)?;
+        for (to, _) in &messages {
+            self.authorize_for(principal, to.as_ref()).await?;
+        }
+        let delay_ms = u64::from(rules.first_query_seconds) * 1_000;
+        let draft = self.draft(&queue, messages).await;
+        let prepared = |sequence, at: Timestamp| Prepared {
+            sequence,
+            first_query_at: at.plus_ms(delay_ms),
+        };
+        let keys = key.into_iter();
+        for key in keys.flat_map(|key| (0..PREPARES_PER_KEY_MAX).map(move |it| key.step(it))) {
+            // Also after a refusal: an earlier attempt may have passed the checks.
+            let sequence = self.store(&queue, draft.clone(), delay_ms, Some(key));
+            let sequence = sequence.await?;
+            if let Some(at) = self.prepared_at(queue.name.as_str(), sequence).await {
+                return Ok(prepared(sequence, at));
+            }
+        }
+        let sequence = self.store(&queue, Ok(draft?), delay_ms, None).await?;
+        Ok(prepared(sequence, self.clock().now()))
+    }
+
+    /// Checks the events against their destinations.
+    async fn draft(
+        &self,
+        queue: &Queue,
+        messages: Vec<(Destination, Incoming)>,
+    ) -> Result<Draft, ServiceError> {
+        let catalog = self.fresh().await?;
+        let home = lookup::queue(&catalog, queue.name.as_str())?;
+        let (mut held, mut topics) = (Vec::with_capacity(messages.len()), Vec::new());
+        for (at, (to, incoming)) in messages.into_iter().enumerate() {
+            if let Destination::Topic(name) = &to {
+                topics.push(Arc::clone(lookup::topic(&catalog, name.as_str())?));
+            }
+            let stored = self.acceptable(&catalog, &to, incoming).await;
+            let stored = stored.map_err(|it| it.below(&format!("/messages/{at}/event")))?;
+            let text = String::from_utf8(stored.to_vec()).ok();
+            let event = text.and_then(|text| RawValue::from_string(text).ok());
+            let event = event.ok_or_else(|| ServiceError::bug("an event is stored as JSON"))?;
+            held.push((to, event));
+        }
+        check_groups(&topics, home)?;
+        check_capacity(&catalog, home, &held)?;
+        let holder = holder(queue, &held)?;
+        Ok(Draft { holder, topics })
+    }
+
+    /// The stored form of an event, unless a commit would refuse the event now.
+    async fn acceptable(
+        &self,
+        catalog: &Arc<Catalog>,
+        to: &Destination,
+        incoming: Incoming,
+    ) -> Result<Bytes, ServiceError> {
+        let taken = checked(catalog, to, incoming)?;
+        let delay_ms = taken.event.deliver_at();
+        let delay_ms = delay_ms.map(|at| at.since(self.clock().now()));
+        let name = match to {
+            Destination::Topic(name) => name,
+            Destination::Queue(name) => {
+                let late = outlives(lookup::queue(catalog, name.as_str())?, delay_ms);
+                return late.map_or(Ok(taken.stored), Err);
+            }
+        };
+        let route = lookup::topic(catalog, name.as_str())?;
+        let config = &route.topic.settings.config;
+        if config.admission.is_some() {
+            // The rules of the topic apply to the event that the plugin returns.
+            return Ok(taken.stored);
+        }
+        let may_be_late = delay_ms.is_some_and(|delay_ms| {
+            let whole = self.whole();
+            let queues = reachable(&whole, &name.full(self.account()));
+            queues.iter().any(|queue| queue.drops_before(delay_ms))
+        });
+        if may_be_late {
+            // Only a plan says which queues get the event. Plans count in the metrics of
+            // subscriptions, so no other event gets one before its commit.
+            self.to_topic(catalog, name, taken.event).await?;
+        } else if config.schema_mode == SchemaMode::Warn {
+            // A warning is counted once, at the commit.
+            let checked = Incoming::new(taken.event).taken_by(config);
+            checked.map_err(|refused| refused.denied)?;
+        } else {
+            let events = vec![Ok(Incoming::new(taken.event))];
+            let checked = self.taken_in(catalog, route, events).await?.remove(0);
+            checked.map_err(|refused| refused.denied)?;
+        }
+        Ok(taken.stored)
+    }
+
+    /// Sends a transaction to its queue, and returns its sequence.
+    async fn store(
+        &self,
+        queue: &Queue,
+        draft: Result<Draft, ServiceError>,
+        delay_ms: u64,
+        key: Option<IdempotencyKey>,
+    ) -> Result<u64, ServiceError> {
+        let (event, topics) = match draft {
+            Ok(Draft { holder, topics }) => (Ok(Incoming::new(holder)), topics),
+            Err(denied) => (Err(denied.into()), Vec::new()),
+        };
+        let options = Options {
+            deduplication: key.map(IdempotencyKey::digests),
+            delay_ms: Some(delay_ms),
+            ..Options::default()
+        };
+        // The queue may begin to move between two attempts.
+        let check = |queue: &Queue| check_groups(&topics, queue);
+        let sent = self.send_if(queue, vec![event], options, &check).await?;
+        let result = sent.events().next().map(|(_, event)| event.result.clone());
+        let accepted = result.ok_or_else(|| ServiceError::bug("a send has a result"))??;
+        Ok(accepted.sequence)
+    }
+
+    /// When a transaction was prepared, or the present time if that is not known any more. `None`
+    /// if it was rolled back: a producer that prepares it again wants to commit it.
+    async fn prepared_at(&self, queue: &str, sequence: u64) -> Option<Timestamp> {
+        let request = PeekRequest {
+            states: States::ALL,
+            after: sequence.checked_sub(1),
+            limit: 1,
+        };
+        let entries = self.entries(queue, request).await;
+        let entry = entries.ok().and_then(|(_, mut entries)| entries.pop());
+        if let Some(entry) = entry.filter(|entry| entry.sequence == sequence) {
+            return Some(entry.enqueued_at);
+        }
+        match self.ended(queue, sequence, true).await {
+            Err(ServiceError::Refused(Refusal::TransactionClosed(_))) => None,
+            _ => Some(self.clock().now()),
+        }
+    }
+}
+
+/// Refuses topics outside the group in which the queue is, or will be after its move.
+fn check_groups(topics: &[Arc<TopicRoute>], home: &Queue) -> Result<(), ServiceError> {
+    let mut topics = topics.iter().map(|route| &route.topic);
+    let Some(first) = topics.next() else {
+        return Ok(());
+    };
+    if let Some(other) = topics.find(|topic| topic.group != first.group) {
+        let detail = format!(
+            "topic {} is in group {}, and topic {} in group {}: all topics of a transaction must \
+             be in one group, and topics cannot move",
+            first.name, first.group, other.name, other.group
+        );
+        return Err(ServiceError::problem("", "groups_differ", detail));
+    }
+    if first.group != home.target() {
+        return Err(groups_differ(first, home, home.target()));
+    }
+    Ok(())
+}
+
+/// Refuses more events for a queue than it holds when it is empty. A queue in another group takes
+/// them all the same.
+fn check_capacity(
+    catalog: &Catalog,
+    home: &Queue,
+    messages: &[(Destination, Box<RawValue>)],
+) -> Result<(), ServiceError> {
+    for (to, _) in messages {
+        let Destination::Queue(name) = to else {
+            continue;
+        };
+        let queue = lookup::queue(catalog, name.as_str())?;
+        let config = &queue.settings.config;
+        let refuses = config.overflow == Overflow::Refuse && queue.target() == home.target();
+        let count = messages.iter().filter(|(other, _)| other == to).count() as u64;
+        if let Some(most) = config.max_entries.filter(|most| refuses && count > *most) {
+            let detail = format!(
+                "{count} events go to queue {name}, which holds at most {most}: raise its \
+                 `max_entries`"
+            );
+            return Err(ServiceError::problem("/messages", "out_of_range", detail));
+        }
+    }
+    Ok(())
+}
+
+fn none_kept() -> ServiceError {
+    let detail = "the queue keeps no transactions: `millrace queue update NAME --transactions 30` \
+                  changes that, or \"transactions\": {} in its configuration";
+    ServiceError::problem("", "no_transactions", detail)
+}
+
+/// The event that holds a transaction in its queue.
+fn holder(queue: &Queue, messages: &[(Destination, Box<RawValue>)]) -> Result<Event, ServiceError> {
+    let messages = messages.iter().map(|(to, event)| HeldEvent {
+        to: to.clone(),
+        event,
+    });
+    let held = Held {
+        messages: messages.collect(),
+    };
+    let data = serde_json::to_vec(&held);
+    let data = data.map_err(|_| ServiceError::bug("a transaction is written as JSON"))?;
+    Ok(Event {
+        id: uuid::Uuid::now_v7().to_string(),
+        source: format!("/queues/{}", queue.name),
+        kind: KIND.to_owned(),
+        content_type: Some("application/json".to_owned()),
+        data: Data::Json(data.into()),
+        ..Event::default()
+    })
+}

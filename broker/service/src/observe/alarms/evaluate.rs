@@ -1,0 +1,223 @@
+//! Looks at the alarms at the end of each period, and notes what has changed.
+//!
+//! The node that leads the catalog does that, from the past that every node remembers. The note is
+//! committed before anybody is told (`broker/push`), and it is accepted only if it follows the last
+//! note. So even if a leader fails, everything is noted once, and each notifier hears of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use millrace_model::alarm::{NewsKind, Note, Standing};
+use millrace_model::catalog::Alarm;
+use millrace_model::command::{CatalogCommand, Expect};
+use millrace_model::metric::Object;
+use millrace_model::{
+    Account, Catalog, Command, GroupId, Name, Outcome, Proposal, Revision, Timestamp, limit,
+};
+
+use super::changes::Changes;
+use super::targets::Things;
+use super::view;
+use super::view::View;
+use crate::{Principal, Service, ServiceError};
+
+/// How often the node looks whether a period has ended.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The sample at the end of a period is there so long after, in seconds.
+const GRACE: u64 = 2;
+
+/// A sample may come so late, in seconds.
+const LATE_MAX: u64 = 60;
+
+/// How long the diagnosis of a queue may take.
+const DIAGNOSIS_MAX: Duration = Duration::from_secs(2);
+
+/// A silence is forgotten so long after its end, in milliseconds: a day.
+const SILENCE_KEPT_MS: u64 = 86_400_000;
+
+impl Service {
+    /// Looks at the alarms of all accounts while this node leads the catalog. Never ends.
+    pub async fn follow_alarms(self) {
+        // The version of each alarm, and the end of the period, that was looked at last.
+        let mut done = BTreeMap::<Name, (Revision, u64)>::new();
+        loop {
+            tokio::time::sleep(LOOK_EVERY).await;
+            if !self.leads(GroupId::CATALOG) {
+                done.clear();
+                self.flow().alarms_fire([0; 3]);
+                continue;
+            }
+            let catalog = self.ledger().catalog();
+            done.retain(|name, _| catalog.alarms.contains_key(name));
+            let shares = self.alarm_shares();
+            for alarm in catalog.alarms.values() {
+                let most = shares.of(&alarm.name);
+                if !is_idle(alarm, most, &catalog) {
+                    self.look_if_due((alarm, most), &catalog, &mut done).await;
+                }
+            }
+            self.forget_silences(&catalog).await;
+            self.flow().alarms_fire(count(&self.ledger().catalog()));
+        }
+    }
+
+    /// Looks at an alarm if a period has ended since it was done last.
+    async fn look_if_due(
+        &self,
+        (alarm, most): (&Arc<Alarm>, usize),
+        catalog: &Arc<Catalog>,
+        done: &mut BTreeMap<Name, (Revision, u64)>,
+    ) {
+        let end = last_period(alarm.settings.config.period_seconds, self.clock().now());
+        let mark = (alarm.settings.version, end);
+        if done.get(&alarm.name) == Some(&mark) {
+            return;
+        }
+        match self.look_at_alarm((alarm, most), catalog, end).await {
+            Ok(true) => drop(done.insert(alarm.name.clone(), mark)),
+            // Tried again in a second: the sample is late, or there is no majority.
+            Ok(false) | Err(ServiceError::Unavailable(_)) => {}
+            Err(denied) => {
+                let (alarm, code) = (&alarm.name, denied.code());
+                tracing::warn!(%alarm, code, %denied, "what an alarm says cannot be noted");
+            }
+        }
+    }
+
+    /// Notes what an alarm says of the period that ends at `end`; false if this node does not know
+    /// enough of it yet, and may soon.
+    async fn look_at_alarm(
+        &self,
+        (alarm, most): (&Arc<Alarm>, usize),
+        catalog: &Arc<Catalog>,
+        end: u64,
+    ) -> Result<bool, ServiceError> {
+        let is_on_queues = alarm.settings.config.object() == Some(Object::Queue);
+        let account = alarm.name.account().unwrap_or_default();
+        let (service, alarm, catalog) = (self.clone(), Arc::clone(alarm), Arc::clone(catalog));
+        // Many queues take a moment.
+        let looking =
+            tokio::task::spawn_blocking(move || service.said_by((&alarm, most), &catalog, end));
+        let Some(mut note) = looking
+            .await
+            .map_err(|_| ServiceError::bug("an alarm failed"))?
+        else {
+            // What is not known long after the end of a period will never be.
+            return Ok(self.clock().now().0 / 1_000 > end + LATE_MAX);
+        };
+        if note.news.is_empty() {
+            return Ok(true);
+        }
+        if is_on_queues {
+            self.diagnose_all(account, &mut note).await;
+        }
+        let proposal = Proposal::bare(Command::Catalog(CatalogCommand::NoteAlarm(note)));
+        let read = |outcome| matches!(outcome, Outcome::AlarmNoted(_)).then_some(());
+        let noted = self.commit_any(GroupId::CATALOG, proposal, read);
+        // A refusal means that the note was based on a stale state: the alarm is evaluated again.
+        Ok(noted.await?.is_ok())
+    }
+
+    /// Adds a diagnosis to the queues for which an alarm begins to fire, if one comes in time.
+    async fn diagnose_all(&self, account: Account, note: &mut Note) {
+        let service = match account.is_default() {
+            true => self.clone(),
+            false => self.within(account),
+        };
+        let told = note.news.iter_mut();
+        let told = told.filter(|news| news.kind == NewsKind::Firing && !news.silenced);
+        let queues = told.flat_map(|news| &mut news.objects);
+        let asked = queues.take(limit::ALARM_DIAGNOSES_MAX).map(|seen| async {
+            let diagnosis = service.diagnose_alone(&seen.name);
+            let findings = tokio::time::timeout(DIAGNOSIS_MAX, diagnosis).await;
+            // A queue that is gone, or says nothing in time, fires all the same.
+            let first = findings
+                .ok()
+                .and_then(Result::ok)
+                .and_then(|it| it.into_iter().next());
+            seen.diagnosis = first.map(|finding| finding.text);
+        });
+        join_all(asked).await;
+    }
+
+    /// The verdict of an alarm on the period that ends at `end`, if this node knows it.
+    fn said_by(&self, (alarm, most): (&Alarm, usize), catalog: &Catalog, end: u64) -> Option<Note> {
+        let config = &alarm.settings.config;
+        let at = Timestamp(end * 1_000);
+        let standing = catalog.standing.get(&alarm.name);
+        let Standing { firing, last } = standing.map_or_else(Default::default, |it| (**it).clone());
+        let mut changes = Changes::new(config, at, &firing);
+        let mut before = firing;
+        if config.enabled {
+            let view = View::at(self, config, end);
+            if !view.knows(end) {
+                return None;
+            }
+            let things = Things::of(alarm.name.account().unwrap_or_default(), catalog);
+            for object in view::watched(self, (config, most), &things) {
+                let fired = before.remove(&object.name);
+                let verdict = view.verdict(&object, end, fired.is_some());
+                changes.note(&object.name, fired.as_ref(), verdict, || {
+                    catalog.silence_of(&alarm.name, &object.name, at).is_some()
+                });
+            }
+        }
+        // What is gone, or not watched any more, fires no more.
+        for (name, fired) in &before {
+            changes.clear(name, fired, fired.value.clone());
+        }
+        let (firing, news) = changes.news();
+        Some(Note {
+            alarm: alarm.name.clone(),
+            version: alarm.settings.version,
+            last,
+            at,
+            firing,
+            news,
+        })
+    }
+
+    /// Deletes silences that ended long ago.
+    async fn forget_silences(&self, catalog: &Catalog) {
+        let now = self.clock().now();
+        let silences = catalog.silences.values();
+        for silence in silences.filter(|it| it.settings.config.to.plus_ms(SILENCE_KEPT_MS) < now) {
+            let command = CatalogCommand::DeleteSilence {
+                name: silence.name.clone(),
+                expect: Expect::Version(silence.settings.version),
+            };
+            if let Err(denied) = self.delete(Principal::BROKER, command).await {
+                tracing::debug!(silence = %silence.name, code = denied.code(), "not forgotten yet");
+            }
+        }
+    }
+}
+
+/// The end of the last period of which everything should be known, in seconds since 1970.
+pub(super) fn last_period(seconds: u64, now: Timestamp) -> u64 {
+    (now.0 / 1_000).saturating_sub(GRACE) / seconds * seconds
+}
+
+/// Whether an alarm has nothing to say: nobody has changed it, and its account has none of the
+/// things that it watches. So accounts that nobody uses cost nothing.
+fn is_idle(alarm: &Alarm, most: usize, catalog: &Catalog) -> bool {
+    let is_shipped = alarm.settings.version == Revision(0);
+    is_shipped && most == 0 && !catalog.standing.contains_key(&alarm.name)
+}
+
+/// For how many objects the alarms of the default account fire, by severity. Operators watch this
+/// metric, and critical alarms of other accounts must not wake them.
+fn count(catalog: &Catalog) -> [i64; 3] {
+    let mut counts = [0; 3];
+    let standing = catalog.standing.iter();
+    for (name, standing) in standing.filter(|(name, _)| name.account().is_none()) {
+        if let Some(alarm) = catalog.alarms.get(name) {
+            let count = i64::try_from(standing.firing.len()).unwrap_or(i64::MAX);
+            counts[alarm.settings.config.severity as usize] += count;
+        }
+    }
+    counts
+}

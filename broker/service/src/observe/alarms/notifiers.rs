@@ -1,0 +1,238 @@
+//! Notifiers: list, show, put, delete, try; and the calls for the sender of notifications
+//! (`broker/push`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::alarm::{NotifierConfig, Record, Telling};
+use millrace_model::catalog::Notifier;
+use millrace_model::command::CatalogCommand;
+use millrace_model::subscription::Destination;
+use millrace_model::{Command, Event, GroupId, Name, Outcome, Proposal, Refusal, Timestamp};
+
+use super::version;
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::messaging::event::key_of;
+use crate::{Options, Precondition, Principal, Put, Service, ServiceError, Span};
+
+/// How long a trial waits until the notifier has answered.
+const TRIAL_MAX: Duration = Duration::from_secs(25);
+
+/// How long a topic or queue remembers a notification, in milliseconds: longer than a change of
+/// leader takes.
+const ONCE_MS: u64 = 3_600_000;
+
+/// How often a trial checks whether the notifier has answered.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+impl Service {
+    /// Lists notifiers by name, one more than [`Span::limit`] if there is one.
+    ///
+    /// # Errors
+    /// `forbidden`, or what keeps the node from telling.
+    pub async fn notifiers(
+        &self,
+        principal: Principal,
+        span: Span<'_>,
+    ) -> Result<Vec<Arc<Notifier>>, ServiceError> {
+        self.authorize(principal, Action::List, Resource::Notifier(span.prefix))
+            .await?;
+        Ok(span.of(&self.fresh().await?.notifiers))
+    }
+
+    /// Shows a notifier.
+    ///
+    /// # Errors
+    /// `forbidden`, `notifier_not_found`, `invalid_name`, or what keeps the node from telling.
+    pub async fn notifier(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Arc<Notifier>, ServiceError> {
+        self.authorize(principal, Action::Get, Resource::Notifier(name))
+            .await?;
+        let found = self.fresh().await?.notifiers.get(name).cloned();
+        found.ok_or_else(|| lookup::missing("notifier", name, Refusal::NotifierNotFound))
+    }
+
+    /// Creates, changes or confirms a notifier. Secrets that the configuration leaves out stay.
+    ///
+    /// # Errors
+    /// `forbidden`, what is wrong with the configuration, `queue_not_found`, `topic_not_found`,
+    /// `precondition_failed`, `limit_reached`, or what keeps the catalog from being changed.
+    pub async fn put_notifier(
+        &self,
+        principal: Principal,
+        name: Name,
+        config: NotifierConfig,
+        precondition: &Precondition,
+    ) -> Result<Put<Notifier>, ServiceError> {
+        self.authorize(principal, Action::Put, Resource::Notifier(name.as_str()))
+            .await?;
+        if let Some(to) = config.inside() {
+            self.authorize_for(principal, to.as_ref()).await?;
+        }
+        let catalog = self.fresh().await?;
+        let before = catalog.notifiers.get(&name);
+        let before = before.map(|before| &before.settings.config);
+        ServiceError::check(config.clone().with_secrets_of(before).problems())?;
+        let command = CatalogCommand::PutNotifier {
+            expect: precondition.expect(version(&catalog.notifiers, &name))?,
+            name,
+            config,
+        };
+        self.put(principal, command).await
+    }
+
+    /// Deletes a notifier that no alarm names.
+    ///
+    /// # Errors
+    /// `forbidden`, `notifier_not_found`, `in_use`, `precondition_failed`, or what keeps the
+    /// catalog from being changed.
+    pub async fn delete_notifier(
+        &self,
+        principal: Principal,
+        name: Name,
+        precondition: &Precondition,
+    ) -> Result<(), ServiceError> {
+        self.authorize(principal, Action::Delete, Resource::Notifier(name.as_str()))
+            .await?;
+        let expect = precondition.expect(version(&self.fresh().await?.notifiers, &name))?;
+        self.delete(principal, CatalogCommand::DeleteNotifier { name, expect })
+            .await
+    }
+
+    /// Sends a test notification, and waits for the result: `None` if it took the notification, or
+    /// else the reason, in words.
+    ///
+    /// # Errors
+    /// `forbidden`, `notifier_not_found`, `invalid_name`, or what keeps the catalog from being
+    /// changed.
+    pub async fn test_notifier(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Option<String>, ServiceError> {
+        self.authorize(principal, Action::Check, Resource::Notifier(name))
+            .await?;
+        let missing = || lookup::missing("notifier", name, Refusal::NotifierNotFound);
+        let name = Name::new(name).map_err(|_| missing())?;
+        let number = self.note_telling(CatalogCommand::TestNotifier { name });
+        let number = number.await?;
+        let ended = async {
+            loop {
+                let catalog = self.ledger().catalog();
+                let record = catalog.alarm_log.get(&number);
+                let telling = record.and_then(|record| record.telling.first());
+                if let Some(ended) = telling.filter(|telling| !telling.waits()) {
+                    return ended.failure.clone();
+                }
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+        };
+        let late = || Some("nobody could tell the notifier in time: see the log".to_owned());
+        let ended = tokio::time::timeout(TRIAL_MAX, ended).await;
+        Ok(ended.unwrap_or_else(|_| late()))
+    }
+
+    /// What notifiers have still to be told, the oldest first, if this node has to tell them: it
+    /// leads the catalog. Cheap while there is nothing.
+    #[must_use]
+    pub fn untold(&self) -> Vec<(Name, Arc<Record>)> {
+        let catalog = self.ledger().catalog();
+        let records = catalog.alarm_log.values().filter(|record| record.waits());
+        let untold = records.flat_map(|record| {
+            let waiting = record.telling.iter().filter(|telling| telling.waits());
+            let of = |telling: &Telling| (telling.notifier.clone(), Arc::clone(record));
+            waiting.map(of).collect::<Vec<_>>()
+        });
+        let untold: Vec<_> = untold.collect();
+        match untold.is_empty() || self.leads(GroupId::CATALOG) {
+            true => untold,
+            false => Vec::new(),
+        }
+    }
+
+    /// Whether this node reaches no majority of the nodes: then the number of the last entry of the
+    /// catalog that it knows. Nodes that lost the majority together have the same.
+    #[must_use]
+    pub fn without_majority(&self) -> Option<u64> {
+        let status = self.ledger().status();
+        let group = status.groups.iter().find(|it| it.id == GroupId::CATALOG);
+        let lost = group.filter(|it| it.leader.is_none() && !status.is_removed);
+        lost.map(|group| group.applied)
+    }
+
+    /// The notifiers that hear of an emergency, as this node knows them.
+    #[must_use]
+    pub fn emergency_notifiers(&self) -> Vec<Name> {
+        let catalog = self.ledger().catalog();
+        let all = catalog.notifiers.values();
+        let all = all.filter(|notifier| notifier.settings.config.emergency);
+        all.map(|notifier| notifier.name.clone()).collect()
+    }
+
+    /// The notifiers whose heartbeat is due, each with the number of the beat. Empty unless this
+    /// node leads the catalog. `before` is the time of the previous call.
+    #[must_use]
+    pub fn heartbeats(&self, before: Timestamp, now: Timestamp) -> Vec<(Name, u64)> {
+        let catalog = self.ledger().catalog();
+        let due = catalog.notifiers.values().filter_map(|notifier| {
+            let every = notifier.settings.config.heartbeat_seconds? * 1_000;
+            let beat = now.0 / every;
+            (beat > before.0 / every).then(|| (notifier.name.clone(), beat))
+        });
+        let due: Vec<_> = due.collect();
+        match due.is_empty() || self.leads(GroupId::CATALOG) {
+            true => due,
+            false => Vec::new(),
+        }
+    }
+
+    /// The notifier of this name, as this node knows it.
+    #[must_use]
+    pub fn known_notifier(&self, name: &Name) -> Option<Arc<Notifier>> {
+        self.ledger().catalog().notifiers.get(name).cloned()
+    }
+
+    /// Publishes a notification to a topic or queue, which takes an event of this id once.
+    ///
+    /// # Errors
+    /// Why the event is not accepted.
+    pub async fn announce_alarm(&self, to: &Destination, event: Event) -> Result<(), ServiceError> {
+        let options = Options {
+            deduplication: Some(key_of("alarm", event.id.as_bytes())),
+            window_ms: Some(ONCE_MS),
+            ..Options::default()
+        };
+        self.announce(to, event, options).await
+    }
+
+    /// Notes that a notifier was told of a record, or why it is told no more.
+    ///
+    /// # Errors
+    /// What keeps the catalog from being changed: then the notifier is told again.
+    pub async fn end_telling(
+        &self,
+        record: u64,
+        notifier: &Name,
+        failure: Option<String>,
+    ) -> Result<(), ServiceError> {
+        let command = CatalogCommand::EndTelling {
+            record,
+            notifier: notifier.clone(),
+            failure,
+        };
+        self.note_telling(command).await.map(|_| ())
+    }
+
+    async fn note_telling(&self, command: CatalogCommand) -> Result<u64, ServiceError> {
+        let proposal = Proposal::bare(Command::Catalog(command));
+        let read = |outcome| match outcome {
+            Outcome::AlarmNoted(number) => Some(number),
+            _ => None,
+        };
+        Ok(self.commit_any(GroupId::CATALOG, proposal, read).await??)
+    }
+}

@@ -1,0 +1,194 @@
+//! What an alarm sees: the objects that it watches, and their past.
+
+use millrace_model::alarm::{AlarmConfig, Missing, SAMPLE_SECONDS, Statistic};
+use millrace_model::board::Thing;
+use millrace_model::metric::{Figures, Metric, Object as Kind};
+use millrace_model::watch::{Past, Range};
+use millrace_model::{Account, with_figures};
+
+use super::rule;
+use super::rule::{Line, Verdict};
+use super::targets::Things;
+use crate::Service;
+use crate::auth::access::Resource;
+
+/// An object that an alarm watches.
+pub(super) struct Object {
+    pub(super) name: String,
+    /// `None` if the alarm names it and it does not exist.
+    thing: Option<Thing>,
+}
+
+/// The resource that a user must be allowed to see to have this alarm.
+pub(super) fn of(config: &AlarmConfig) -> Resource<'_> {
+    called(config, &config.matches)
+}
+
+/// The objects of an alarm that are called so, as policies see them.
+pub(super) fn called<'n>(config: &AlarmConfig, names: &'n str) -> Resource<'n> {
+    match config.object() {
+        Some(Kind::Topic) => Resource::Topic(names),
+        Some(Kind::Subscription) => {
+            let (topic, name) = names.split_once('/').unwrap_or((topics_of(names), "*"));
+            Resource::Subscription(topic, name)
+        }
+        Some(Kind::Plugin) => Resource::Plugin(names.split('@').next().unwrap_or("*")),
+        Some(Kind::Group | Kind::Node) => Resource::Cluster,
+        Some(Kind::Queue) | None => Resource::Queue(names),
+    }
+}
+
+/// The topics whose subscriptions a pattern without a slash may mean: an asterisk may stand for the
+/// slash, too. The number of an account stays, since that account has to agree.
+fn topics_of(names: &str) -> &str {
+    match Account::split(names) {
+        (Some(_), _) => names.split_inclusive('*').next().unwrap_or(names),
+        (None, _) => "*",
+    }
+}
+
+/// What an alarm watches, by name, among the first `most` things of its kind. One after the other:
+/// there may be a million.
+pub(super) fn watched<'w>(
+    service: &'w Service,
+    (config, most): (&'w AlarmConfig, usize),
+    things: &'w Things<'w>,
+) -> Box<dyn Iterator<Item = Object> + 'w> {
+    let objects = match config.object() {
+        Some(Kind::Queue) => {
+            let is_whole = config.dead_letter_queues || config.only().is_some();
+            let left_out = (!is_whole).then(|| things.dead_letter_queues());
+            let left_out = left_out.unwrap_or_default();
+            let queues = things.queues().take(most);
+            let queues = queues.filter(move |(name, _)| !left_out.contains(name));
+            those(config, queues)
+        }
+        Some(Kind::Topic) => those(config, things.topics().take(most)),
+        Some(Kind::Subscription) => those(config, things.subscriptions().take(most)),
+        Some(Kind::Plugin) => those(config, things.plugins().take(most)),
+        Some(Kind::Group) => {
+            let groups = service.groups();
+            those(config, groups.map(|id| (id.to_string(), Thing::Group(id))))
+        }
+        Some(Kind::Node) => {
+            let nodes = service.nodes().into_iter();
+            those(config, nodes.map(|id| (id.to_string(), Thing::Node(id))))
+        }
+        None => return Box::new(std::iter::empty()),
+    };
+    let mut objects = objects.peekable();
+    // An older broker may have known things of a kind that this one does not.
+    match config.only() {
+        Some(name) if config.watches(name) && objects.peek().is_none() => {
+            Box::new(std::iter::once(Object {
+                name: name.to_owned(),
+                thing: None,
+            }))
+        }
+        _ => Box::new(objects),
+    }
+}
+
+/// The things that an alarm watches.
+fn those<'w, N: AsRef<str> + 'w>(
+    config: &'w AlarmConfig,
+    all: impl Iterator<Item = (N, Thing)> + 'w,
+) -> Box<dyn Iterator<Item = Object> + 'w> {
+    let own = all.filter(move |(name, _)| config.watches(name.as_ref()));
+    Box::new(own.map(|(name, thing)| Object {
+        name: name.as_ref().to_owned(),
+        thing: Some(thing),
+    }))
+}
+
+/// The past as an alarm sees it.
+pub(super) struct View<'v> {
+    service: &'v Service,
+    config: &'v AlarmConfig,
+    range: Range,
+    /// When this node knew anything: whatever has no figures then had not begun.
+    known: Line,
+}
+
+impl<'v> View<'v> {
+    /// What can be seen between two times, in seconds since 1970.
+    pub(super) fn new(
+        service: &'v Service,
+        config: &'v AlarmConfig,
+        (from, until): (u64, u64),
+    ) -> Self {
+        let is_whole = matches!(
+            config.statistic(),
+            Statistic::Last | Statistic::Sum | Statistic::Rate
+        );
+        let step = if is_whole {
+            config.period_seconds
+        } else {
+            SAMPLE_SECONDS
+        };
+        let range = Range { from, until, step };
+        let past = service.watch().glance(Thing::Queues, range);
+        let values = past.points.iter();
+        let known = Line {
+            from: past.from,
+            step: past.step,
+            values: values.map(|it| it.as_ref().map(|_| 0.0)).collect(),
+        };
+        Self {
+            service,
+            config,
+            range,
+            known,
+        }
+    }
+
+    /// What can be seen at the end of a period.
+    pub(super) fn at(service: &'v Service, config: &'v AlarmConfig, end: u64) -> Self {
+        let span = config.period_seconds * (config.consecutive + 1);
+        Self::new(service, config, (end.saturating_sub(span), end))
+    }
+
+    /// Whether this node knows what was at a time.
+    pub(super) fn knows(&self, at: u64) -> bool {
+        self.known.at(at).is_some()
+    }
+
+    /// Seconds between two values.
+    pub(super) fn step(&self) -> u64 {
+        self.known.step
+    }
+
+    /// The verdict on an object for the period that ends at `end`.
+    pub(super) fn verdict(&self, object: &Object, end: u64, is_firing: bool) -> Verdict {
+        match (self.line(object), self.config.missing) {
+            (Some(line), _) => rule::look(self.config, &line, end, is_firing),
+            (None, Missing::Fire) => Verdict::Fires(0.0),
+            (None, Missing::Clear) => Verdict::Rests(0.0),
+        }
+    }
+
+    /// The series of an object; `None` if the object does not exist.
+    pub(super) fn line(&self, object: &Object) -> Option<Line> {
+        let thing = object.thing?;
+        let past = self.service.watch().glance(thing, self.range);
+        let (_, name) = self.config.series();
+        let kind = thing.object();
+        Some(with_figures!(kind, F => self.values::<F>(kind, F::series(name), &past)))
+    }
+
+    /// The values of a series. One that this broker does not have any more says nothing.
+    fn values<F: Figures>(&self, kind: Kind, series: Option<&Metric<F>>, past: &Past) -> Line {
+        let times = (past.from..).step_by(usize::try_from(past.step).unwrap_or(1));
+        let value = |(point, at): (&Option<Vec<u64>>, u64)| {
+            self.known.at(at)?;
+            let figures = point.as_ref().and_then(|point| F::read(point));
+            let figures = figures.or_else(|| (!kind.is_told_of()).then(F::default));
+            Some(series?.value(&figures?, at))
+        };
+        Line {
+            from: past.from,
+            step: past.step,
+            values: past.points.iter().zip(times).map(value).collect(),
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Why a queue grows, or why nothing leaves it: what is known of the queue, put together.
+
+mod findings;
+#[cfg(test)]
+mod tests;
+mod throughput;
+
+use std::sync::Arc;
+
+use millrace_model::board::Thing;
+use millrace_model::catalog::Queue;
+use millrace_model::finding::Finding;
+use millrace_model::query::States;
+use millrace_model::subscription::DestinationRef;
+use millrace_model::{Answer, Catalog, Query, TopicId};
+
+use crate::auth::access::{Action, Resource};
+use crate::catalog::queues::counters;
+use crate::{Principal, Service, ServiceError};
+
+use findings::Facts;
+use throughput::Flow;
+
+impl Service {
+    /// Says what there is to say of a queue, the worst first; always something.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `invalid_name`, `forbidden`, or what keeps the node from telling. A group
+    /// without a leader is a finding.
+    pub async fn diagnose(
+        &self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Vec<Finding>, ServiceError> {
+        let queue = self.queue(principal, name).await?;
+        Ok(self.findings_for(Some(principal), &queue).await)
+    }
+
+    /// The same for readers who are not known yet, as those of an alarm: without the names of the
+    /// queues, topics and subscriptions that lead to the queue.
+    pub(crate) async fn diagnose_alone(&self, name: &str) -> Result<Vec<Finding>, ServiceError> {
+        let queue = self.queue(Principal::BROKER, name).await?;
+        Ok(self.findings_for(None, &queue).await)
+    }
+
+    /// The findings of a queue, with the names that `reader` may see.
+    async fn findings_for(&self, reader: Option<Principal>, queue: &Queue) -> Vec<Finding> {
+        let catalog = self.ledger().catalog();
+        let now = self.clock().now().0 / 1_000;
+        let flow = Flow::read(self.watch(), Thing::Queue(queue.id), now);
+        let Ok(Ok(counters)) = self
+            .ask(queue.group, Query::Counters(queue.id), counters)
+            .await
+        else {
+            return vec![findings::no_leader(queue)];
+        };
+        let sources = letters_of(&catalog, queue);
+        let has_letters = !sources.is_empty();
+        let (feeds, letters_of) = match reader {
+            Some(reader) => (
+                self.feeds(reader, &catalog, queue).await,
+                self.seen(reader, sources).await,
+            ),
+            None => (Vec::new(), Vec::new()),
+        };
+        let refusing = feeds.iter().filter(|feed| feed.waits_for_queue);
+        let jumped = feeds.iter().filter(|feed| {
+            let flow = Flow::read(self.watch(), Thing::Topic(feed.topic), now);
+            flow.has_jumped()
+        });
+        let facts = Facts {
+            queue,
+            account: self.account(),
+            counters,
+            receives: self.receives_of_first(queue).await,
+            has_letters,
+            letters_of,
+            jumped: jumped.flat_map(|feed| feed.subscriptions.clone()).collect(),
+            refusing: refusing.map(|feed| feed.name.clone()).collect(),
+            flow,
+        };
+        facts.findings()
+    }
+
+    /// The receive count of the first message that is not acked.
+    async fn receives_of_first(&self, queue: &Queue) -> u32 {
+        let question = Query::Peek {
+            queue: queue.id,
+            states: States {
+                // A message whose push failed is delayed until the next try.
+                delayed: queue.settings.config.push.is_some(),
+                ..States::ALL
+            },
+            after: None,
+            limit: 1,
+        };
+        let first = self.ask(queue.group, question, |answer| match answer {
+            Answer::Peeked(entries) => Some(entries.first().map_or(0, |it| it.receive_count)),
+            _ => None,
+        });
+        first.await.ok().and_then(Result::ok).unwrap_or(0)
+    }
+
+    /// The queues of these that the caller may see.
+    async fn seen(&self, principal: Principal, queues: Vec<String>) -> Vec<String> {
+        let mut seen = Vec::new();
+        for queue in queues {
+            let may_see = self.authorize(principal, Action::Get, Resource::Queue(&queue));
+            if may_see.await.is_ok() {
+                seen.push(queue);
+            }
+        }
+        seen
+    }
+
+    /// The topics that bring events here; only those that the caller may see.
+    async fn feeds(&self, principal: Principal, catalog: &Catalog, queue: &Queue) -> Vec<Feed> {
+        let mut feeds = Vec::new();
+        for (topic, route) in &catalog.topics {
+            let own = route.subscriptions.values().filter(|subscription| {
+                let mut to = subscription.settings.config.to.iter();
+                to.any(|(_, to)| matches!(to, DestinationRef::Queue(name) if *name == queue.name))
+            });
+            let own: Vec<_> = own.collect();
+            let may_see = self.authorize(principal, Action::Get, Resource::Topic(topic.as_str()));
+            if !own.is_empty() && may_see.await.is_ok() {
+                feeds.push(Feed {
+                    topic: route.topic.id,
+                    name: topic.to_string(),
+                    waits_for_queue: own.iter().any(|it| !it.is_follower()),
+                    subscriptions: own
+                        .iter()
+                        .map(|it| format!("{topic}/{}", it.name))
+                        .collect(),
+                });
+            }
+        }
+        feeds
+    }
+}
+
+/// A topic that brings events to a queue.
+struct Feed {
+    topic: TopicId,
+    name: String,
+    /// Whether the topic refuses events that the queue refuses.
+    waits_for_queue: bool,
+    /// The subscriptions that bring them, as `TOPIC/NAME`.
+    subscriptions: Vec<String>,
+}
+
+/// The queues whose dead letters come here.
+fn letters_of(catalog: &Catalog, queue: &Queue) -> Vec<String> {
+    let sends = |other: &&Arc<Queue>| {
+        let rule = other.settings.config.dead_letter.as_ref();
+        rule.is_some_and(|rule| rule.queue == queue.name)
+    };
+    let sources = catalog.queues.values().filter(sends);
+    sources.map(|source| source.name.to_string()).collect()
+}

@@ -1,0 +1,465 @@
+//! The rules of a diagnosis, over what was found out before.
+
+use millrace_model::catalog::Queue;
+use millrace_model::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::queue::{Overflow, QueueCounters};
+use millrace_model::{Account, Name, limit};
+
+use super::throughput::{Flow, number};
+
+/// After messages have waited this many seconds, the queue counts as having no consumer.
+const WAITED_MIN: u64 = 45;
+
+/// Whoever lets messages wait so long is behind, in seconds; shorter waves are usual.
+const BEHIND_MIN: u64 = 10;
+
+/// Slower changes are not worth a word, in messages a second.
+const GROWTH_MIN: f64 = 0.5;
+
+/// So many receives without an ack hint at a message that cannot be handled.
+const RECEIVES_MIN: u32 = 5;
+
+/// Leases seem too short when redeliveries reach both this share of receives and this count.
+const AGAIN: (f64, u64) = (0.2, 10);
+
+/// A queue is nearly full from this share on, and full from the second.
+const FULL: (f64, f64) = (0.8, 0.98);
+
+/// Where to look when an endpoint takes nothing.
+const ENDPOINT: &str = "The log of the broker tells what the endpoint answers.";
+
+/// What is known of a queue.
+pub(super) struct Facts<'q> {
+    pub(super) queue: &'q Queue,
+    /// The account that short names belong to.
+    pub(super) account: Account,
+    pub(super) counters: QueueCounters,
+    /// How often the first message was received.
+    pub(super) receives: u32,
+    /// Whether dead letters come here.
+    pub(super) has_letters: bool,
+    /// The queues that they come from, as far as the caller may see them.
+    pub(super) letters_of: Vec<String>,
+    /// The subscriptions that bring much more than before.
+    pub(super) jumped: Vec<String>,
+    /// The topics that refuse what the queue refuses, as far as the caller may see them.
+    pub(super) refusing: Vec<String>,
+    pub(super) flow: Flow,
+}
+
+/// The finding of a queue whose group cannot be asked.
+pub(super) fn no_leader(queue: &Queue) -> Finding {
+    let group = queue.group;
+    Finding {
+        code: Cause::NoLeader,
+        severity: Severity::Bad,
+        text: format!(
+            "Group {group}, which has the queue, does not answer: no majority of its nodes can be \
+             reached. Nothing comes in, and nothing leaves."
+        ),
+        evidence: Evidence {
+            names: vec![group.to_string()],
+            ..Evidence::default()
+        },
+        fix: Some("`millrace cluster status` shows which nodes are missing.".to_owned()),
+    }
+}
+
+impl Facts<'_> {
+    /// All findings, the worst first. There is always one.
+    pub(super) fn findings(&self) -> Vec<Finding> {
+        let all = [
+            self.room(),
+            self.receivers(),
+            self.leased_limit(),
+            self.letters(),
+            self.again(),
+            self.poison(),
+            self.dying(),
+            self.growing(),
+            self.jumped(),
+            self.moving(),
+        ];
+        let mut found: Vec<_> = all.into_iter().flatten().collect();
+        found.sort_by_key(|finding| finding.code);
+        if found.is_empty() {
+            found.push(self.calm());
+        }
+        found
+    }
+
+    /// `millrace queue VERB` for a queue, written so that it runs as printed.
+    fn command(&self, verb: &str, queue: &Name) -> String {
+        let (account, name) = Account::split(queue.as_str());
+        let account = match account.unwrap_or(self.account) {
+            account if account.is_default() => String::new(),
+            account => format!(" --account {account}"),
+        };
+        let separator = if name.starts_with('-') { " --" } else { "" };
+        format!("`millrace queue {verb}{account}{separator} {name}`")
+    }
+
+    fn age(&self) -> u64 {
+        self.counters.oldest_ready_age_seconds.unwrap_or(0)
+    }
+
+    fn room(&self) -> Option<Finding> {
+        let config = &self.queue.settings.config;
+        let share = |has: u64, most: Option<u64>| most.map_or(0.0, |it| number(has) / number(it));
+        let entries = share(self.counters.entries(), config.max_entries);
+        let ratio = entries.max(share(self.counters.bytes, config.max_bytes));
+        let mut evidence = Evidence {
+            ratio: Some(ratio),
+            ..Evidence::default()
+        };
+        let drops = config.overflow == Overflow::DropOldest;
+        let percent = (ratio * 100.0).round();
+        let (code, severity, text) = match ratio {
+            ratio if ratio < FULL.0 => return None,
+            ratio if ratio < FULL.1 => (
+                Cause::NearlyFull,
+                Severity::Warn,
+                format!("The queue is {percent} % full."),
+            ),
+            _ if drops => {
+                let text = "The queue is full: each new event deletes the oldest message.";
+                (Cause::DropsOldest, Severity::Warn, text.to_owned())
+            }
+            _ => {
+                evidence.names.clone_from(&self.refusing);
+                let topics = match self.refusing.join(", ") {
+                    names if names.is_empty() => names,
+                    names => format!(" Topics that lead here refuse theirs, too: {names}."),
+                };
+                let text = format!("The queue is full and refuses new events.{topics}");
+                (Cause::Full, Severity::Bad, text)
+            }
+        };
+        let fix = "Consume messages, or raise `max_entries` or `max_bytes` of the queue.";
+        Some(finding(code, severity, text, evidence).with(fix))
+    }
+
+    /// Nobody takes what is ready.
+    fn receivers(&self) -> Option<Finding> {
+        let (ready, age) = (self.counters.ready, self.age());
+        let config = &self.queue.settings.config;
+        let evidence = Evidence {
+            messages: Some(ready),
+            seconds: Some(age),
+            ..Evidence::default()
+        };
+        if ready > 0 && config.push.as_ref().is_some_and(|push| push.paused) {
+            let text = format!("The push is paused: {} wait.", some(ready));
+            let found = finding(Cause::PushPaused, Severity::Warn, text, evidence);
+            return Some(found.with("Let the push go on: `paused` in `push` of the queue."));
+        }
+        let idle = self.flow.idle_seconds();
+        let is_idle = self.counters.leased == 0 && age >= WAITED_MIN && idle >= WAITED_MIN.min(age);
+        if let Some(found) = self.resting() {
+            return Some(found);
+        }
+        if ready == 0 || !is_idle || self.has_letters {
+            return None;
+        }
+        if config.push.is_some() {
+            let text = format!(
+                "The endpoint takes nothing: {} wait, the oldest for {}.",
+                some(ready),
+                time(age)
+            );
+            let found = finding(Cause::PushFails, Severity::Bad, text, evidence);
+            return Some(found.with(ENDPOINT));
+        }
+        let text = format!(
+            "Nobody receives: {} ready, the oldest for {}, and none was received for {}.",
+            are(ready),
+            time(age),
+            time(idle)
+        );
+        let fix = format!(
+            "Start a consumer, or look: {}.",
+            self.command("peek", &self.queue.name)
+        );
+        Some(finding(Cause::NoReceivers, Severity::Bad, text, evidence).with(fix))
+    }
+
+    /// The endpoint has taken nothing, and all messages rest before the next try.
+    fn resting(&self) -> Option<Finding> {
+        let messages = self.counters.delayed;
+        let push = self.queue.settings.config.push.as_ref();
+        let is_tried = push.is_some_and(|push| !push.paused) && self.receives > 0;
+        let takes_others = self.flow.lately().is_some_and(|(it, _)| it.left > 0);
+        if !is_tried || takes_others || messages == 0 || messages != self.counters.entries() {
+            return None;
+        }
+        let text = format!(
+            "The endpoint takes nothing: {} for another try.",
+            wait(messages)
+        );
+        let evidence = Evidence {
+            messages: Some(messages),
+            ..Evidence::default()
+        };
+        let found = finding(Cause::PushFails, Severity::Bad, text, evidence);
+        Some(found.with(ENDPOINT))
+    }
+
+    fn leased_limit(&self) -> Option<Finding> {
+        let leased = self.counters.leased;
+        let text = format!(
+            "{} leased, which is the most: nobody gets another one.",
+            are(leased)
+        );
+        let evidence = Evidence {
+            messages: Some(leased),
+            ..Evidence::default()
+        };
+        let found = finding(Cause::LeasedLimit, Severity::Bad, text, evidence);
+        let fix = "Consumers must ack what they have, or let it go with a nack.";
+        (leased >= limit::QUEUE_LEASED_MAX).then(|| found.with(fix))
+    }
+
+    fn letters(&self) -> Option<Finding> {
+        let ready = self.counters.ready;
+        if !self.has_letters || ready == 0 {
+            return None;
+        }
+        let from = match self.letters_of.join(", ") {
+            names if names.is_empty() => names,
+            names => format!(" from {names}"),
+        };
+        let text = format!("Waiting for somebody: {}{from}.", letters(ready));
+        let evidence = Evidence {
+            messages: Some(ready),
+            names: self.letters_of.clone(),
+            ..Evidence::default()
+        };
+        let fix = format!(
+            "Find out why they failed with {}, then send them back with {}.",
+            self.command("peek", &self.queue.name),
+            self.command("redrive", &self.queue.name)
+        );
+        Some(finding(Cause::DeadLetters, Severity::Warn, text, evidence).with(fix))
+    }
+
+    fn again(&self) -> Option<Finding> {
+        let (lately, _) = self.flow.lately()?;
+        let ratio = number(lately.redelivered) / number(lately.received.max(1));
+        if ratio < AGAIN.0 || lately.redelivered < AGAIN.1 {
+            return None;
+        }
+        let percent = (ratio * 100.0).round();
+        let text = format!(
+            "{percent} % of the messages that were received lately had been received before: their \
+             leases end before they are acked."
+        );
+        let evidence = Evidence {
+            messages: Some(lately.redelivered),
+            ratio: Some(ratio),
+            ..Evidence::default()
+        };
+        let seconds = self.queue.settings.config.visibility_seconds;
+        let fix = format!(
+            "Raise `visibility_seconds` of the queue, now {seconds}, extend leases, or receive fewer \
+             messages at once."
+        );
+        Some(finding(Cause::LeasesEndTooSoon, Severity::Warn, text, evidence).with(fix))
+    }
+
+    fn poison(&self) -> Option<Finding> {
+        let times = self.receives;
+        let text = format!("The oldest message was received {times} times and never acked.");
+        let evidence = Evidence {
+            messages: Some(times.into()),
+            ..Evidence::default()
+        };
+        let config = &self.queue.settings.config;
+        let peek = self.command("peek", &self.queue.name);
+        let fix = match config.dead_letter {
+            Some(_) => format!("Look at the message with {peek}."),
+            None => {
+                format!(
+                    "Look at the message with {peek}, and give the queue a `dead_letter` queue."
+                )
+            }
+        };
+        let found = finding(Cause::Poison, Severity::Warn, text, evidence);
+        (times >= RECEIVES_MIN).then(|| found.with(fix))
+    }
+
+    fn dying(&self) -> Option<Finding> {
+        let (lately, seconds) = self.flow.lately().filter(|(it, _)| it.dead_lettered > 0)?;
+        let rule = self.queue.settings.config.dead_letter.as_ref()?;
+        let count = lately.dead_lettered;
+        #[expect(
+            clippy::cast_possible_truncation,
+            clippy::cast_sign_loss,
+            reason = "a few minutes"
+        )]
+        let seconds = seconds as u64;
+        let text = format!("{} within {}.", became(count), time(seconds));
+        let evidence = Evidence {
+            messages: Some(count),
+            seconds: Some(seconds),
+            names: vec![rule.queue.to_string()],
+            ..Evidence::default()
+        };
+        let fix = format!(
+            "{} shows them with the reasons.",
+            self.command("peek", &rule.queue)
+        );
+        Some(finding(Cause::DeadLettersGrow, Severity::Warn, text, evidence).with(fix))
+    }
+
+    fn growing(&self) -> Option<Finding> {
+        let growth = self.flow.growth();
+        let (lately, _) = self.flow.lately()?;
+        if growth <= GROWTH_MIN || self.age() < BEHIND_MIN || lately.received == 0 {
+            return None;
+        }
+        let text = format!(
+            "Messages come faster than they are acked: the queue grows by {growth:.1} a second."
+        );
+        let evidence = Evidence {
+            per_second: Some(growth),
+            ..Evidence::default()
+        };
+        let found = finding(Cause::ReceiversSlower, Severity::Warn, text, evidence);
+        Some(found.with("Run more consumers, or let each receive more messages at once."))
+    }
+
+    fn jumped(&self) -> Option<Finding> {
+        if self.jumped.is_empty() || self.flow.growth() <= GROWTH_MIN {
+            return None;
+        }
+        let text = format!(
+            "Much more comes than before, by {}.",
+            self.jumped.join(", ")
+        );
+        let evidence = Evidence {
+            names: self.jumped.clone(),
+            ..Evidence::default()
+        };
+        Some(finding(Cause::FeedJumped, Severity::Info, text, evidence))
+    }
+
+    fn moving(&self) -> Option<Finding> {
+        let moving = self.queue.moving?;
+        let (from, to) = (moving.from, moving.to);
+        let text =
+            format!("The queue moves from group {from} to group {to}. It can be used meanwhile.");
+        let evidence = Evidence {
+            names: vec![from.to_string(), to.to_string()],
+            ..Evidence::default()
+        };
+        Some(finding(Cause::Moving, Severity::Info, text, evidence))
+    }
+
+    /// Nothing is wrong.
+    fn calm(&self) -> Finding {
+        let (entries, growth) = (self.counters.entries(), self.flow.growth());
+        let mut evidence = Evidence {
+            messages: Some(entries),
+            ..Evidence::default()
+        };
+        if entries == 0 {
+            let text = "The queue is empty.".to_owned();
+            return finding(Cause::Empty, Severity::Good, text, evidence);
+        }
+        if self.counters.delayed == entries {
+            let text = format!("{} for a later time.", wait(entries));
+            return finding(Cause::AllDelayed, Severity::Info, text, evidence);
+        }
+        if growth < -GROWTH_MIN {
+            #[expect(
+                clippy::cast_possible_truncation,
+                clippy::cast_sign_loss,
+                reason = "a time"
+            )]
+            let seconds = (number(entries) / -growth) as u64;
+            (evidence.seconds, evidence.per_second) = (Some(seconds), Some(growth));
+            let text = format!("The queue is empty in about {}.", time(seconds));
+            return finding(Cause::Drains, Severity::Good, text, evidence);
+        }
+        evidence.seconds = Some(self.age());
+        if growth > GROWTH_MIN && self.age() >= BEHIND_MIN {
+            evidence.per_second = Some(growth);
+            let text = format!(
+                "{} there, and the queue grows by {growth:.1} a second.",
+                are(entries)
+            );
+            return finding(Cause::Grows, Severity::Info, text, evidence);
+        }
+        let text = format!("{} there, and the number hardly changes.", are(entries));
+        finding(Cause::Steady, Severity::Good, text, evidence)
+    }
+}
+
+fn finding(code: Cause, severity: Severity, text: String, evidence: Evidence) -> Finding {
+    Finding {
+        code,
+        severity,
+        text,
+        evidence,
+        fix: None,
+    }
+}
+
+/// Adds what to do.
+trait Fix {
+    fn with(self, fix: impl Into<String>) -> Self;
+}
+
+impl Fix for Finding {
+    fn with(mut self, fix: impl Into<String>) -> Self {
+        self.fix = Some(fix.into());
+        self
+    }
+}
+
+fn some(messages: u64) -> String {
+    match messages {
+        1 => "1 message".to_owned(),
+        _ => format!("{messages} messages"),
+    }
+}
+
+fn are(messages: u64) -> String {
+    format!(
+        "{} {}",
+        some(messages),
+        if messages == 1 { "is" } else { "are" }
+    )
+}
+
+fn wait(messages: u64) -> String {
+    format!(
+        "{} {}",
+        some(messages),
+        if messages == 1 { "waits" } else { "wait" }
+    )
+}
+
+fn letters(count: u64) -> String {
+    match count {
+        1 => "1 dead letter".to_owned(),
+        _ => format!("{count} dead letters"),
+    }
+}
+
+fn became(messages: u64) -> String {
+    match messages {
+        1 => "1 message became a dead letter".to_owned(),
+        _ => format!("{messages} messages became dead letters"),
+    }
+}
+
+/// A time in its largest unit.
+fn time(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => format!("{} h", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}

@@ -1,0 +1,172 @@
+//! What a diagnosis says of queues in all kinds of trouble.
+
+use millrace_model::catalog::Queue;
+use millrace_model::finding::Cause;
+use millrace_model::id::{GroupId, QueueId};
+use millrace_model::queue::{DeadLetter, Overflow, QueueConfig, QueueCounters};
+use millrace_model::{Name, Revision, Timestamp, Versioned};
+
+use super::findings::Facts;
+use super::throughput::{Flow, Point};
+
+fn name(text: &str) -> Name {
+    Name::new(text).expect("a name")
+}
+
+fn queue(config: QueueConfig) -> Queue {
+    Queue {
+        id: QueueId::default(),
+        group: GroupId::default(),
+        name: name("mails"),
+        settings: Versioned {
+            version: Revision::default(),
+            created_at: Timestamp::default(),
+            updated_at: Timestamp::default(),
+            config,
+        },
+        moving: None,
+        left: Vec::new(),
+        policy: None,
+    }
+}
+
+/// What is known of a queue with so many ready messages, the oldest of this age, to which each ten
+/// seconds did the same for ten minutes.
+fn facts(queue: &Queue, ready: u64, age: u64, step: Point) -> Facts<'_> {
+    Facts {
+        queue,
+        account: millrace_model::Account::DEFAULT,
+        counters: QueueCounters {
+            ready,
+            oldest_ready_age_seconds: (ready > 0).then_some(age),
+            ..QueueCounters::default()
+        },
+        receives: 0,
+        has_letters: false,
+        letters_of: Vec::new(),
+        jumped: Vec::new(),
+        refusing: Vec::new(),
+        flow: Flow::steps([step; 60]),
+    }
+}
+
+fn causes(facts: &Facts<'_>) -> Vec<Cause> {
+    facts.findings().iter().map(|it| it.code).collect()
+}
+
+fn flow(came: u64, left: u64) -> Point {
+    Point {
+        came,
+        left,
+        received: left,
+        ..Point::default()
+    }
+}
+
+#[test]
+fn a_queue_without_trouble_is_empty_steady_or_drains() {
+    let queue = queue(QueueConfig::default());
+    assert_eq!(causes(&facts(&queue, 0, 0, flow(50, 50))), [Cause::Empty]);
+    assert_eq!(causes(&facts(&queue, 9, 1, flow(50, 50))), [Cause::Steady]);
+    let drains = facts(&queue, 600, 90, flow(0, 100));
+    assert_eq!(causes(&drains), [Cause::Drains]);
+    assert_eq!(drains.findings()[0].evidence.seconds, Some(60));
+}
+
+#[test]
+fn nobody_receives_or_they_are_too_slow() {
+    let queue = queue(QueueConfig::default());
+    let alone = facts(&queue, 600, 500, flow(10, 0));
+    assert_eq!(causes(&alone), [Cause::NoReceivers]);
+    let fix = "Start a consumer, or look: `millrace queue peek mails`.";
+    assert_eq!(alone.findings()[0].fix.as_deref(), Some(fix));
+    let early = facts(&queue, 30, 30, flow(10, 0));
+    assert_eq!(causes(&early), [Cause::Grows]);
+    let slow = facts(&queue, 600, 60, flow(100, 50));
+    assert_eq!(causes(&slow), [Cause::ReceiversSlower]);
+    assert_eq!(slow.findings()[0].evidence.per_second, Some(5.0));
+}
+
+#[test]
+fn an_endpoint_takes_nothing_while_all_messages_rest() {
+    let push = serde_json::from_str(r#"{"url": "http://a/"}"#).expect("a push");
+    let queue = queue(QueueConfig {
+        push: Some(push),
+        ..QueueConfig::default()
+    });
+    let rests = |receives, left| {
+        let mut facts = facts(&queue, 0, 0, flow(0, left));
+        (facts.counters.delayed, facts.receives) = (3, receives);
+        causes(&facts)
+    };
+    assert_eq!(rests(2, 0), [Cause::PushFails]);
+    assert_eq!(rests(0, 0), [Cause::AllDelayed]);
+    assert_eq!(rests(2, 5), [Cause::AllDelayed]);
+}
+
+#[test]
+fn a_full_queue_comes_first() {
+    let config = QueueConfig {
+        max_entries: Some(600),
+        ..QueueConfig::default()
+    };
+    let refuses = queue(config.clone());
+    let full = facts(&refuses, 600, 500, flow(10, 0));
+    assert_eq!(causes(&full), [Cause::Full, Cause::NoReceivers]);
+    let fed = Facts {
+        refusing: vec!["orders".to_owned()],
+        ..full
+    };
+    let text = &fed.findings()[0].text;
+    assert!(text.ends_with("refuse theirs, too: orders."), "{text}");
+    let drops = queue(QueueConfig {
+        overflow: Overflow::DropOldest,
+        ..config
+    });
+    let full = facts(&drops, 600, 1, flow(50, 50));
+    assert_eq!(causes(&full), [Cause::DropsOldest]);
+    assert_eq!(
+        causes(&facts(&drops, 500, 1, flow(50, 50))),
+        [Cause::NearlyFull]
+    );
+}
+
+#[test]
+fn messages_that_come_again_hint_at_short_leases_or_at_poison() {
+    let queue = queue(QueueConfig {
+        dead_letter: Some(DeadLetter {
+            queue: name("dead"),
+            max_receives: 9,
+            expired: false,
+        }),
+        ..QueueConfig::default()
+    });
+    let again = Point {
+        redelivered: 20,
+        dead_lettered: 1,
+        ..flow(50, 50)
+    };
+    let mut facts = facts(&queue, 9, 1, again);
+    facts.receives = 7;
+    let all = [
+        Cause::LeasesEndTooSoon,
+        Cause::Poison,
+        Cause::DeadLettersGrow,
+    ];
+    assert_eq!(causes(&facts), all);
+}
+
+#[test]
+fn dead_letters_wait_for_somebody_and_for_no_consumer() {
+    let queue = queue(QueueConfig::default());
+    let mut facts = facts(&queue, 2, 5_000, flow(0, 0));
+    facts.has_letters = true;
+    assert_eq!(causes(&facts), [Cause::DeadLetters]);
+    let text = |facts: &Facts<'_>| facts.findings()[0].text.clone();
+    assert_eq!(text(&facts), "Waiting for somebody: 2 dead letters.");
+    facts.letters_of = vec!["mails".to_owned()];
+    assert_eq!(
+        text(&facts),
+        "Waiting for somebody: 2 dead letters from mails."
+    );
+}

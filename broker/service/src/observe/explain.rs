@@ -1,0 +1,420 @@
+//! Explains an event that a topic keeps: what each subscription decided, and where the event is
+//! now.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
+use millrace_model::decision::Verdict;
+use millrace_model::plugin_log::{LogPosition, LogQuery};
+use millrace_model::query::{KeptEvent, States};
+use millrace_model::subscription::DestinationRef;
+use millrace_model::{
+    Answer, Decision, Decisions, Event, Name, Query, QueueId, Refusal, Revision, SubscriptionId,
+    Timestamp, TopicId, limit,
+};
+
+use crate::base::lookup;
+use crate::limits::memory::Listed;
+use crate::messaging::peek::PeekRequest;
+use crate::observe::explanation::{Explanation, Place, Told, Whereabouts};
+use crate::{Principal, Service, ServiceError};
+
+/// Most bytes of data that are read again for the reasons of filters. Further filters that refused
+/// the event are told without a reason.
+const FILTERED_BYTES_MAX: usize = 64 << 20;
+
+/// How long before an event is accepted plugins may have run for it, in milliseconds.
+const PLANNED_BEFORE_MS: u64 = 60_000;
+
+/// Most lines of plugins that are told of an event.
+const LINES_MAX: u32 = 100;
+
+impl Service {
+    /// Shows one event that a topic keeps, with what became of it.
+    ///
+    /// # Errors
+    /// As [`Service::topic_event`].
+    pub async fn explain(
+        &self,
+        principal: Principal,
+        name: &str,
+        sequence: u64,
+    ) -> Result<Explanation, ServiceError> {
+        let event = self.topic_event(principal, name, sequence).await?;
+        let catalog = self.ledger().catalog();
+        let route = lookup::topic(&catalog, name)?;
+        let topic = route.topic.id;
+        let question = Query::Decisions { topic, sequence };
+        let decisions = self.ask(route.topic.group, question, |answer| match answer {
+            Answer::Decisions(decisions) => Some(decisions),
+            _ => None,
+        });
+        let decisions = decisions.await??.ok_or_else(|| {
+            let detail = format!("topic {name} has dropped the event in this moment");
+            ServiceError::problem("", "event_not_kept", detail)
+        })?;
+        let published = event.items.first().map(|(_, stored)| stored.clone());
+        let to_come = self.still_to_come(route, sequence).await?;
+        let mut teller = Teller {
+            service: self,
+            catalog: &catalog,
+            route,
+            event: published.and_then(|stored| Event::from_json(stored).ok()),
+            bytes_left: FILTERED_BYTES_MAX,
+            to_come,
+            stops: vec![Stop {
+                id: topic,
+                name: Some(route.topic.name.clone()),
+            }],
+            redone_by: None,
+            told: Vec::new(),
+        };
+        teller.tell(decisions).await?;
+        teller.tell_lines(&event.items).await;
+        let mut subscriptions = teller.told;
+        self.redact_decisions(principal, name, &mut subscriptions);
+        let told = subscriptions.iter().map(Told::bytes).sum::<usize>();
+        // All of it at once: an answer that waits for more room must not keep what it has.
+        drop(event.charge);
+        let bytes = event.bytes + told;
+        Ok(Explanation {
+            event: Listed {
+                items: event.items,
+                next: event.next,
+                bytes,
+                charge: self.answers().take(bytes).await?,
+            },
+            subscriptions,
+        })
+    }
+}
+
+/// Puts decisions into words.
+struct Teller<'a> {
+    service: &'a Service,
+    catalog: &'a Catalog,
+    /// The topic that the event was published to.
+    route: &'a TopicRoute,
+    /// The event as it was published.
+    event: Option<Event>,
+    /// How much of [`FILTERED_BYTES_MAX`] is left.
+    bytes_left: usize,
+    /// The subscriptions that run from events and have not come to this one.
+    to_come: BTreeSet<SubscriptionId>,
+    /// The topics that the event came to.
+    stops: Vec<Stop>,
+    /// The plugin version of the redo whose decisions are told of.
+    redone_by: Option<String>,
+    told: Vec<Told>,
+}
+
+/// A topic that an event came to.
+#[derive(Clone, Debug, PartialEq)]
+struct Stop {
+    id: TopicId,
+    /// `None` when it was deleted since.
+    name: Option<Name>,
+}
+
+/// Decisions of one subscription, each with where it brought the event.
+type Made = Vec<(Decision, Vec<(QueueId, u64)>, Option<u64>)>;
+
+impl Teller<'_> {
+    /// Tells what was decided at the publish, and what a redrive from a parked list came to, which
+    /// counts in place of the subscription's first decision.
+    async fn tell(&mut self, all: Vec<Decisions>) -> Result<(), ServiceError> {
+        let redriven = all.iter().skip(1);
+        let redriven = redriven.filter_map(|later| Some(later.made.first()?.subscription));
+        let redriven: Vec<SubscriptionId> = redriven.collect();
+        for (at, decisions) in all.into_iter().enumerate() {
+            // If an event has more decisions, the subscriptions that took no part are not known.
+            let is_whole = decisions.made.len() < limit::DECISIONS_KEPT_MAX;
+            let revision = decisions.revision;
+            let mut made = by_subscription(&decisions);
+            let account = self.service.account();
+            let redone_by = decisions.redone_by.as_ref();
+            self.redone_by = redone_by.map(|plugin| account.short(plugin).into_owned());
+            if at > 0 {
+                self.tell_stops(revision, made, &|_| false).await?;
+                continue;
+            }
+            made.retain(|id, _| !redriven.contains(id));
+            let is_told = |id: &SubscriptionId| is_whole && !redriven.contains(id);
+            self.tell_stops(revision, made, &is_told).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds what plugins wrote about the event. Nodes that do not answer are left out: their lines
+    /// may be gone anyway.
+    async fn tell_lines(&mut self, event: &[(KeptEvent, Bytes)]) {
+        let (Some((kept, _)), Some(published)) = (event.first(), &self.event) else {
+            return;
+        };
+        if self.told.iter().all(|one| one.plugin.is_none()) {
+            return;
+        }
+        let query = LogQuery {
+            event: Some(published.id.clone()),
+            after: Some(LogPosition::before(Timestamp(
+                kept.accepted_at.0.saturating_sub(PLANNED_BEFORE_MS),
+            ))),
+            limit: LINES_MAX,
+            ..LogQuery::default()
+        };
+        let found = self.service.plugin_lines(query).await;
+        for (node, line) in found.lines {
+            let own = self.told.iter_mut().find(|one| {
+                let topic = one.topic.as_ref().unwrap_or(&self.route.topic.name);
+                let names = one.name.as_ref().zip(line.subscription.as_ref());
+                names.is_some_and(|(name, (of, own))| topic.as_str() == of && name.as_str() == own)
+            });
+            if let Some(own) = own {
+                own.log.push((node, line));
+            }
+        }
+    }
+
+    /// Tells what the subscriptions of each topic decided, from topic to topic as the event went.
+    /// Of those that decided nothing, the filter refused the event; `tells_filtered` says whom to
+    /// name.
+    async fn tell_stops(
+        &mut self,
+        revision: Revision,
+        mut made: BTreeMap<SubscriptionId, Made>,
+        tells_filtered: &(dyn Fn(&SubscriptionId) -> bool + Sync),
+    ) -> Result<(), ServiceError> {
+        let mut at = 0;
+        while let Some(stop) = self.stops.get(at).cloned() {
+            at += 1;
+            let catalog = self.catalog;
+            let route = stop.name.as_ref().and_then(|name| catalog.topics.get(name));
+            let present = catalog.subscriptions_at(stop.id, route.map(|it| &**it), revision);
+            for subscription in present.into_values() {
+                // A filter may have to read a megabyte of data.
+                tokio::task::yield_now().await;
+                let decided = made.remove(&subscription.id).unwrap_or_default();
+                if decided.is_empty() && tells_filtered(&subscription.id) {
+                    let told = self.filtered(&stop, subscription);
+                    self.told.push(told);
+                }
+                for one in decided {
+                    for topic in &one.0.topics {
+                        let next = onward(catalog, subscription, *topic);
+                        if !self.stops.contains(&next) {
+                            self.stops.push(next);
+                        }
+                    }
+                    self.decided(&stop, Some(subscription), one).await?;
+                }
+            }
+        }
+        let first = self.stops[0].clone();
+        for one in made.into_values().flatten() {
+            self.decided(&first, None, one).await?;
+        }
+        Ok(())
+    }
+
+    /// A subscription whose filter did not take the event, or that has not come to it.
+    fn filtered(&mut self, stop: &Stop, subscription: &Subscription) -> Told {
+        let is_to_come = self.to_come.contains(&subscription.id);
+        let config = &subscription.settings.config;
+        // A plugin may have changed the event on the way to another topic.
+        let event = self
+            .event
+            .as_ref()
+            .filter(|_| stop.id == self.route.topic.id && !is_to_come);
+        let reason = config
+            .filter
+            .as_ref()
+            .zip(event)
+            .and_then(|(filter, event)| {
+                let bytes = event.data.bytes().len();
+                self.bytes_left = self.bytes_left.checked_sub(bytes)?;
+                filter.refusal(event)
+            });
+        let taken = config.unmatched && reason.is_none();
+        let reason = reason.or(taken.then(|| "another subscription takes the event".to_owned()));
+        Told {
+            topic: self.elsewhere(stop),
+            name: Some(subscription.name.clone()),
+            outcome: if is_to_come {
+                Verdict::Waiting
+            } else {
+                Verdict::Filtered
+            },
+            plugin: None,
+            fuel: 0,
+            edited_bytes: 0,
+            reason,
+            to: Vec::new(),
+            log: Vec::new(),
+        }
+    }
+
+    async fn decided(
+        &mut self,
+        stop: &Stop,
+        subscription: Option<&Subscription>,
+        (made, entries, parked): (Decision, Vec<(QueueId, u64)>, Option<u64>),
+    ) -> Result<(), ServiceError> {
+        let mut to = Vec::with_capacity(entries.len() + made.topics.len() + 1);
+        for entry in entries {
+            to.push(self.entry(subscription, entry).await?);
+        }
+        to.extend(made.topics.iter().map(|topic| Place {
+            topic: subscription.and_then(|one| onward(self.catalog, one, *topic).name),
+            ..Place::default()
+        }));
+        if let Some(sequence) = parked {
+            to.push(self.parked_place(made.subscription, sequence).await?);
+        }
+        let config = subscription.map(|one| &one.settings.config);
+        let plugin = config.and_then(|config| match &self.event {
+            Some(event) => config.plugin_for(event),
+            None => config.plugin.as_ref(),
+        });
+        let plugin = plugin.map(|plugin| format!("{}@{}", plugin.name, plugin.version));
+        self.told.push(Told {
+            topic: self.elsewhere(stop),
+            name: subscription.map(|one| one.name.clone()),
+            outcome: made.outcome,
+            plugin: self.redone_by.clone().or(plugin),
+            fuel: u64::from(made.fuel) * Decision::FUEL_UNIT,
+            edited_bytes: made.edited.map_or(0, |edited| edited.bytes),
+            reason: made.reason.or(made.outcome.reason().map(str::to_owned)),
+            to,
+            log: Vec::new(),
+        });
+        Ok(())
+    }
+
+    /// The name of the stop, where that is not the topic of the publish.
+    fn elsewhere(&self, stop: &Stop) -> Option<Name> {
+        stop.name.clone().filter(|_| stop.id != self.route.topic.id)
+    }
+
+    /// Where an entry of a queue is now.
+    async fn entry(
+        &self,
+        subscription: Option<&Subscription>,
+        (id, sequence): (QueueId, u64),
+    ) -> Result<Place, ServiceError> {
+        let queue = subscription.and_then(|one| queue(self.catalog, one, id));
+        let is_there = |name: &&Name| self.catalog.queues.get(*name).is_some_and(|it| it.id == id);
+        if queue.as_ref().is_some_and(|name| name.account().is_some()) {
+            // What becomes of the event there is the business of the other account.
+            return Ok(Place {
+                queue,
+                ..Place::default()
+            });
+        }
+        let state = match queue.as_ref().filter(is_there) {
+            _ if sequence == 0 => Whereabouts::Carried,
+            None => Whereabouts::Gone,
+            Some(name) => {
+                let request = PeekRequest {
+                    states: States::ALL,
+                    after: Some(sequence - 1),
+                    limit: 1,
+                };
+                let found = match self.service.entries(name.as_str(), request).await {
+                    Ok((_, found)) => found,
+                    // It was deleted in this moment.
+                    Err(ServiceError::Refused(Refusal::QueueNotFound(_))) => Vec::new(),
+                    Err(denied) => return Err(denied),
+                };
+                let found = found.first().filter(|entry| entry.sequence == sequence);
+                found.map_or(Whereabouts::Gone, |entry| entry.state.into())
+            }
+        };
+        Ok(Place {
+            queue,
+            sequence: (sequence > 0).then_some(sequence),
+            state: Some(state),
+            ..Place::default()
+        })
+    }
+
+    /// The present place of an event that a subscription parked.
+    async fn parked_place(
+        &self,
+        list: SubscriptionId,
+        sequence: u64,
+    ) -> Result<Place, ServiceError> {
+        let state = if sequence == 0 {
+            Whereabouts::Carried
+        } else {
+            let question = Query::Parked {
+                subscription: list,
+                after: Some(sequence - 1),
+                limit: 1,
+            };
+            let found = self
+                .service
+                .ask(self.route.topic.group, question, |answer| match answer {
+                    Answer::Parked(events) => Some(events),
+                    _ => None,
+                });
+            let found = found.await??;
+            let is_there = found
+                .first()
+                .is_some_and(|event| event.sequence == sequence);
+            if is_there {
+                Whereabouts::Parked
+            } else {
+                Whereabouts::Gone
+            }
+        };
+        Ok(Place {
+            sequence: (sequence > 0).then_some(sequence),
+            state: Some(state),
+            ..Place::default()
+        })
+    }
+}
+
+/// The decisions of each subscription: the event may have come to one more than once.
+fn by_subscription(decisions: &Decisions) -> BTreeMap<SubscriptionId, Made> {
+    let mut all = BTreeMap::<_, Made>::new();
+    for (made, entries, parked) in decisions.each() {
+        let own = all.entry(made.subscription).or_default();
+        own.push((made.clone(), entries.to_vec(), parked));
+    }
+    all
+}
+
+/// The topic `id` that a subscription leads to.
+fn onward(catalog: &Catalog, subscription: &Subscription, id: TopicId) -> Stop {
+    let to = subscription.settings.config.to.iter();
+    let mut names = to.filter_map(|(_, to)| match to {
+        DestinationRef::Topic(name) => Some(name),
+        DestinationRef::Queue(_) => None,
+    });
+    let is_it = |name: &&Name| {
+        catalog
+            .topics
+            .get(*name)
+            .is_some_and(|it| it.topic.id == id)
+    };
+    let name = names.find(is_it).cloned();
+    Stop { id, name }
+}
+
+/// The name of the queue `id` that a subscription leads to. One that was deleted since is known if
+/// the subscription had no other.
+fn queue(catalog: &Catalog, subscription: &Subscription, id: QueueId) -> Option<Name> {
+    let to = subscription.settings.config.to.iter();
+    let names = to.filter_map(|(_, to)| match to {
+        DestinationRef::Queue(name) => Some(name),
+        DestinationRef::Topic(_) => None,
+    });
+    let names: Vec<&Name> = names.collect();
+    let is_it = |name: &&&Name| catalog.queues.get(**name).is_some_and(|it| it.id == id);
+    match (names.iter().find(is_it), &names[..]) {
+        (Some(name), _) | (None, [name]) => Some((*name).clone()),
+        _ => None,
+    }
+}

@@ -1,0 +1,104 @@
+//! The words of an explanation: what became of an event.
+
+use millrace_model::Name;
+use millrace_model::decision::Verdict;
+use millrace_model::plugin_log::LogLine;
+use millrace_model::query::{EntryState, KeptEvent};
+
+use crate::limits::memory::Listed;
+
+/// An event with what became of it.
+#[derive(Debug)]
+pub struct Explanation {
+    /// The event.
+    pub event: Listed<KeptEvent>,
+    /// Each subscription that the event came to.
+    pub subscriptions: Vec<Told>,
+}
+
+/// What one subscription decided about an event.
+#[derive(Debug)]
+pub struct Told {
+    /// The topic, where that is not the one that the event was published to.
+    pub topic: Option<Name>,
+    /// The subscription; `None` when it was changed or deleted so long ago that it is forgotten.
+    pub name: Option<Name>,
+    /// The outcome.
+    pub outcome: Verdict,
+    /// The plugin version that ran, as `name@version`.
+    pub plugin: Option<String>,
+    /// Instructions that the plugin used, to the next [`millrace_model::Decision::FUEL_UNIT`].
+    pub fuel: u64,
+    /// Bytes of the changed forms that the plugin made of the event.
+    pub edited_bytes: u32,
+    /// Why, for people.
+    pub reason: Option<String>,
+    /// Where it brought the event.
+    pub to: Vec<Place>,
+    /// What the plugin wrote while it ran for the event, each line with its node.
+    pub log: Vec<(u64, LogLine)>,
+}
+
+impl Told {
+    /// About how many bytes it takes in an answer.
+    pub(crate) fn bytes(&self) -> usize {
+        let reason = self.reason.as_ref().map_or(0, String::len);
+        let log = self.log.iter().map(|(_, line)| line.bytes());
+        size_of::<Self>() + reason + size_of_val(&*self.to) + log.sum::<usize>()
+    }
+}
+
+/// Where a subscription brought an event.
+#[derive(Debug, Default)]
+pub struct Place {
+    /// The queue; `None` for a topic or parked list, and when it was deleted and is forgotten.
+    pub queue: Option<Name>,
+    /// The topic, whose subscriptions decide in turn.
+    pub topic: Option<Name>,
+    /// The sequence in the queue or parked list, where that is known.
+    pub sequence: Option<u64>,
+    /// Where the event is now; `None` for a topic.
+    pub state: Option<Whereabouts>,
+}
+
+/// Where a delivery or parked event is now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Whereabouts {
+    /// A receive may take it.
+    Ready,
+    /// Its time has not come.
+    Delayed,
+    /// It is under a lease.
+    Leased,
+    /// It waits in the parked list.
+    Parked,
+    /// It was acknowledged, dropped as too old, purged, moved as a dead letter, or redriven.
+    Gone,
+    /// It was carried to a queue or list of another data group, which numbers it.
+    Carried,
+}
+
+impl Whereabouts {
+    /// The word of the API.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Ready => "ready",
+            Self::Delayed => "delayed",
+            Self::Leased => "leased",
+            Self::Parked => "parked",
+            Self::Gone => "gone",
+            Self::Carried => "carried",
+        }
+    }
+}
+
+impl From<EntryState> for Whereabouts {
+    fn from(state: EntryState) -> Self {
+        match state {
+            EntryState::Ready => Self::Ready,
+            EntryState::Delayed => Self::Delayed,
+            EntryState::Leased => Self::Leased,
+        }
+    }
+}

@@ -1,0 +1,469 @@
+//! What queues, topics and whatever else has series look like, and what they have looked like.
+
+mod subject;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use millrace_model::board::Thing;
+use millrace_model::metric::{
+    Figures, GroupFigures, Metric, NodeFigures, Object, PluginFigures, QueueFigures,
+    SubscriptionFigures, TopicFigures,
+};
+use millrace_model::name::fits;
+use millrace_model::watch::{Past, Range};
+use millrace_model::{Account, Catalog, GroupId, Name, Refusal, Timestamp, limit, with_figures};
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::{Principal, Service, ServiceError};
+use subject::Subject;
+
+/// How long the past is when nobody says, in milliseconds.
+const SPAN_MS: u64 = 3_600_000;
+
+/// About so many points come when nobody says how far they are apart.
+const POINTS: u64 = 360;
+
+/// The forms of the names of objects with series.
+const OBJECTS: &str = "`queue:NAME`, `topic:NAME`, `subscription:TOPIC/NAME`, \
+                           `plugin:NAME@VERSION`, `group:NUMBER`, `node:NUMBER`, `queues` or \
+                           `topics`";
+
+/// What is asked of the past.
+#[derive(Clone, Copy, Debug)]
+pub struct HistoryRequest<'r> {
+    /// The objects, as in `queue:orders`, `node:1` or `queues`.
+    pub objects: &'r [&'r str],
+    /// The names of the series; all of them if there is none.
+    pub series: &'r [&'r str],
+    /// Where the past begins; an hour before its end if nothing is said.
+    pub from: Option<Timestamp>,
+    /// Where it ends; now if nothing is said.
+    pub until: Option<Timestamp>,
+    /// Seconds between two points.
+    pub step_seconds: Option<u64>,
+}
+
+/// A series with its values, `None` where nothing is known.
+pub type Line = (&'static str, Vec<Option<f64>>);
+
+/// What things have looked like.
+#[derive(Debug)]
+pub struct History {
+    /// The time of the first point.
+    pub from: Timestamp,
+    /// Seconds between two points.
+    pub step_seconds: u64,
+    /// The series of each object, in the order in which they were asked for.
+    pub objects: Vec<(String, Vec<Line>)>,
+}
+
+/// What a thing looks like now: each series with its value.
+pub type Look = Vec<(&'static str, f64)>;
+
+impl Service {
+    /// Tells what things have looked like, as this node remembers it.
+    ///
+    /// # Errors
+    /// `too_many_objects`, `invalid_object`, `unknown_metric`, `invalid_range`, `forbidden`,
+    /// `queue_not_found` and the like, or what keeps the node from telling.
+    pub async fn history(
+        &self,
+        principal: Principal,
+        request: HistoryRequest<'_>,
+    ) -> Result<History, ServiceError> {
+        check_count(request.objects.len(), limit::HISTORY_OBJECTS_MAX, "object")?;
+        let range = past_range(self.clock().now(), &request)?;
+        let (mut from, mut step, mut objects) = (range.from, range.step, Vec::new());
+        for name in request.objects {
+            let subject = self.subject(principal, name).await?;
+            let (service, object) = (self.clone(), subject.object());
+            let past = tokio::task::spawn_blocking(move || subject.past(service.watch(), range));
+            let past = past
+                .await
+                .map_err(|_| ServiceError::bug("the past could not be told"))?;
+            let lines = with_figures!(object, F => lines::<F>(request.series, &past));
+            objects.push(((*name).to_owned(), lines?));
+            (from, step) = (past.from, past.step);
+        }
+        Ok(History {
+            from: Timestamp(from * 1_000),
+            step_seconds: step,
+            objects,
+        })
+    }
+
+    /// Tells what things look like at this moment, as this node knows them. An object that does not
+    /// exist is an error at the first look. Later it gives `None`: it was deleted in between.
+    ///
+    /// # Errors
+    /// `too_many_objects`, `invalid_object`, `forbidden`, `queue_not_found` and the like, or what
+    /// keeps the node from telling.
+    pub async fn look(
+        &self,
+        principal: Principal,
+        objects: &[&str],
+        is_first: bool,
+    ) -> Result<Vec<Option<Look>>, ServiceError> {
+        check_count(objects.len(), limit::LIVE_OBJECTS_MAX, "watch")?;
+        let mut looks = Vec::with_capacity(objects.len());
+        for name in objects {
+            looks.push(match self.look_at(principal, name).await {
+                Ok(look) => Some(look),
+                Err(ServiceError::Refused(
+                    Refusal::QueueNotFound(_)
+                    | Refusal::TopicNotFound(_)
+                    | Refusal::SubscriptionNotFound(_)
+                    | Refusal::PluginNotFound(_),
+                )) if !is_first => None,
+                Err(denied) => return Err(denied),
+            });
+        }
+        Ok(looks)
+    }
+
+    async fn look_at(&self, principal: Principal, object: &str) -> Result<Look, ServiceError> {
+        let subject = self.subject(principal, object).await?;
+        let (now, at) = (subject.now(self.watch()), self.clock().now().0 / 1_000);
+        Ok(match (subject.object(), now) {
+            // Nobody has told of it yet.
+            (object, None) if object.is_told_of() => Look::new(),
+            (object, now) => with_figures!(object, F => values(&read::<F>(now), at)),
+        })
+    }
+
+    /// The first figures of things that match, by name, and how many there are beyond `most`; only
+    /// those whose group this node leads, so that each thing is told by one node.
+    ///
+    /// # Errors
+    /// `forbidden`.
+    pub async fn led_figures<F: Named>(
+        &self,
+        principal: Principal,
+        matches: &str,
+        most: usize,
+    ) -> Result<(Vec<(String, F)>, usize), ServiceError> {
+        self.authorize(principal, Action::Get, F::all()).await?;
+        let status = self.ledger().status();
+        let leads = |group| {
+            let mut groups = status.groups.iter();
+            groups.any(|it| it.id == group && it.leader == Some(status.node))
+        };
+        let service = self.overseen_by(principal);
+        let catalog = service.ledger().catalog();
+        let is_wanted = |name: &str| fits(matches, name) || fits(matches, Account::split(name).1);
+        let named = F::named(&service, &catalog);
+        let led = named.filter(|(name, group, _)| is_wanted(name) && leads(*group));
+        let led: Vec<_> = led.collect();
+        let omitted = led.len().saturating_sub(most);
+        let told = led.into_iter().take(most).filter_map(|(name, _, thing)| {
+            let now = self.watch().now(thing);
+            // A node of which nobody has told yet need not be down.
+            let is_known = now.is_some() || !thing.object().is_told_of();
+            is_known.then(|| (name.into_owned(), read(now)))
+        });
+        Ok((told.collect(), omitted))
+    }
+
+    /// What a name like `queue:orders` or `queues` stands for, for whoever may see it.
+    async fn subject(&self, principal: Principal, object: &str) -> Result<Subject, ServiceError> {
+        let thing = self.thing(principal, object).await?;
+        // The broker's own sums count all accounts.
+        let sees_all = || {
+            self.account().is_default()
+                && (self.whole().accounts.is_empty() || self.may_get(principal, Resource::Cluster))
+        };
+        if !matches!(thing, Thing::Queues | Thing::Topics) || sees_all() {
+            return Ok(Subject::one(thing));
+        }
+        let catalog = self.ledger().catalog();
+        let queues = catalog.queues.values().map(|it| Thing::Queue(it.id));
+        let topics = catalog.topics.values().map(|it| Thing::Topic(it.topic.id));
+        let most = limit::ACCOUNT_SUMS_MAX;
+        let parts: Vec<_> = match thing {
+            Thing::Queues => queues.take(most + 1).collect(),
+            _ => topics.take(most + 1).collect(),
+        };
+        if parts.len() > most {
+            let detail = format!("the account has more than {most} {object}: name some of them");
+            return Err(invalid_object(detail));
+        }
+        Ok(Subject::together(thing, parts))
+    }
+
+    /// The thing of a name like `queue:orders`, for whoever may see it.
+    async fn thing(&self, principal: Principal, object: &str) -> Result<Thing, ServiceError> {
+        match object.split_once(':').unwrap_or((object, "")) {
+            ("queues", "") => {
+                self.authorize(principal, Action::Get, Resource::Queue("*"))
+                    .await?;
+                Ok(Thing::Queues)
+            }
+            ("topics", "") => {
+                self.authorize(principal, Action::Get, Resource::Topic("*"))
+                    .await?;
+                Ok(Thing::Topics)
+            }
+            ("queue", name) => {
+                self.authorize(principal, Action::Get, Resource::Queue(name))
+                    .await?;
+                let catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
+                Ok(Thing::Queue(lookup::queue(&catalog, name)?.id))
+            }
+            ("topic", name) => {
+                self.authorize(principal, Action::Get, Resource::Topic(name))
+                    .await?;
+                let catalog = self.catalog_with(|it| it.topics.contains_key(name)).await?;
+                Ok(Thing::Topic(lookup::topic(&catalog, name)?.topic.id))
+            }
+            (word, name) => match Object::of(word).filter(|_| !name.is_empty()) {
+                Some(Object::Subscription) => self.subscription_thing(principal, name).await,
+                Some(Object::Plugin) => self.plugin_thing(principal, name).await,
+                Some(Object::Group | Object::Node) => self.cluster_thing(principal, object).await,
+                _ => Err(invalid_object(format!("{object:?} must be {OBJECTS}"))),
+            },
+        }
+    }
+
+    async fn subscription_thing(
+        &self,
+        principal: Principal,
+        path: &str,
+    ) -> Result<Thing, ServiceError> {
+        let (topic, name) = path.split_once('/').unwrap_or((path, ""));
+        let resource = Resource::Subscription(topic, name);
+        self.authorize(principal, Action::Get, resource).await?;
+        let is_known = |catalog: &Catalog| {
+            let route = catalog.topics.get(topic);
+            route.is_some_and(|route| route.subscriptions.contains_key(name))
+        };
+        let catalog = self.catalog_with(is_known).await?;
+        let route = lookup::topic(&catalog, topic)?;
+        let id = lookup::subscription(route, name)?.id;
+        Ok(Thing::Subscription(id))
+    }
+
+    async fn plugin_thing(&self, principal: Principal, path: &str) -> Result<Thing, ServiceError> {
+        let (name, version) = path.split_once('@').unwrap_or((path, ""));
+        let resource = Resource::Plugin(name);
+        self.authorize(principal, Action::Get, resource).await?;
+        let is_known = |catalog: &Catalog| {
+            let plugin = Name::new(name).ok();
+            plugin.is_some_and(|name| catalog.plugin(&name, version).is_some())
+        };
+        match is_known(&*self.catalog_with(is_known).await?) {
+            true => Ok(Thing::plugin(&self.account().full(path))),
+            false => Err(Refusal::PluginNotFound(path.to_owned()).into()),
+        }
+    }
+
+    async fn cluster_thing(
+        &self,
+        principal: Principal,
+        object: &str,
+    ) -> Result<Thing, ServiceError> {
+        self.authorize(principal, Action::Get, Resource::Cluster)
+            .await?;
+        let groups = self.groups().map(Thing::Group);
+        let mut things = groups.chain(self.nodes().into_iter().map(Thing::Node));
+        let found = things.find(|thing| match thing {
+            Thing::Group(id) => object == format!("group:{id}"),
+            Thing::Node(id) => object == format!("node:{id}"),
+            _ => false,
+        });
+        found.ok_or_else(|| invalid_object(format!("the cluster has no {object:?}")))
+    }
+}
+
+fn invalid_object(detail: String) -> ServiceError {
+    ServiceError::problem("object", "invalid_object", detail)
+}
+
+/// The time that is wanted.
+fn past_range(now: Timestamp, request: &HistoryRequest<'_>) -> Result<Range, ServiceError> {
+    let until = request.until.unwrap_or(now);
+    let from = request
+        .from
+        .unwrap_or(Timestamp(until.0.saturating_sub(SPAN_MS)));
+    let invalid = |detail: String| Err(ServiceError::problem("from", "invalid_range", detail));
+    if from >= until {
+        return invalid(format!("`from` ({from}) must be before `to` ({until})"));
+    }
+    let seconds = until.since(from) / 1_000;
+    let most = limit::HISTORY_POINTS_MAX;
+    let step = request.step_seconds.unwrap_or(seconds / POINTS).max(1);
+    if seconds / step > most {
+        let least = seconds.div_ceil(most);
+        return invalid(format!(
+            "{} points are more than {most}: ask for a `step` of {least} seconds or more",
+            seconds / step
+        ));
+    }
+    Ok(Range {
+        from: from.0.div_ceil(1_000),
+        until: until.0 / 1_000,
+        step,
+    })
+}
+
+fn check_count(count: usize, most: usize, parameter: &str) -> Result<(), ServiceError> {
+    if (1..=most).contains(&count) {
+        return Ok(());
+    }
+    let detail = format!("name 1 to {most} objects, not {count}");
+    Err(ServiceError::problem(parameter, "too_many_objects", detail))
+}
+
+/// Things with figures and names.
+pub trait Named: Figures {
+    /// All things of this kind, as policies name them.
+    fn all() -> Resource<'static>;
+
+    /// All of them by name, each with the group whose leader tells of it.
+    fn named<'t>(
+        service: &Service,
+        catalog: &'t Arc<Catalog>,
+    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)>;
+}
+
+impl Named for QueueFigures {
+    fn all() -> Resource<'static> {
+        Resource::Queue("*")
+    }
+
+    fn named<'t>(
+        _service: &Service,
+        catalog: &'t Arc<Catalog>,
+    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
+        let queues = catalog.queues.iter();
+        queues.map(|(name, queue)| (name.as_str().into(), queue.group, Thing::Queue(queue.id)))
+    }
+}
+
+impl Named for TopicFigures {
+    fn all() -> Resource<'static> {
+        Resource::Topic("*")
+    }
+
+    fn named<'t>(
+        _service: &Service,
+        catalog: &'t Arc<Catalog>,
+    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
+        let topics = catalog.topics.iter();
+        let topics = topics.map(|(name, route)| (name.as_str().into(), &route.topic));
+        topics.map(|(name, topic)| (name, topic.group, Thing::Topic(topic.id)))
+    }
+}
+
+impl Named for SubscriptionFigures {
+    fn all() -> Resource<'static> {
+        Resource::Subscription("*", "*")
+    }
+
+    fn named<'t>(
+        _service: &Service,
+        catalog: &'t Arc<Catalog>,
+    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
+        catalog.topics.iter().flat_map(|(topic, route)| {
+            let all = route.subscriptions.iter();
+            all.map(move |(name, it)| {
+                let name = format!("{topic}/{name}").into();
+                (name, route.topic.group, Thing::Subscription(it.id))
+            })
+        })
+    }
+}
+
+impl Named for PluginFigures {
+    fn all() -> Resource<'static> {
+        Resource::Plugin("*")
+    }
+
+    fn named<'t>(
+        service: &Service,
+        catalog: &'t Arc<Catalog>,
+    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
+        let account = service.account();
+        catalog.plugins.keys().map(move |(name, version)| {
+            let name = format!("{name}@{version}");
+            let thing = Thing::plugin(&account.full(&name));
+            (name.into(), GroupId::CATALOG, thing)
+        })
+    }
+}
+
+impl Named for GroupFigures {
+    fn all() -> Resource<'static> {
+        Resource::Cluster
+    }
+
+    fn named<'t>(
+        service: &Service,
+        _catalog: &'t Arc<Catalog>,
+    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
+        let groups = service.groups();
+        groups.map(|id| (id.to_string().into(), GroupId::CATALOG, Thing::Group(id)))
+    }
+}
+
+impl Named for NodeFigures {
+    fn all() -> Resource<'static> {
+        Resource::Cluster
+    }
+
+    fn named<'t>(
+        service: &Service,
+        _catalog: &'t Arc<Catalog>,
+    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
+        let nodes = service.nodes().into_iter();
+        nodes.map(|id| (id.to_string().into(), GroupId::CATALOG, Thing::Node(id)))
+    }
+}
+
+fn read<F: Figures>(values: Option<Vec<u64>>) -> F {
+    values
+        .and_then(|values| F::read(&values))
+        .unwrap_or_default()
+}
+
+fn named<F: Figures>() -> impl Iterator<Item = &'static Metric<F>> {
+    F::TABLE.iter().filter(|series| !series.name.is_empty())
+}
+
+fn values<F: Figures>(figures: &F, at: u64) -> Look {
+    let values = named::<F>().map(|series| (series.name, series.value(figures, at)));
+    values.collect()
+}
+
+/// The lines of some series, or of all.
+fn lines<F: Figures>(wanted: &[&str], past: &Past) -> Result<Vec<Line>, ServiceError> {
+    let series: Vec<_> = match wanted {
+        [] => named::<F>().collect(),
+        _ => wanted
+            .iter()
+            .map(|name| find::<F>(name))
+            .collect::<Result<_, _>>()?,
+    };
+    let points = past.points.iter();
+    let points = points.map(|point| point.as_ref().and_then(|point| F::read(point)));
+    let points: Vec<_> = points.collect();
+    let line = |series: &'static Metric<F>| {
+        let times = (past.from..).step_by(usize::try_from(past.step).unwrap_or(1));
+        let value = |(point, at): (&Option<F>, u64)| Some(series.value(point.as_ref()?, at));
+        (series.name, points.iter().zip(times).map(value).collect())
+    };
+    Ok(series.into_iter().map(line).collect())
+}
+
+fn find<F: Figures>(name: &str) -> Result<&'static Metric<F>, ServiceError> {
+    F::series(name).ok_or_else(|| {
+        let names: Vec<_> = named::<F>().map(|series| series.name).collect();
+        let detail = format!(
+            "a {} has no series {name:?}; it has {}",
+            F::KIND,
+            names.join(", ")
+        );
+        ServiceError::problem("series", "unknown_metric", detail)
+    })
+}

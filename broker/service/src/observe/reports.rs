@@ -1,0 +1,480 @@
+//! What nodes tell of themselves, gathered by each of them.
+//!
+//! Every node asks all others, so each can say how the cluster does, and a new leader of the
+//! catalog knows the past that its alarms look at. What nodes count is added up here as it grows: a
+//! node that restarts begins at 0, and one that is silent for a while has counted on.
+
+mod receivers;
+mod topics;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::board::{Board, BoardWriter, Thing};
+use millrace_model::metric::{
+    Figures, GroupFigures, NodeFigures, PluginFigures, SubscriptionFigures,
+};
+use millrace_model::report::Report;
+use millrace_model::{Catalog, GroupId, Revision, SubscriptionId, Watch, limit};
+
+use crate::Service;
+use crate::observe::alarms::Shares;
+use receivers::Receivers;
+use topics::Topics;
+
+/// How often all nodes are asked.
+const EVERY: Duration = Duration::from_secs(5);
+
+impl Service {
+    /// Asks all nodes again and again how they do, and writes that to `board`. Never ends.
+    pub async fn follow_nodes(self, board: Arc<Board>) {
+        let mut gathered = Gathered::new(board);
+        loop {
+            let reports = self.ledger().reports().await;
+            let groups: Vec<_> = self.groups().collect();
+            let at = self.clock().now().0 / 1_000;
+            let reports = (at, reports);
+            gathered.add(reports, &groups, (&self.ledger().catalog(), self.watch()));
+            tokio::time::sleep(EVERY).await;
+        }
+    }
+
+    /// All groups, that of the catalog first.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> {
+        [GroupId::CATALOG]
+            .into_iter()
+            .chain(self.ledger().data_groups())
+    }
+
+    /// The members of the cluster, in order.
+    pub(crate) fn nodes(&self) -> BTreeSet<u64> {
+        let status = self.ledger().status();
+        let members = status.groups.iter().flat_map(|group| &group.members);
+        members.map(|member| member.node).collect()
+    }
+}
+
+/// What is known of all nodes together.
+struct Gathered {
+    writer: BoardWriter,
+    /// What each node told last.
+    heard: BTreeMap<u64, Report>,
+    subscriptions: BTreeMap<SubscriptionId, SubscriptionFigures>,
+    plugins: BTreeMap<String, PluginFigures>,
+    /// What plugins did between the last two looks.
+    recent: BTreeMap<String, PluginFigures>,
+    receivers: Receivers,
+    topics: Topics,
+    /// The revision of the catalog at which deleted things were last forgotten.
+    revision: Option<Revision>,
+    /// How much alarms look at, as of that revision.
+    alarm_fill: u64,
+}
+
+impl Gathered {
+    fn new(board: Arc<Board>) -> Self {
+        Self {
+            writer: BoardWriter::new(board),
+            heard: BTreeMap::new(),
+            subscriptions: BTreeMap::new(),
+            plugins: BTreeMap::new(),
+            recent: BTreeMap::new(),
+            receivers: Receivers::default(),
+            topics: Topics::default(),
+            revision: None,
+            alarm_fill: 0,
+        }
+    }
+
+    /// Takes in what the nodes tell at a time, in seconds since 1970; `None` of one that is silent.
+    fn add(
+        &mut self,
+        (at, reports): (u64, BTreeMap<u64, Option<Report>>),
+        groups: &[GroupId],
+        (catalog, watch): (&Catalog, &dyn Watch),
+    ) {
+        if self.revision.is_none() {
+            self.recall(catalog, watch);
+        }
+        self.write_nodes(&reports, watch);
+        let reports: Vec<_> = reports
+            .into_iter()
+            .filter_map(|(node, report)| Some((node, report?)))
+            .collect();
+        if self.revision != Some(catalog.revision) {
+            self.alarm_fill = Shares::new(catalog).fill();
+        }
+        self.write_groups(&reports, groups, watch);
+        self.note_parked(&reports, catalog);
+        self.count(reports, at);
+        if self.revision != Some(catalog.revision) {
+            self.revision = Some(catalog.revision);
+            self.forget(catalog);
+        }
+        for (id, figures) in &self.subscriptions {
+            self.writer.write(Thing::Subscription(*id), Some(figures));
+        }
+        for (name, figures) in &self.plugins {
+            self.writer.write(Thing::plugin(name), Some(figures));
+        }
+        self.receivers.write(at, watch, &mut self.writer);
+        self.topics.write(&mut self.writer);
+    }
+
+    /// Goes on from what this node knew before it started.
+    fn recall(&mut self, catalog: &Catalog, watch: &dyn Watch) {
+        for id in subscriptions(catalog) {
+            if let Some(known) = last(watch, Thing::Subscription(id)) {
+                self.subscriptions.insert(id, known);
+            }
+        }
+        for name in plugins(catalog) {
+            if let Some(known) = last(watch, Thing::plugin(&name)) {
+                self.plugins.insert(name, known);
+            }
+        }
+        self.receivers.recall(catalog, watch);
+        self.topics.recall(catalog, watch);
+    }
+
+    /// A silent node is down, and otherwise as it was.
+    fn write_nodes(&mut self, reports: &BTreeMap<u64, Option<Report>>, watch: &dyn Watch) {
+        let members: BTreeSet<_> = reports.keys().copied().collect();
+        let gone: Vec<_> = self.heard.keys().copied().collect();
+        for node in gone.into_iter().filter(|node| !members.contains(node)) {
+            self.heard.remove(&node);
+            self.writer.write::<NodeFigures>(Thing::Node(node), None);
+        }
+        for (node, report) in reports {
+            let thing = Thing::Node(*node);
+            let figures = match report {
+                Some(report) => lately(report, self.heard.get(node)),
+                None => NodeFigures {
+                    up: 0,
+                    ready: 0,
+                    ..self
+                        .heard
+                        .get(node)
+                        .map(|report| report.node)
+                        .or_else(|| last(watch, thing))
+                        .unwrap_or_default()
+                },
+            };
+            self.writer.write(thing, Some(&figures));
+        }
+    }
+
+    /// A group without a leader is otherwise as it was.
+    fn write_groups(&mut self, reports: &[(u64, Report)], groups: &[GroupId], watch: &dyn Watch) {
+        for group in groups {
+            let thing = Thing::Group(*group);
+            let mut reports = reports.iter();
+            let told = reports.find_map(|(node, it)| led(*group, it, self.heard.get(node)));
+            let mut figures = told.unwrap_or_else(|| GroupFigures {
+                has_leader: 0,
+                ..now(watch, thing)
+                    .or_else(|| last(watch, thing))
+                    .unwrap_or_default()
+            });
+            if *group == GroupId::CATALOG {
+                figures.alarm_fill = self.alarm_fill;
+            }
+            self.writer.write(thing, Some(&figures));
+        }
+    }
+
+    /// The parked lists and cursors of groups that have no leader stay as they were.
+    fn note_parked(&mut self, reports: &[(u64, Report)], catalog: &Catalog) {
+        let led = reports.iter().flat_map(|(_, report)| &report.groups);
+        let led: BTreeSet<_> = led.map(|(group, _)| *group).collect();
+        for (id, figures) in &mut self.subscriptions {
+            if led.contains(&catalog.placement.subscription(*id)) {
+                (figures.parked_events, figures.lag) = (0, 0);
+            }
+        }
+        for (id, lag, missed) in reports.iter().flat_map(|(_, report)| &report.followers) {
+            let figures = self.subscriptions.entry(*id).or_default();
+            (figures.lag, figures.missed) = (*lag, *missed);
+        }
+        for (id, count) in reports.iter().flat_map(|(_, report)| &report.parked) {
+            self.subscriptions.entry(*id).or_default().parked_events = *count;
+        }
+    }
+
+    /// Adds what the nodes have counted since they were heard last. What a node had counted before
+    /// this one first heard of it is not known to be new.
+    fn count(&mut self, reports: Vec<(u64, Report)>, at: u64) {
+        self.receivers.listen();
+        let mut called = BTreeMap::<String, PluginFigures>::new();
+        for (node, report) in reports {
+            let known = self.heard.get(&node).unwrap_or(&report);
+            let before = (known.started_at == report.started_at).then_some(known);
+            for (id, now) in &report.receivers {
+                let before = before.and_then(|it| it.receivers.get(id));
+                self.receivers.hear(*id, *now, before.copied(), at);
+            }
+            for (id, now) in &report.counts.subscriptions {
+                let before = before.and_then(|it| it.counts.subscriptions.get(id));
+                let more = now.since(&before.copied().unwrap_or_default());
+                let sum = self.subscriptions.entry(*id).or_default();
+                *sum = sum.with(more);
+            }
+            for (id, now) in &report.counts.topics {
+                let before = before.and_then(|it| it.counts.topics.get(id));
+                let more = now.since(&before.copied().unwrap_or_default());
+                self.topics.hear(*id, more);
+            }
+            for (name, now) in &report.counts.plugins {
+                let before = before.and_then(|it| it.counts.plugins.get(name));
+                let more = now.since(&before.copied().unwrap_or_default());
+                let sum = called.entry(name.clone()).or_default();
+                *sum = sum.with(more);
+            }
+            self.heard.insert(node, report);
+        }
+        for name in called.keys() {
+            self.plugins.entry(name.clone()).or_default();
+        }
+        for (name, figures) in &mut self.plugins {
+            let more = called.get(name).copied().unwrap_or_default();
+            let earlier = self.recent.get(name).copied().unwrap_or_default();
+            *figures = with_shares(*figures, more, earlier);
+        }
+        self.recent = called;
+    }
+
+    /// Forgets what is not in the catalog any more.
+    fn forget(&mut self, catalog: &Catalog) {
+        let live: BTreeSet<_> = subscriptions(catalog).collect();
+        let writer = &mut self.writer;
+        self.subscriptions.retain(|id, _| {
+            let is_live = live.contains(id);
+            if !is_live {
+                writer.write::<SubscriptionFigures>(Thing::Subscription(*id), None);
+            }
+            is_live
+        });
+        let live: BTreeSet<_> = plugins(catalog).collect();
+        self.plugins.retain(|name, _| {
+            let is_live = live.contains(name);
+            if !is_live {
+                writer.write::<PluginFigures>(Thing::plugin(name), None);
+            }
+            is_live
+        });
+        self.receivers.forget(catalog, writer);
+        self.topics.forget(catalog, writer);
+    }
+}
+
+fn subscriptions(catalog: &Catalog) -> impl Iterator<Item = SubscriptionId> {
+    let routes = catalog.topics.values();
+    routes.flat_map(|route| route.subscriptions.values().map(|it| it.id))
+}
+
+fn plugins(catalog: &Catalog) -> impl Iterator<Item = String> {
+    let versions = catalog.plugins.keys();
+    versions.map(|(name, version)| format!("{name}@{version}"))
+}
+
+/// The last figures of a thing that this node remembers.
+fn last<F: Figures>(watch: &dyn Watch, thing: Thing) -> Option<F> {
+    F::read(&watch.last(thing)?)
+}
+
+/// The present figures of a thing.
+fn now<F: Figures>(watch: &dyn Watch, thing: Thing) -> Option<F> {
+    F::read(&watch.now(thing)?)
+}
+
+/// A part of something, in millionths.
+fn share(part: u64, whole: u64) -> u64 {
+    let share = u128::from(part) * 1_000_000 / u128::from(whole.max(1));
+    u64::try_from(share).unwrap_or(u64::MAX)
+}
+
+/// What a node tells of itself, with what it did since it told `before`.
+fn lately(report: &Report, before: Option<&Report>) -> NodeFigures {
+    let known = before.filter(|before| before.started_at == report.started_at);
+    let (ms, before) = known.map_or((0, report.usage), |before| {
+        (report.at.since(before.at), before.usage)
+    });
+    let now = report.usage;
+    let cpu_micros = now.cpu_micros.saturating_sub(before.cpu_micros);
+    NodeFigures {
+        cpu: share(cpu_micros, ms * 1_000),
+        sync_micros: now.syncs.mean_since(before.syncs),
+        ..report.node
+    }
+}
+
+/// The report of a node about a group, with what happened since `before`; `None` if the node does
+/// not lead the group.
+fn led(group: GroupId, report: &Report, before: Option<&Report>) -> Option<GroupFigures> {
+    let (_, figures) = report.groups.iter().find(|(id, _)| *id == group)?;
+    let known = before.filter(|before| before.started_at == report.started_at);
+    let commits = |of: &Report| of.commits.get(&group).copied().unwrap_or_default();
+    Some(GroupFigures {
+        commit_micros: commits(report).mean_since(commits(known.unwrap_or(report))),
+        ..*figures
+    })
+}
+
+/// What a plugin did up to now, with its ratios over the last two intervals: a sample is taken at
+/// every other look, and must miss nothing.
+fn with_shares(
+    before: PluginFigures,
+    more: PluginFigures,
+    earlier: PluginFigures,
+) -> PluginFigures {
+    let last = more.with(earlier);
+    // Counts are read while they grow: a part may be ahead of the whole.
+    let ratio = |part, whole| share(part, whole).min(1_000_000);
+    PluginFigures {
+        failure_ratio: ratio(last.failures, last.events),
+        fuel_ratio: ratio(last.fuel / last.calls.max(1), limit::PLUGIN_CALL_FUEL_MAX),
+        ..before.with(more)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_model::metric::{QueueFigures, ReceiverFigures};
+    use millrace_model::report::Counts;
+    use millrace_model::watch::{Past, Range};
+    use millrace_model::{QueueId, Timestamp};
+
+    use super::*;
+
+    /// Remembers what is on the board.
+    struct Remembers(Arc<Board>);
+
+    impl Watch for Remembers {
+        fn now(&self, thing: Thing) -> Option<Vec<u64>> {
+            self.0.get(thing)
+        }
+
+        fn past(&self, _: Thing, _: Range) -> Past {
+            Past::default()
+        }
+    }
+
+    fn report(started_at: u64, events: u64, failures: u64) -> Option<Report> {
+        let figures = PluginFigures {
+            events,
+            failures,
+            ..PluginFigures::default()
+        };
+        Some(Report {
+            started_at: Timestamp(started_at),
+            node: NodeFigures {
+                up: 1,
+                disk_used: 7,
+                ..NodeFigures::default()
+            },
+            groups: vec![(
+                GroupId::DATA,
+                GroupFigures {
+                    has_leader: 1,
+                    lag_entries: 3,
+                    ..GroupFigures::default()
+                },
+            )],
+            counts: Counts {
+                plugins: BTreeMap::from([("router@1".to_owned(), figures)]),
+                ..Counts::default()
+            },
+            ..Report::default()
+        })
+    }
+
+    #[test]
+    fn what_nodes_count_grows_whoever_restarts_or_is_silent() {
+        let board = Arc::new(Board::default());
+        let (mut gathered, watch) = (
+            Gathered::new(Arc::clone(&board)),
+            Remembers(Arc::clone(&board)),
+        );
+        let mut look = |reports: [Option<Report>; 2]| {
+            let reports = BTreeMap::from_iter((1..).zip(reports));
+            // The revision stays, so that nothing is sought that is gone.
+            gathered.revision = Some(Revision(0));
+            let known = (&Catalog::default(), &watch as &dyn Watch);
+            gathered.add((0, reports), &[GroupId::DATA], known);
+            let read = |thing| board.get(thing);
+            let plugin = read(Thing::plugin("router@1")).and_then(|it| PluginFigures::read(&it));
+            let node = read(Thing::Node(2)).and_then(|it| NodeFigures::read(&it));
+            let group = read(Thing::Group(GroupId::DATA)).and_then(|it| GroupFigures::read(&it));
+            let (plugin, node) = (plugin.expect("one"), node.expect("one"));
+            let group = group.expect("one");
+            (
+                plugin.events,
+                plugin.failure_ratio,
+                node.up,
+                node.disk_used,
+                group.has_leader,
+                group.lag_entries,
+            )
+        };
+        // Node 2 has run for long when this one begins to ask.
+        assert_eq!(
+            look([report(1, 0, 0), report(1, 100, 50)]),
+            (0, 0, 1, 7, 1, 3)
+        );
+        assert_eq!(
+            look([report(1, 10, 0), report(1, 110, 55)]),
+            (20, 250_000, 1, 7, 1, 3)
+        );
+        assert_eq!(look([report(1, 10, 0), None]), (20, 250_000, 0, 7, 1, 3));
+        assert_eq!(look([None, None]), (20, 0, 0, 7, 0, 3));
+        // It was away for a moment, and restarts then.
+        assert_eq!(look([report(1, 10, 0), report(1, 130, 55)]).0, 40);
+        assert_eq!(look([report(1, 10, 0), report(2, 5, 0)]).0, 45);
+    }
+
+    #[test]
+    fn the_figures_of_a_plugin_go_on_after_any_number_of_calls() {
+        let figures = |calls, fuel| PluginFigures {
+            calls,
+            fuel,
+            ..PluginFigures::default()
+        };
+        let before = figures(20_000_000_000, u64::MAX);
+        let more = figures(4, limit::PLUGIN_CALL_FUEL_MAX);
+        let now = with_shares(before, more, PluginFigures::default());
+        assert_eq!((now.calls, now.fuel_ratio), (20_000_000_004, 250_000));
+    }
+
+    #[test]
+    fn those_who_receive_at_any_node_receive_from_the_queue() {
+        let board = Arc::new(Board::default());
+        let (mut gathered, watch) = (
+            Gathered::new(Arc::clone(&board)),
+            Remembers(Arc::clone(&board)),
+        );
+        let told = |receives, waiting| {
+            let figures = ReceiverFigures {
+                receives,
+                waiting,
+                ..ReceiverFigures::default()
+            };
+            Some(Report {
+                receivers: BTreeMap::from([(QueueId(7), figures)]),
+                ..Report::default()
+            })
+        };
+        let mut look = |at, reports: [Option<Report>; 2]| {
+            let reports = BTreeMap::from_iter((1..).zip(reports));
+            gathered.revision = Some(Revision(0));
+            let known = (&Catalog::default(), &watch as &dyn Watch);
+            gathered.add((at, reports), &[], known);
+            let figures = board.get(Thing::Queue(QueueId(7))).expect("a queue");
+            let receivers = QueueFigures::read(&figures).expect("figures").receivers;
+            (receivers.receives, receivers.waiting, receivers.received_at)
+        };
+        assert_eq!(look(5, [told(10, 1), told(5, 2)]), (0, 3, 0));
+        assert_eq!(look(10, [told(12, 0), told(6, 2)]), (3, 2, 10));
+        assert_eq!(look(15, [told(12, 1), None]), (3, 1, 10));
+    }
+}

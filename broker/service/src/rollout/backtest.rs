@@ -1,0 +1,284 @@
+//! Compares a plugin version with that of a subscription, on events that the topic keeps. Nothing
+//! is delivered, and the broker stores nothing of a backtest: each is in the memory of the node
+//! that was asked for it, and any node tells of it.
+
+mod comparison;
+mod run;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask, BacktestsWanted};
+use millrace_model::catalog::{Subscription, TopicRoute};
+use millrace_model::plugin::World;
+use millrace_model::subscription::{OnFailure, PluginBinding};
+use millrace_model::{Catalog, Timestamp, Unavailable};
+use tokio::time::Instant;
+
+use self::run::Run;
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::{Principal, Service, ServiceError};
+
+/// How many events are compared when the request does not say it.
+const LAST_DEFAULT: u64 = 10_000;
+
+/// Interval between two looks at a backtest that somebody follows.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// Whoever follows a backtest hears of it so often, even if nothing has changed.
+const TOLD_EVERY: Duration = Duration::from_secs(15);
+
+/// A subscription as it is, and as it would be.
+type Versions = [Arc<Subscription>; 2];
+
+impl Service {
+    /// Begins to compare a plugin version with that of a subscription, on this node.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`,
+    /// `wrong_world`, `conflicting_settings` when the subscription can have no plugin,
+    /// `event_not_kept` when the topic keeps nothing of the range, `overloaded` when this node runs
+    /// too many backtests, or what keeps plugins and events from being had.
+    pub async fn start_backtest(
+        &self,
+        principal: Principal,
+        names: (&str, &str),
+        wanted: Backtest,
+    ) -> Result<BacktestTask, ServiceError> {
+        self.authorize_backtest(principal, names).await?;
+        let plugin = Resource::Plugin(wanted.plugin.name.as_str());
+        self.authorize(principal, Action::Use, plugin).await?;
+        let catalog = self.fresh().await?;
+        let route = lookup::topic(&catalog, names.0)?;
+        let present = lookup::subscription(route, names.1)?;
+        let own = present.settings.config.plugin.as_ref();
+        let binding = wanted.plugin.clone().binding(own);
+        let to = &present.settings.config.to;
+        self.check_plugin(&catalog, &binding, Some(to)).await?;
+        let versions = [
+            with_plugin(present, present.settings.config.plugin.clone()),
+            with_plugin(present, Some(binding)),
+        ];
+        // A configuration that cannot be deployed need not be compared.
+        ServiceError::check(versions[1].settings.config.problems())?;
+        check_worlds(&catalog, &versions)?;
+        let report = self.range(route, &wanted).await?;
+        let report = BacktestReport {
+            from: plugin_of(&versions[0]),
+            to: plugin_of(&versions[1]).unwrap_or_default(),
+            ..report
+        };
+        let begins = (self.ledger().status().node, self.clock().now());
+        let tasks = self.ledger().own_backtests();
+        let task = tasks
+            .begin(begins, present.id, report)
+            .ok_or(ServiceError::Overloaded(
+                "this node runs too many backtests: wait for the end of one, or cancel it",
+            ))?;
+        let run = Run {
+            catalog: Arc::clone(&catalog),
+            route: Arc::clone(route),
+            versions,
+            wanted,
+        };
+        // Its own room for events: clients that read slowly hold up no backtest.
+        let service = self.apart(run::READ_BYTES);
+        tokio::spawn(service.run_backtest(task.clone(), run));
+        Ok(task)
+    }
+
+    /// The backtests of a subscription that run, and the last ones that have ended, the oldest
+    /// first.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `subscription_not_found`, or what keeps the node from telling.
+    pub async fn backtests(
+        &self,
+        principal: Principal,
+        names: (&str, &str),
+    ) -> Result<Vec<BacktestTask>, ServiceError> {
+        let nodes = self.ask_backtests(principal, names, (None, None)).await?;
+        let mut found: Vec<_> = nodes.into_values().flatten().flatten().collect();
+        found.sort_by_key(|task| task.id);
+        Ok(found)
+    }
+
+    /// One of them.
+    ///
+    /// # Errors
+    /// As [`Service::backtests`]; `backtest_not_found`, or `not_ready` when a node does not answer
+    /// that may know it.
+    pub async fn backtest(
+        &self,
+        principal: Principal,
+        names: (&str, &str),
+        id: u64,
+    ) -> Result<BacktestTask, ServiceError> {
+        one(
+            id,
+            self.ask_backtests(principal, names, (Some(id), None))
+                .await?,
+        )
+    }
+
+    /// Cancels a backtest, for whoever may begin one with its plugin. What it has found stays for a
+    /// while.
+    ///
+    /// # Errors
+    /// As [`Service::backtest`].
+    pub async fn stop_backtest(
+        &self,
+        principal: Principal,
+        names: (&str, &str),
+        id: u64,
+    ) -> Result<BacktestTask, ServiceError> {
+        let task = self.backtest(principal, names, id).await?;
+        let plugin = task.report.to.split('@').next().unwrap_or_default();
+        self.authorize(principal, Action::Use, Resource::Plugin(plugin))
+            .await?;
+        let wanted = (Some(id), Some(self.clock().now()));
+        one(id, self.ask_backtests(principal, names, wanted).await?)
+    }
+
+    /// Waits until a backtest is another than `known`, or 15 seconds are over. `None` when the node
+    /// stops.
+    ///
+    /// # Errors
+    /// As [`Service::backtest`].
+    pub async fn backtest_after(
+        &self,
+        principal: Principal,
+        names: (&str, &str),
+        known: &BacktestTask,
+    ) -> Result<Option<BacktestTask>, ServiceError> {
+        let until = Instant::now() + TOLD_EVERY;
+        loop {
+            tokio::select! {
+                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = self.stopped() => return Ok(None),
+            }
+            let now = self.backtest(principal, names, known.id).await?;
+            if now != *known || Instant::now() >= until {
+                return Ok(Some(now));
+            }
+        }
+    }
+
+    async fn ask_backtests(
+        &self,
+        principal: Principal,
+        names: (&str, &str),
+        (id, cancelled_at): (Option<u64>, Option<Timestamp>),
+    ) -> Result<BTreeMap<u64, Option<Vec<BacktestTask>>>, ServiceError> {
+        self.authorize_backtest(principal, names).await?;
+        let catalog = self.fresh().await?;
+        let route = lookup::topic(&catalog, names.0)?;
+        let wanted = BacktestsWanted {
+            subscription: lookup::subscription(route, names.1)?.id,
+            id,
+            cancelled_at,
+        };
+        Ok(self.ledger().backtests(wanted).await)
+    }
+
+    /// A report shows parts of events.
+    async fn authorize_backtest(
+        &self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+    ) -> Result<(), ServiceError> {
+        self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
+            .await?;
+        self.authorize(principal, Action::Peek, Resource::Topic(topic))
+            .await
+    }
+
+    /// An empty report about the events that the request wants, as far as the topic keeps them.
+    async fn range(
+        &self,
+        route: &TopicRoute,
+        wanted: &Backtest,
+    ) -> Result<BacktestReport, ServiceError> {
+        let topic = &route.topic;
+        if wanted.last == Some(0) {
+            return Err(ServiceError::problem(
+                "/last",
+                "out_of_range",
+                "must be 1 or more",
+            ));
+        }
+        let (first, last) = self.kept_range(topic).await?;
+        let to_sequence = wanted.to_sequence.unwrap_or(last).min(last);
+        let newest = |count: u64| (to_sequence + 1).saturating_sub(count);
+        let asked = match (wanted.from_sequence, wanted.last) {
+            (None, None) => newest(LAST_DEFAULT).max(first),
+            (from, None) => from.unwrap_or(0),
+            (from, Some(count)) => newest(count).max(from.unwrap_or(0)),
+        };
+        let from_sequence = asked.max(first);
+        if from_sequence > to_sequence {
+            let name = &topic.name;
+            let detail = format!("topic {name} keeps none of the events that are asked for");
+            return Err(ServiceError::problem("", "event_not_kept", detail));
+        }
+        Ok(BacktestReport {
+            from_sequence,
+            to_sequence,
+            ..BacktestReport::default()
+        })
+    }
+}
+
+/// The backtest of this id among those that the nodes tell of.
+fn one(
+    id: u64,
+    nodes: BTreeMap<u64, Option<Vec<BacktestTask>>>,
+) -> Result<BacktestTask, ServiceError> {
+    let silent = nodes.iter().find(|(_, tasks)| tasks.is_none());
+    let silent = silent.map(|(node, _)| *node);
+    if let Some(task) = nodes.into_values().flatten().flatten().next() {
+        return Ok(task);
+    }
+    if let Some(node) = silent {
+        let detail = format!("node {node} does not answer, and may have the backtest");
+        return Err(Unavailable::NotReady(detail).into());
+    }
+    let detail = format!(
+        "there is no backtest {id}: a node remembers the last ones that have ended, until it \
+         restarts"
+    );
+    Err(ServiceError::problem("", "backtest_not_found", detail))
+}
+
+/// The subscription with a plugin version. It parks on failure, so that failures show in the plan.
+pub(crate) fn with_plugin(
+    present: &Subscription,
+    plugin: Option<PluginBinding>,
+) -> Arc<Subscription> {
+    let mut one = present.clone();
+    let config = &mut one.settings.config;
+    (config.plugin, config.canary) = (plugin, None);
+    (config.paused, config.on_failure) = (false, OnFailure::Park);
+    Arc::new(one)
+}
+
+/// Refuses plugins that remember: what they answer depends on all that they have handled.
+fn check_worlds(catalog: &Catalog, versions: &Versions) -> Result<(), ServiceError> {
+    let plugins = versions
+        .iter()
+        .flat_map(|one| one.settings.config.plugins());
+    let mut found = plugins.filter_map(|(_, it)| catalog.plugin(&it.name, &it.version));
+    if found.any(|version| version.description.world == World::Stateful) {
+        let detail = "a plugin of the world stateful cannot be compared: try it with `millrace \
+                      plugin try`, or in another subscription";
+        return Err(ServiceError::problem("/plugin", "wrong_world", detail));
+    }
+    Ok(())
+}
+
+fn plugin_of(subscription: &Subscription) -> Option<String> {
+    let plugin = subscription.settings.config.plugin.as_ref()?;
+    Some(format!("{}@{}", plugin.name, plugin.version))
+}

@@ -1,0 +1,215 @@
+//! A backtest that goes on by itself, page by page.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask, BacktestsWanted};
+use millrace_model::catalog::TopicRoute;
+use millrace_model::cursor::Obstacle;
+use millrace_model::query::{EventsWanted, KeptEvent};
+use millrace_model::router::{BacktestRequest, Compared, Rejection};
+use millrace_model::{Catalog, Event, Refusal, Timestamp, limit};
+use tokio::time::Instant;
+
+use super::comparison;
+use super::comparison::Spent;
+use super::{LOOK_EVERY, Versions, plugin_of};
+use crate::{Service, ServiceError};
+
+/// Bytes of events that a backtest has in memory at one time: a page, and what is around its
+/// events.
+pub(super) const READ_BYTES: usize = 16 << 20;
+
+/// After each page, all backtests of a node rest for so many times what the page took: together
+/// they use a quarter of one core.
+const REST: u32 = 3;
+
+/// Events that are read before others have their turn.
+const READ_AT_ONCE: usize = 128;
+
+/// How long a backtest waits before it tries a page again, while the group of the topic has no
+/// leader, or plugins are busy.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// How often it tries a page.
+const ATTEMPTS_MAX: usize = 60;
+
+/// What is compared.
+pub(super) struct Run {
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) route: Arc<TopicRoute>,
+    pub(super) versions: Versions,
+    pub(super) wanted: Backtest,
+}
+
+/// What is known so far.
+#[derive(Clone, Default)]
+struct Found {
+    report: BacktestReport,
+    spent: Spent,
+    /// The next event.
+    next: u64,
+}
+
+impl Service {
+    /// Compares all events of a backtest, until it is cancelled or the node stops.
+    pub(super) async fn run_backtest(self, task: BacktestTask, run: Run) {
+        let compared = tokio::select! {
+            // Its place among those that run is free again, whatever happens.
+            compared = ServiceError::caught(self.compare_all(&task, &run)) => compared,
+            // A page may take long, and others wait for their turn.
+            () = self.cancelled(&task) => return,
+            () = self.stopped() => return,
+        };
+        let obstacle = compared.err().map(|denied| Obstacle {
+            code: denied.code().to_owned(),
+            detail: denied.to_string(),
+            plugin: plugin_of(&run.versions[1]),
+        });
+        let tasks = self.ledger().own_backtests();
+        tasks.end(task.id, self.clock().now(), obstacle);
+    }
+
+    /// Ready soon after somebody has cancelled a backtest.
+    async fn cancelled(&self, task: &BacktestTask) {
+        let own = BacktestsWanted {
+            subscription: task.subscription,
+            id: Some(task.id),
+            cancelled_at: None,
+        };
+        let tasks = self.ledger().own_backtests();
+        while tasks.ask(&own).iter().any(BacktestTask::is_running) {
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    async fn compare_all(&self, task: &BacktestTask, run: &Run) -> Result<(), ServiceError> {
+        let mut found = Found {
+            report: task.report.clone(),
+            next: task.report.from_sequence,
+            ..Found::default()
+        };
+        let mut attempt = 0;
+        while found.next <= task.report.to_sequence {
+            let turn = self.backtests_turn().acquire().await;
+            let began = Instant::now();
+            match self.compare_next(run, found.clone()).await {
+                Ok(more) => (found, attempt) = (more, 0),
+                Err(denied) if attempt < ATTEMPTS_MAX && may_pass(&denied) => {
+                    drop(turn);
+                    attempt += 1;
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
+                Err(denied) => return Err(denied),
+            }
+            let processed = found.next - task.report.from_sequence;
+            let tasks = self.ledger().own_backtests();
+            if !tasks.note(task.id, processed, &found.report) {
+                return Ok(());
+            }
+            if found.next <= task.report.to_sequence {
+                tokio::time::sleep(began.elapsed() * REST).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares the next events, as many as a page has.
+    async fn compare_next(&self, run: &Run, mut found: Found) -> Result<Found, ServiceError> {
+        self.check_backtested(run)?;
+        let (next, last) = (found.next, found.report.to_sequence);
+        let left = u32::try_from(last - next + 1).unwrap_or(u32::MAX);
+        let most = left.min(limit::PAGE_ITEMS_MAX);
+        let wanted = EventsWanted::From(next);
+        let mut page = self.read_kept(&run.route.topic, wanted, most).await?;
+        page.items.retain(|(event, _)| event.sequence <= last);
+        let passed = page.items.last().map(|(event, _)| event.sequence);
+        found.next = passed.unwrap_or(last) + 1;
+        found.report.gone += found.next - next - page.items.len() as u64;
+        page.items
+            .retain(|(event, _)| run.wanted.takes(event.sequence));
+        let mut parts = vec![page.items];
+        while let Some(mut part) = parts.pop() {
+            let Some((first, _)) = part.first() else {
+                continue;
+            };
+            let (accepted_at, events) = (first.accepted_at, events(&part).await?);
+            let compared = self.rehearse(run, (events, accepted_at)).await?;
+            if part.len() > 1 && compared.iter().any(is_past_room) {
+                let rest = part.split_off(part.len() / 2);
+                parts.extend([rest, part]);
+                continue;
+            }
+            for ((event, stored), compared) in part.iter().zip(&compared) {
+                comparison::add(&mut found.report, (event.sequence, stored), compared);
+                found.spent.add(compared);
+            }
+        }
+        found.report.costs = found.spent.costs();
+        Ok(found)
+    }
+
+    /// A backtest ends with its subscription.
+    fn check_backtested(&self, run: &Run) -> Result<(), ServiceError> {
+        let catalog = self.ledger().catalog();
+        let (topic, own) = (&run.route.topic, &run.versions[0]);
+        let route = catalog.topics.get(&topic.name);
+        let route = route.filter(|route| route.topic.id == topic.id);
+        let route = route.ok_or_else(|| Refusal::TopicNotFound(topic.name.to_string()))?;
+        let subscription = route.subscriptions.get(&own.name);
+        match subscription.filter(|one| one.id == own.id) {
+            Some(_) => Ok(()),
+            None => Err(Refusal::SubscriptionNotFound(own.name.to_string()).into()),
+        }
+    }
+
+    /// Runs both versions on stored events: one answer for each event.
+    async fn rehearse(
+        &self,
+        run: &Run,
+        (events, accepted_at): (Arc<[Event]>, Timestamp),
+    ) -> Result<Vec<Compared>, ServiceError> {
+        let count = events.len();
+        let request = BacktestRequest {
+            catalog: Arc::clone(&run.catalog),
+            route: Arc::clone(&run.route),
+            versions: run.versions.clone(),
+            events,
+            accepted_at,
+        };
+        let compared = self.router().backtest(request).await?;
+        if compared.len() != count {
+            return Err(ServiceError::bug("there is not one answer for each event"));
+        }
+        Ok(compared)
+    }
+}
+
+/// Stored events, as plugins get them.
+async fn events(stored: &[(KeptEvent, Bytes)]) -> Result<Arc<[Event]>, ServiceError> {
+    let mut events = Vec::with_capacity(stored.len());
+    for some in stored.chunks(READ_AT_ONCE) {
+        for (_, text) in some {
+            let event = Event::from_stored(text.clone());
+            events.push(event.map_err(|_| ServiceError::bug("a stored event cannot be read"))?);
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(events.into())
+}
+
+/// Whether the plans of all events together take too much memory. A smaller part may fit.
+fn is_past_room(compared: &Compared) -> bool {
+    let mut plans = compared.plans.as_deref().into_iter().flatten();
+    plans.any(|plan| matches!(plan.rejection, Some(Rejection::PlansTooLarge)))
+}
+
+/// Whether the same may succeed in a moment.
+fn may_pass(denied: &ServiceError) -> bool {
+    matches!(
+        denied,
+        ServiceError::Unavailable(_) | ServiceError::Planning(_) | ServiceError::Overloaded(_)
+    )
+}

@@ -1,0 +1,296 @@
+//! Changes of the plugin of a subscription: at once, for a share of the events or beside the
+//! present one first, and the way back.
+
+mod guard;
+mod history;
+
+use std::sync::Arc;
+
+use millrace_model::catalog::Subscription;
+use millrace_model::deployment::{Cause, Deploy, Deployment, Mode, OldState, Permissions};
+use millrace_model::plugin::World;
+use millrace_model::score::{DeploymentId, Guard, Score};
+use millrace_model::subscription::{Canary, PluginBinding};
+use millrace_model::{Name, SubscriptionConfig, limit, problem};
+
+use crate::auth::access::{Action, Resource};
+use crate::base::precondition::Tag;
+use crate::{Precondition, Principal, Service, ServiceError};
+
+pub(crate) use guard::Sentence;
+pub use history::{Deployed, Ended};
+
+/// How long the present version is compared with one that took its place, if the guard does not say
+/// it, in seconds.
+const GUARDED_SECONDS: u32 = 600;
+
+/// Which deployment of a subscription is meant.
+#[derive(Clone, Copy, Debug)]
+pub enum Which {
+    /// The newest.
+    Latest,
+    /// The one with this number.
+    Number(u64),
+}
+
+impl Service {
+    /// Gives a subscription another plugin, version or configuration, or a canary. The rest of its
+    /// configuration stays. Gives also what the version may do.
+    ///
+    /// # Errors
+    /// As [`Service::put_subscription`]; `subscription_not_found`, `consent_needed`,
+    /// `impure_plugin`, or `deployment_open` while another version is the canary.
+    pub async fn deploy(
+        &self,
+        principal: Principal,
+        names: (Name, Name),
+        wanted: Deploy,
+        precondition: &Precondition,
+    ) -> Result<(Arc<Subscription>, Permissions), ServiceError> {
+        let (topic, name) = (names.0.as_str(), names.1.as_str());
+        self.authorize(principal, Action::Put, Resource::Subscription(topic, name))
+            .await?;
+        let plugin = Resource::Plugin(wanted.plugin.name.as_str());
+        self.authorize(principal, Action::Use, plugin).await?;
+        let share = wanted
+            .share()
+            .map_err(|problem| ServiceError::Problems(vec![problem]))?;
+        let guard = guard(&wanted)?;
+        let present = self.subscription(principal, topic, name).await?;
+        let config = &present.settings.config;
+        let plugin = wanted.plugin.clone().binding(config.plugin.as_ref());
+        check_no_other_canary(config, &plugin)?;
+        let permissions = self.check_consent(config, &plugin, &wanted.accept).await?;
+        check_state(&wanted, (config.plugin.as_ref(), &plugin), &permissions)?;
+        self.check_purity(principal, topic, Some(&config.to), &plugin)
+            .await?;
+        let before = config.plugin.clone();
+        // Who repeats the request when it has worked already gets the same answer.
+        let migrates = wanted.state == OldState::Migrate && before.as_ref() != Some(&plugin);
+        let share = share.filter(|_| before.is_some() || wanted.mode != Mode::Switch);
+        let plugins = match share.or(migrates.then_some(0)) {
+            None => (Some(plugin), None),
+            Some(share_percent) => {
+                let canary = Canary {
+                    plugin,
+                    share_percent,
+                    guard,
+                    migrates,
+                };
+                (before, Some(canary))
+            }
+        };
+        let cause = Cause {
+            reason: wanted.reason,
+            old_state: wanted.state,
+            score: None,
+        };
+        let change = (&*present, plugins);
+        let deployed = self.change_plugins(principal, names, change, cause, precondition);
+        Ok((deployed.await?, permissions))
+    }
+
+    /// Lets the canary or shadow of a subscription handle all events.
+    ///
+    /// # Errors
+    /// As [`Service::deploy`]; `deployment_not_found`, or `deployment_ended`. One that migrates the
+    /// state takes over by itself: `deployment_open`.
+    pub async fn promote(
+        &self,
+        principal: Principal,
+        names: (Name, Name),
+        (which, reason): (Which, Option<String>),
+        precondition: &Precondition,
+    ) -> Result<Arc<Subscription>, ServiceError> {
+        let present = self.subscription_to_change(principal, &names).await?;
+        let place = history::place(&present.deployments, which)?;
+        let is_last = place + 1 == present.deployments.len();
+        check_rest(&present.settings.config)?;
+        let canary = present.settings.config.canary.clone();
+        let Some(canary) = canary.filter(|_| is_last) else {
+            let number = present.deployments[place].number;
+            let detail = format!("deployment {number} does not run any more");
+            return Err(ServiceError::problem("", "deployment_ended", detail));
+        };
+        let plugins = (Some(canary.plugin), None);
+        let cause = because(reason);
+        self.change_plugins(principal, names, (&present, plugins), cause, precondition)
+            .await
+    }
+
+    /// Brings back the plugin that a subscription had before a deployment. A canary ends.
+    ///
+    /// # Errors
+    /// As [`Service::deploy`], and `deployment_not_found`.
+    pub async fn roll_back(
+        &self,
+        principal: Principal,
+        names: (Name, Name),
+        (which, reason): (Which, Option<String>),
+        precondition: &Precondition,
+    ) -> Result<Arc<Subscription>, ServiceError> {
+        let present = self.subscription_to_change(principal, &names).await?;
+        let plugins = (before(&present.deployments, which)?, None);
+        let cause = because(reason.or_else(|| Some("rollback".to_owned())));
+        self.change_plugins(principal, names, (&present, plugins), cause, precondition)
+            .await
+    }
+
+    async fn subscription_to_change(
+        &self,
+        principal: Principal,
+        (topic, name): &(Name, Name),
+    ) -> Result<Arc<Subscription>, ServiceError> {
+        let (topic, name) = (topic.as_str(), name.as_str());
+        self.authorize(principal, Action::Put, Resource::Subscription(topic, name))
+            .await?;
+        self.subscription(principal, topic, name).await
+    }
+
+    /// Changes the plugins of a subscription, unless somebody else has changed the subscription
+    /// since the caller looked at `present`: preparing a plugin takes up to minutes.
+    async fn change_plugins(
+        &self,
+        principal: Principal,
+        names: (Name, Name),
+        (present, (plugin, canary)): (&Subscription, Plugins),
+        cause: Cause,
+        precondition: &Precondition,
+    ) -> Result<Arc<Subscription>, ServiceError> {
+        let bytes = cause.reason.as_ref().map_or(0, String::len) as u64;
+        let most = limit::DEPLOYMENT_REASON_BYTES_MAX as u64;
+        ServiceError::check_range("/reason", bytes, 0, most)?;
+        let version = present.settings.version;
+        precondition.check(version)?;
+        let config = SubscriptionConfig {
+            plugin,
+            canary,
+            ..present.settings.config.clone()
+        };
+        let unchanged = Precondition {
+            matches: vec![Tag::Version(version)],
+            matches_none: Vec::new(),
+        };
+        let put = self.change_subscription(principal, names, (config, cause), &unchanged);
+        Ok(put.await?.thing)
+    }
+
+    /// How the canary of a subscription does on all nodes that answer.
+    pub(crate) async fn score(&self, subscription: &Subscription) -> Option<Score> {
+        let canary = subscription.settings.config.canary.as_ref();
+        canary.filter(|canary| !canary.migrates)?;
+        let deployment = DeploymentId {
+            subscription: subscription.id,
+            number: subscription.deployments.last()?.number,
+        };
+        let mut all = Score::default();
+        let scores = self.ledger().scores(deployment).await;
+        scores.values().flatten().for_each(|score| all.add(score));
+        Some(all)
+    }
+}
+
+/// A change for a reason, which leaves the state of the plugin as it is.
+fn because(reason: Option<String>) -> Cause {
+    Cause {
+        reason,
+        ..Cause::default()
+    }
+}
+
+/// Refuses to change a plugin's state while the next plugin migrates it.
+pub(crate) fn check_rest(config: &SubscriptionConfig) -> Result<(), ServiceError> {
+    let Some(PluginBinding { name, version, .. }) = config.migration() else {
+        return Ok(());
+    };
+    let detail = format!("{name}@{version} migrates the state: wait until it has taken over");
+    Err(ServiceError::problem("", "deployment_open", detail))
+}
+
+/// Refuses to reset or migrate a state that the plugin does not have, or with a change of nothing.
+fn check_state(
+    wanted: &Deploy,
+    (present, plugin): (Option<&PluginBinding>, &PluginBinding),
+    may: &Permissions,
+) -> Result<(), ServiceError> {
+    let is_same = present == Some(plugin);
+    let is_tried = wanted.mode != Mode::Switch || wanted.guard.is_some();
+    let detail = match wanted.state {
+        OldState::Keep => return Ok(()),
+        _ if may.world != World::Stateful => {
+            "the plugin has no state: it is not of the world stateful"
+        }
+        OldState::Reset if is_same => {
+            "the subscription has this plugin already: `millrace plugin state reset` resets the state"
+        }
+        OldState::Reset if is_tried => {
+            "a version that begins with nothing takes over at once: without a guard, and for all \
+             events"
+        }
+        OldState::Migrate if !may.migrates => {
+            "the version has no `migrate`: it can go on with the state (`keep`), or begin with \
+             nothing (`reset`)"
+        }
+        OldState::Migrate if present.is_none() => {
+            "the subscription has no plugin whose state could be migrated"
+        }
+        OldState::Migrate if is_tried => {
+            "a version that migrates the state takes over at once: without a guard, and for all \
+             events"
+        }
+        OldState::Reset | OldState::Migrate => return Ok(()),
+    };
+    Err(ServiceError::problem(
+        "/state",
+        "conflicting_settings",
+        detail,
+    ))
+}
+
+/// The guard of a deployment. The present version is compared with one that takes its place for a
+/// while only.
+fn guard(wanted: &Deploy) -> Result<Guard, ServiceError> {
+    let mut guard = wanted.guard.clone().unwrap_or_default();
+    ServiceError::check(problem::below("/guard", guard.problems()))?;
+    if wanted.mode == Mode::Switch && wanted.state != OldState::Migrate {
+        guard.seconds.get_or_insert(GUARDED_SECONDS);
+    }
+    Ok(guard)
+}
+
+/// Two versions that are tried at once would tell nothing of each other.
+fn check_no_other_canary(
+    config: &SubscriptionConfig,
+    plugin: &PluginBinding,
+) -> Result<(), ServiceError> {
+    let other = config
+        .canary
+        .as_ref()
+        .filter(|canary| canary.plugin != *plugin);
+    let Some(Canary { plugin, .. }) = other else {
+        return Ok(());
+    };
+    let (name, version) = (&plugin.name, &plugin.version);
+    let detail = format!("{name}@{version} is being tried: promote it, or roll back, first");
+    Err(ServiceError::problem("", "deployment_open", detail))
+}
+
+/// The plugin of a subscription, and its canary.
+type Plugins = (Option<PluginBinding>, Option<Canary>);
+
+/// The plugin from before a deployment. For a canary, that is the plugin that kept running beside
+/// it.
+fn before(all: &[Deployment], which: Which) -> Result<Option<PluginBinding>, ServiceError> {
+    let place = history::place(all, which)?;
+    if all[place].canary.is_some() {
+        return Ok(all[place].plugin.clone());
+    }
+    let before = place
+        .checked_sub(1)
+        .map(|before| all[before].plugin.clone());
+    before.ok_or_else(|| {
+        let number = all[place].number;
+        let detail = format!("no plugin is remembered from before deployment {number}");
+        ServiceError::problem("/deployment", "deployment_not_found", detail)
+    })
+}

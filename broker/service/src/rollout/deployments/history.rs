@@ -1,0 +1,202 @@
+//! What became of each deployment, and from which event on it held.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use millrace_model::catalog::{Subscription, Topic};
+use millrace_model::deployment::{Deployment, State};
+use millrace_model::query::EventsWanted;
+use millrace_model::score::Figures;
+use millrace_model::subscription::PluginBinding;
+use millrace_model::trail::Actor;
+use millrace_model::{Answer, Query, Revision, Timestamp};
+use tokio::time::Instant;
+
+use super::Which;
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::{Principal, Service, ServiceError};
+
+/// How often the score of a deployment is looked at for whoever follows it.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// How often whoever follows a deployment hears of it, even if nothing happens.
+const TOLD_EVERY: Duration = Duration::from_secs(15);
+
+/// A deployment with what became of it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Deployed {
+    /// The deployment.
+    pub deployment: Deployment,
+    /// The plugin from before.
+    pub before: Option<PluginBinding>,
+    /// What became of it.
+    pub state: State,
+    /// How it ended, if it did.
+    pub ended: Option<Ended>,
+    /// The first event that it held for; `None` when the topic does not keep that event any more,
+    /// or the subscription runs from events.
+    pub from_sequence: Option<u64>,
+    /// The last one.
+    pub to_sequence: Option<u64>,
+    /// How the new version did beside the present one; `None` when they were never compared.
+    pub score: Option<Figures>,
+}
+
+/// The end of a deployment.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Ended {
+    /// When.
+    pub at: Timestamp,
+    /// Who ended it; `None` for the broker.
+    pub by: Option<Actor>,
+    /// Why.
+    pub reason: Option<String>,
+}
+
+impl Service {
+    /// The deployments of a subscription that are remembered, newest first.
+    ///
+    /// # Errors
+    /// As [`Service::subscription`].
+    pub async fn deployments(
+        &self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+    ) -> Result<Vec<Deployed>, ServiceError> {
+        let (topic, subscription) = self.deployed(principal, (topic, name)).await?;
+        let places = (0..subscription.deployments.len()).rev();
+        let all = places.map(|place| self.tell_deployment(&topic, &subscription, place));
+        Ok(join_all(all).await)
+    }
+
+    /// One deployment of a subscription.
+    ///
+    /// # Errors
+    /// As [`Service::subscription`], and `deployment_not_found`.
+    pub async fn deployment(
+        &self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+        which: Which,
+    ) -> Result<Deployed, ServiceError> {
+        let (topic, subscription) = self.deployed(principal, (topic, name)).await?;
+        let place = place(&subscription.deployments, which)?;
+        Ok(self.tell_deployment(&topic, &subscription, place).await)
+    }
+
+    /// Waits until a deployment is another than `known`, or 15 seconds are over. `None` when the
+    /// node stops.
+    ///
+    /// # Errors
+    /// As [`Service::deployment`].
+    pub async fn deployment_after(
+        &self,
+        principal: Principal,
+        names: (&str, &str),
+        known: &Deployed,
+    ) -> Result<Option<Deployed>, ServiceError> {
+        let until = Instant::now() + TOLD_EVERY;
+        loop {
+            tokio::select! {
+                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = self.stopped() => return Ok(None),
+            }
+            let which = Which::Number(known.deployment.number);
+            let now = self.deployment(principal, names, which).await?;
+            if now != *known || Instant::now() >= until {
+                return Ok(Some(now));
+            }
+        }
+    }
+
+    async fn deployed(
+        &self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+    ) -> Result<(Arc<Topic>, Arc<Subscription>), ServiceError> {
+        self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
+            .await?;
+        let catalog = self.fresh().await?;
+        let route = lookup::topic(&catalog, topic)?;
+        let subscription = lookup::subscription(route, name)?;
+        Ok((Arc::clone(&route.topic), Arc::clone(subscription)))
+    }
+
+    async fn tell_deployment(
+        &self,
+        topic: &Topic,
+        subscription: &Subscription,
+        place: usize,
+    ) -> Deployed {
+        let all = &subscription.deployments;
+        let deployment = all[place].clone();
+        let (state, end) = Deployment::fate(all, place);
+        let score = match state {
+            State::Running => self.score(subscription).await.map(|score| score.figures()),
+            _ => deployment.score,
+        };
+        // A subscription that runs from events changes its plugin at its own position, and can go
+        // back.
+        let is_told = !subscription.is_follower();
+        let end_sequence = match end.filter(|_| is_told) {
+            Some(end) => self.first_event(topic, end.revision).await,
+            None => None,
+        };
+        let from_sequence = match is_told {
+            true => self.first_event(topic, deployment.revision).await,
+            false => None,
+        };
+        Deployed {
+            before: match &deployment.canary {
+                Some(_) => deployment.plugin.clone(),
+                None => place.checked_sub(1).and_then(|it| all[it].plugin.clone()),
+            },
+            state,
+            ended: end.map(|end| Ended {
+                at: end.at,
+                by: end.by.clone(),
+                reason: end.reason.clone(),
+            }),
+            from_sequence,
+            to_sequence: end_sequence.map(|first| first - 1),
+            score,
+            deployment,
+        }
+    }
+
+    /// The first event that was accepted when the topic's group had adopted this revision, or the
+    /// next one; `None` when that is not known any more, or the group does not answer.
+    async fn first_event(&self, topic: &Topic, revision: Revision) -> Option<u64> {
+        let question = Query::Events {
+            topic: topic.id,
+            wanted: EventsWanted::Following(revision),
+            limit: 1,
+        };
+        let found = self.ask(topic.group, question, |answer| match answer {
+            Answer::Events(page) => Some(page),
+            _ => None,
+        });
+        let page = found.await.ok()?.ok()?;
+        let first = page.events.first().map(|event| event.sequence);
+        let sequence = first.unwrap_or(page.last + 1);
+        // The event before it tells that this one is the first.
+        (page.first == 1 || sequence > page.first).then_some(sequence)
+    }
+}
+
+/// The place of a deployment in the history.
+pub(super) fn place(all: &[Deployment], which: Which) -> Result<usize, ServiceError> {
+    let (found, detail) = match which {
+        Which::Latest => (
+            all.len().checked_sub(1),
+            "the subscription never had a plugin".to_owned(),
+        ),
+        Which::Number(number) => (
+            all.iter().position(|one| one.number == number),
+            format!("deployment {number} is not remembered"),
+        ),
+    };
+    found.ok_or_else(|| ServiceError::problem("/deployment", "deployment_not_found", detail))
+}

@@ -1,0 +1,234 @@
+//! Redos: another plugin version runs over a topic's stored events, and corrects their deliveries.
+
+mod remote;
+mod run;
+
+use millrace_model::catalog::{Subscription, TopicRoute};
+use millrace_model::command::{StartRedo, StopRedo};
+use millrace_model::cursor::Start;
+use millrace_model::deployment::Candidate;
+use millrace_model::plugin::World;
+use millrace_model::redo::{Corrected, RedoTask};
+use millrace_model::subscription::PluginBinding;
+use millrace_model::{Answer, Catalog, Name, Proposal, Query, Refusal};
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::context::idempotency::Execution;
+use crate::{IdempotencyKey, Principal, Service, ServiceError};
+
+/// What is asked of a redo.
+#[derive(Clone, Debug)]
+pub struct RedoOrder {
+    /// The first event.
+    pub from: Start,
+    /// The last event; that of the topic when `None`.
+    pub to: Option<u64>,
+    /// The plugin that is to decide; that of the subscription when `None`.
+    pub with: Option<Candidate>,
+    /// Whether it only counts what it would change.
+    pub is_dry: bool,
+}
+
+/// A redo, with the names that people know.
+#[derive(Clone, Debug)]
+pub struct Redone {
+    /// The redo.
+    pub task: RedoTask,
+    /// Messages by queue. One that was deleted, or is of another account, has no name.
+    pub queues: Vec<(Option<Name>, Corrected)>,
+}
+
+impl Service {
+    /// Begins to put right what a subscription made of events that its topic keeps.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`,
+    /// `impure_plugin`, `wrong_world`, `missing_field` when nobody says which plugin decides,
+    /// `event_not_kept` when the topic does not keep the first event, `out_of_range`,
+    /// `redo_running`, `account_full`, or what keeps the topic's group from answering.
+    pub async fn start_redo(
+        &self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+        order: RedoOrder,
+        key: Option<IdempotencyKey>,
+    ) -> Result<Redone, ServiceError> {
+        let resource = Resource::Subscription(topic, name);
+        self.authorize(principal, Action::Redrive, resource).await?;
+        self.authorize(principal, Action::Peek, Resource::Topic(topic))
+            .await?;
+        if let Some(with) = &order.with {
+            // What it says is delivered, as after a deployment.
+            self.authorize(principal, Action::Put, resource).await?;
+            let plugin = Resource::Plugin(with.name.as_str());
+            self.authorize(principal, Action::Use, plugin).await?;
+        }
+        ServiceError::check(order.from.problem("/from").into_iter().collect())?;
+        let catalog = self.fresh().await?;
+        let route = lookup::topic(&catalog, topic)?;
+        let found = lookup::subscription(route, name)?;
+        if order.with.is_some() {
+            self.authorize_destinations(principal, topic, &found.settings.config)
+                .await?;
+        }
+        if !order.is_dry {
+            self.check_redo_effects(principal, found)?;
+            self.check_stored()?;
+        }
+        let plugin = self.redo_plugin(principal, &catalog, (route, found), order.with);
+        let plugin = plugin.await.map_err(in_with)?;
+        let (from, to) = self.redo_range(route, order.from, order.to).await?;
+        self.note(principal, Action::Redrive, resource).await?;
+        let start = StartRedo {
+            subscription: found.id,
+            topic: route.topic.id,
+            plugin: PluginBinding {
+                name: plugin.name.full(self.account()),
+                ..plugin
+            },
+            is_dry: order.is_dry,
+            from,
+            to,
+        };
+        let target = self.topic_target(&route.topic, key);
+        let started = self.commit_keyed(target, &[], Proposal::bare(start));
+        match started.await?? {
+            Execution::First(task) => Ok(self.redone(&catalog, *task)),
+            Execution::Repeat(_) => self.last_redo(Principal::BROKER, (topic, name)).await,
+        }
+    }
+
+    /// The last redo of a subscription.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `redo_not_found`, or what keeps
+    /// the topic's group from answering.
+    pub async fn last_redo(
+        &self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+    ) -> Result<Redone, ServiceError> {
+        self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
+            .await?;
+        let catalog = self.fresh().await?;
+        let route = lookup::topic(&catalog, topic)?;
+        let found = lookup::subscription(route, name)?;
+        let question = Query::Redos(Some(found.id));
+        let last = self.ask(route.topic.group, question, |answer| match answer {
+            Answer::Redos(redos) => Some(redos),
+            _ => None,
+        });
+        let (_, last) = last.await??.pop().ok_or(Refusal::RedoNotFound)?;
+        Ok(self.redone(&catalog, last))
+    }
+
+    /// Cancels the redo of a subscription. What it has put right stays so.
+    ///
+    /// # Errors
+    /// As [`Service::last_redo`].
+    pub async fn stop_redo(
+        &self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+    ) -> Result<Redone, ServiceError> {
+        let resource = Resource::Subscription(topic, name);
+        self.authorize(principal, Action::Redrive, resource).await?;
+        self.note(principal, Action::Redrive, resource).await?;
+        let catalog = self.fresh().await?;
+        let route = lookup::topic(&catalog, topic)?;
+        let stop = StopRedo {
+            subscription: lookup::subscription(route, name)?.id,
+            id: None,
+            failure: None,
+        };
+        let stopped = self.commit(route.topic.group, Proposal::bare(stop));
+        Ok(self.redone(&catalog, *stopped.await??))
+    }
+
+    /// The plugin that decides in a redo. One that was not asked for is that of the subscription.
+    async fn redo_plugin(
+        &self,
+        principal: Principal,
+        catalog: &Catalog,
+        (route, found): (&TopicRoute, &Subscription),
+        with: Option<Candidate>,
+    ) -> Result<PluginBinding, ServiceError> {
+        let config = &found.settings.config;
+        let plugin = match with {
+            Some(with) => Some(with.binding(config.plugin.as_ref())),
+            None => config.plugin.clone(),
+        };
+        let plugin = plugin.ok_or_else(|| {
+            let detail = "the subscription has no plugin: say which one is to decide";
+            ServiceError::problem("/plugin", "missing_field", detail)
+        })?;
+        self.check_plugin(catalog, &plugin, Some(&config.to))
+            .await?;
+        let version = catalog.plugin(&plugin.name, &plugin.version);
+        if version.is_some_and(|own| own.description.world == World::Stateful) {
+            let detail = "what a plugin of the world stateful says depends on all that it has \
+                          handled: have the subscription replay the events";
+            return Err(ServiceError::problem("/plugin", "wrong_world", detail));
+        }
+        // An impure plugin would send new messages in every redo. The subscription's own plugin is
+        // checked too: it may have been deployed before there were events to test it on.
+        let topic = route.topic.name.as_str();
+        self.check_purity(principal, topic, Some(&config.to), &plugin)
+            .await?;
+        Ok(plugin)
+    }
+
+    /// The first and the last event of a redo. All of them must be there when it begins.
+    async fn redo_range(
+        &self,
+        route: &TopicRoute,
+        from: Start,
+        to: Option<u64>,
+    ) -> Result<(u64, u64), ServiceError> {
+        let (first, last) = self.kept_range(&route.topic).await?;
+        let (from, _) = self.beginning(route, from).await?;
+        if !(first..=last).contains(&from) {
+            let name = &route.topic.name;
+            let detail = match first <= last {
+                true => format!("topic {name} keeps the events from {first} to {last}"),
+                false => format!("topic {name} keeps no events"),
+            };
+            return Err(ServiceError::problem("/from", "event_not_kept", detail));
+        }
+        let to = to.unwrap_or(last);
+        ServiceError::check_range("/to", to, from, last)?;
+        Ok((from, to))
+    }
+
+    /// A redo as the account knows it.
+    fn redone(&self, catalog: &Catalog, mut task: RedoTask) -> Redone {
+        task.plugin.name = task.plugin.name.short(self.account());
+        let queues = task.found.queues.iter().map(|(id, corrected)| {
+            let queue = catalog.queue(*id);
+            (queue.map(|queue| queue.name.clone()), *corrected)
+        });
+        Redone {
+            queues: queues.collect(),
+            task,
+        }
+    }
+}
+
+/// Rewrites the pointers of an error from `/plugin` to `/with`, the field in a redo request.
+fn in_with(denied: ServiceError) -> ServiceError {
+    if !matches!(
+        denied,
+        ServiceError::Problem(_) | ServiceError::Problems(_) | ServiceError::Configuration(_)
+    ) {
+        return denied;
+    }
+    let mut told = denied.told();
+    let errors = told.errors.iter_mut().map(|error| &mut error.pointer);
+    for pointer in told.pointer.iter_mut().chain(errors) {
+        if let Some(rest) = pointer.strip_prefix("/plugin") {
+            *pointer = format!("/with{rest}");
+        }
+    }
+    Refusal::Declined(Box::new(told)).into()
+}

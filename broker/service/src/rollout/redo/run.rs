@@ -1,0 +1,476 @@
+//! Runs the redos of the topics whose group this node leads.
+//!
+//! A step reads what was made of the next events, runs the plugin on them, and commits what differs
+//! with the new place of the redo. Nothing in memory matters: the group refuses what was planned
+//! for another place, so a new leader goes on from there, and two that both think they lead do
+//! nothing twice.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
+use millrace_model::command::{Difference, Elsewhere, Redo, Replanned, StopRedo};
+use millrace_model::cursor::Obstacle;
+use millrace_model::decision::{Edited, Made};
+use millrace_model::query::{KeptEvent, MadeEvents, MadeWanted};
+use millrace_model::redo::{Corrected, RedoTask};
+use millrace_model::router::{Rejection, Scope};
+use millrace_model::{
+    Answer, Event, GroupId, PayloadRef, Proposal, Query, QueueId, Refusal, Revision,
+    SubscriptionId, limit,
+};
+use tokio::time::Instant;
+
+use super::remote::{Astray, Recalled};
+use crate::limits::memory::{answer_bytes, cut};
+use crate::messaging::cross_group;
+use crate::messaging::replan::{delay_until, readable, replanned, stays};
+use crate::rollout::backtest::with_plugin;
+use crate::{Service, ServiceError};
+
+/// How often the node looks for redos.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// How long a step reads and plans before it is committed.
+const STEP_MAX: Duration = Duration::from_millis(500);
+
+/// After each step redos rest for so many times what it took: they use a quarter of one core.
+const REST: u32 = 3;
+
+/// Events that are read at once, and wrong ones after which a step ends: batches wait while they
+/// are put right.
+const EVENTS_MAX: u32 = 256;
+
+/// Bytes of events that the redos of a node read at one time.
+const READ_BYTES: usize = 16 << 20;
+
+/// An event that a subscription took, with its text.
+type Taken = ((KeptEvent, Made), Bytes);
+
+/// A redo at its next event.
+#[derive(Clone, Copy)]
+struct Here<'h> {
+    catalog: &'h Arc<Catalog>,
+    route: &'h Arc<TopicRoute>,
+    /// The subscription as it would be with the plugin of the redo.
+    subscription: &'h Arc<Subscription>,
+    task: &'h RedoTask,
+    recalled: &'h Recalled,
+}
+
+/// What redos have taken back in other groups, by subscription and number of the redo.
+type AllRecalled = BTreeMap<(SubscriptionId, u64), Recalled>;
+
+/// A step in the making.
+struct Step {
+    /// The first event that is not planned yet.
+    next: u64,
+    /// The events whose deliveries may be wrong.
+    events: Vec<Replanned>,
+    payloads: Vec<Bytes>,
+    /// About how many bytes the command has.
+    bytes: usize,
+    /// The last revision that changed what the plans follow.
+    since: Revision,
+    /// Wrong messages in other groups, and the events that they belong to, with all their wrong
+    /// messages.
+    astray: Vec<Astray>,
+    settled: Vec<(u64, Vec<(QueueId, u64)>)>,
+    obstacle: Option<Obstacle>,
+}
+
+impl Service {
+    /// Runs the redos of the topics whose group this node leads. Never ends.
+    pub async fn follow_redos(self) {
+        let service = self.everywhere().apart(READ_BYTES);
+        let mut recalled = AllRecalled::new();
+        loop {
+            let began = Instant::now();
+            let has_moved = service.step_redos(&mut recalled).await;
+            let rest = match has_moved {
+                true => began.elapsed() * REST,
+                false => LOOK_EVERY,
+            };
+            tokio::time::sleep(rest).await;
+        }
+    }
+
+    /// Advances each redo by one step. Returns whether any made progress.
+    async fn step_redos(&self, recalled: &mut AllRecalled) -> bool {
+        let mut before = std::mem::take(recalled);
+        let scope = self.push_scope();
+        let mut groups = self.ledger().data_groups();
+        groups.retain(|group| scope.leads(*group));
+        let mut has_moved = false;
+        for group in groups {
+            let running = self.ledger().look(group, Query::Redos(None)).await;
+            let Ok(Answer::Redos(running)) = running else {
+                continue;
+            };
+            for (subscription, task) in running {
+                let key = (subscription, task.id);
+                let own = before.remove(&key).unwrap_or_default();
+                let own = recalled.entry(key).or_insert(own);
+                match self.step_or_fail(group, (subscription, &task), own).await {
+                    Ok(moved) => has_moved |= moved,
+                    Err(denied) => {
+                        let code = denied.code();
+                        tracing::debug!(%subscription, code, %denied, "a redo waits");
+                    }
+                }
+            }
+        }
+        has_moved
+    }
+
+    /// Advances a redo by one step. A redo that hits a bug is ended: it would hit the bug each
+    /// time, and hold up all others. So is a redo that would reach into another account.
+    async fn step_or_fail(
+        &self,
+        group: GroupId,
+        redo: (SubscriptionId, &RedoTask),
+        recalled: &mut Recalled,
+    ) -> Result<bool, ServiceError> {
+        match ServiceError::caught(self.step_redo(group, redo, recalled)).await {
+            Err(end @ (ServiceError::Bug | ServiceError::Refused(Refusal::OtherAccount(_)))) => {
+                self.fail_redo(group, redo, obstacle(&end)).await?;
+                Ok(false)
+            }
+            stepped => stepped,
+        }
+    }
+
+    /// Advances a redo by one step. Returns whether it made progress.
+    async fn step_redo(
+        &self,
+        group: GroupId,
+        (id, task): (SubscriptionId, &RedoTask),
+        recalled: &mut Recalled,
+    ) -> Result<bool, ServiceError> {
+        recalled.forget(task.next);
+        let catalog = self.ledger().catalog();
+        let mut routes = catalog.topics.values();
+        let route = routes.find(|route| route.topic.id == task.topic);
+        let found = route.and_then(|route| {
+            let mut all = route.subscriptions.values();
+            Some((route, all.find(|one| one.id == id)?))
+        });
+        let Some((route, present)) = found else {
+            // It was deleted, and its group will hear of that.
+            return Ok(false);
+        };
+        if let Some(failure) = missing_plugin(&catalog, task) {
+            self.fail_redo(group, (id, task), failure).await?;
+            return Ok(false);
+        }
+        let here = Here {
+            catalog: &catalog,
+            route,
+            subscription: &redoing(present, task),
+            task,
+            recalled,
+        };
+        let mut step = self.plan_redo(here).await?;
+        if step.next == task.next && step.obstacle == task.obstacle {
+            return Ok(false);
+        }
+        let astray = std::mem::take(&mut step.astray);
+        let away = self.recall_away(&catalog, astray, task.is_dry).await?;
+        let (settled, away) = (step.settled.clone(), recalled.with(away));
+        let redo = step.finish(here, away.clone());
+        let committed = self.commit(group, redo).await;
+        if !task.is_dry {
+            let is_stale = matches!(committed, Ok(Err(Refusal::StalePlan(_))));
+            recalled.note(settled, away, is_stale);
+        }
+        match committed? {
+            Ok(now) => Ok(now.next > task.next || now.found != task.found),
+            // The catalog has changed, or the redo has: both are looked at again.
+            Err(Refusal::StalePlan(_)) => Ok(false),
+            Err(refusal) => Err(refusal.into()),
+        }
+    }
+
+    /// Ends a redo that cannot go on.
+    async fn fail_redo(
+        &self,
+        group: GroupId,
+        (subscription, task): (SubscriptionId, &RedoTask),
+        failure: Obstacle,
+    ) -> Result<(), ServiceError> {
+        let stop = StopRedo {
+            subscription,
+            id: Some(task.id),
+            failure: Some(failure),
+        };
+        self.commit(group, Proposal::bare(stop)).await??;
+        Ok(())
+    }
+
+    /// Plans the next events of a redo, as many as one step may have.
+    async fn plan_redo(&self, here: Here<'_>) -> Result<Step, ServiceError> {
+        let task = here.task;
+        let mut step = Step {
+            next: task.next,
+            events: Vec::new(),
+            payloads: Vec::new(),
+            bytes: 0,
+            since: here.route.since,
+            astray: Vec::new(),
+            settled: Vec::new(),
+            obstacle: None,
+        };
+        let is_full = self.storage_obstacle(&here.route.topic.name, true);
+        if let Some(obstacle) = is_full.filter(|_| !task.is_dry) {
+            step.obstacle = Some(obstacle);
+            return Ok(step);
+        }
+        let until = Instant::now() + STEP_MAX;
+        while step.goes_on(task) && Instant::now() < until {
+            match self.plan_page(here, &mut step).await {
+                Err(denied @ ServiceError::Planning(_)) => {
+                    step.obstacle = Some(obstacle(&denied));
+                    break;
+                }
+                planned => planned?,
+            }
+        }
+        Ok(step)
+    }
+
+    /// Plans some of the next events.
+    async fn plan_page(&self, here: Here<'_>, step: &mut Step) -> Result<(), ServiceError> {
+        let Here { route, task, .. } = here;
+        let left = u32::try_from(task.to + 1 - step.next).unwrap_or(u32::MAX);
+        let wanted = MadeWanted {
+            topic: task.topic,
+            subscription: here.subscription.id,
+            from: step.next,
+            limit: left.min(EVENTS_MAX),
+        };
+        let group = route.topic.group;
+        let made = self.ask(group, Query::Made(wanted), |answer| match answer {
+            Answer::Made(made) => Some(made),
+            _ => None,
+        });
+        let MadeEvents { mut events, next } = made.await??;
+        // The page reaches past the end of the redo if the topic has dropped its first events.
+        events.retain(|(event, _)| event.sequence <= task.to);
+        let mut next = next.min(task.to + 1);
+        if cut(&mut events, |(event, _)| event.payload) {
+            next = events.last().map_or(next, |(event, _)| event.sequence + 1);
+        }
+        let places: Vec<PayloadRef> = events.iter().map(|(event, _)| event.payload).collect();
+        let bytes = answer_bytes(places.iter().copied());
+        let _charge = self.answers().take(bytes).await?;
+        let texts = self.ledger().payloads(group, places).await?;
+        let taken: Vec<Taken> = events.into_iter().zip(texts).collect();
+        let at = |((event, _), _): &Taken| event.accepted_at;
+        for together in taken.chunk_by(|one, other| at(one) == at(other)) {
+            if let Some(full_at) = self.plan_at_once(here, together, step).await? {
+                step.next = full_at;
+                return Ok(());
+            }
+        }
+        step.next = next;
+        Ok(())
+    }
+
+    /// Plans events that were accepted at one time. Returns the first event that did not fit.
+    async fn plan_at_once(
+        &self,
+        here: Here<'_>,
+        taken: &[Taken],
+        step: &mut Step,
+    ) -> Result<Option<u64>, ServiceError> {
+        let id = here.subscription.id;
+        let texts = taken.iter();
+        let texts = texts.map(|((event, _), text)| (event.sequence, text.clone()));
+        // An event that cannot be read stays as it is.
+        let (sequences, events, _) = readable(texts, id);
+        let accepted_at = taken.first().map(|((event, _), _)| event.accepted_at);
+        let events: Arc<[Event]> = events.into();
+        let scope = Scope::Redrive(Arc::clone(here.subscription));
+        let accepted = (Arc::clone(&events), accepted_at.unwrap_or_default());
+        let place = (here.catalog, here.route);
+        let plans = self.plan_anew(place, scope, accepted, None).await?;
+        let now = self.clock().now();
+        let planned = sequences.into_iter().zip(plans).zip(&*events);
+        for (at, ((sequence, mut plan), event)) in planned.enumerate() {
+            step.since = step.since.max(plan.since);
+            delay_until((&**here.catalog, id), &mut plan, event.deliver_at(), now);
+            let (event, bodies) = match replanned(sequence, plan, id) {
+                Some(planned) => planned,
+                None if at > 0 => return Ok(Some(sequence)),
+                None => {
+                    let too_large = Rejection::PlansTooLarge;
+                    let (code, detail) = (too_large.code(), too_large.to_string());
+                    (stays(sequence, id, code, detail), Vec::new())
+                }
+            };
+            let mut taken = taken.iter();
+            let taken = taken.find(|((event, _), _)| event.sequence == sequence);
+            if let Some(taken) = taken.filter(|((_, made), _)| !is_right(made, &event)) {
+                check_account(here, taken, &event)?;
+                step.look_away(here, taken, &event);
+                step.add(event, bodies, here.task.is_dry);
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Step {
+    /// Whether there is more to plan, and room for it.
+    fn goes_on(&self, task: &RedoTask) -> bool {
+        // An event that found no room, or no plugin to take it, is tried with few others.
+        let is_tried = task.obstacle.is_some() && self.next > task.next;
+        self.next <= task.to
+            && !is_tried
+            && self.events.len() < EVENTS_MAX as usize
+            && self.bytes < limit::REQUEST_BYTES_MAX
+    }
+
+    /// Notes the wrong messages of an event that are in other groups, as soon as the topic knows
+    /// that they are wrong: whatever happens meanwhile, nobody takes them for right ones then.
+    fn look_away(&mut self, here: Here<'_>, taken: &Taken, now: &Replanned) {
+        let ((event, made), text) = taken;
+        let wanted = now.decisions.first().map(|it| (it, &now.deliveries[..]));
+        let Some(difference) = wanted.and_then(|wanted| Difference::of(made, wanted)) else {
+            return;
+        };
+        let plugin = &here.task.plugin;
+        let plugin = format!("{}@{}", plugin.name, plugin.version);
+        let is_known = difference.missing.is_empty() && made.redone_by == Some(plugin);
+        if !is_known && !here.task.is_dry {
+            return;
+        }
+        let wrong = difference.wrong.iter().map(|at| made.entries[*at]);
+        let wrong: Vec<_> = wrong.collect();
+        if here.recalled.has(event.sequence, &wrong) {
+            self.settled.push((event.sequence, wrong));
+            return;
+        }
+        let before = self.astray.len();
+        self.astray.extend(difference.wrong.iter().filter_map(|at| {
+            let (queue, sequence) = made.entries[*at];
+            is_away(here, (queue, sequence)).then(|| Astray {
+                queue,
+                sequence,
+                times: [&[event.accepted_at], &made.times[..]].concat(),
+                form: match made.decision.form(*at) {
+                    0 => Edited::form(text),
+                    changed => changed,
+                },
+            })
+        }));
+        if self.astray.len() > before {
+            self.settled.push((event.sequence, wrong));
+        }
+    }
+
+    /// Adds an event that may be wrong.
+    fn add(&mut self, mut event: Replanned, bodies: Vec<Bytes>, is_dry: bool) {
+        let rows = event.deliveries.len() + event.parked.len() + event.decisions.len();
+        self.bytes += rows * limit::ROW_BYTES;
+        if is_dry {
+            event.payloads = 0;
+        } else {
+            self.bytes += bodies.iter().map(Bytes::len).sum::<usize>();
+            self.payloads.extend(bodies);
+        }
+        self.events.push(event);
+    }
+
+    fn finish(self, here: Here<'_>, away: Vec<(QueueId, Corrected)>) -> Proposal<Redo> {
+        let redo = Redo {
+            subscription: here.subscription.id,
+            id: here.task.id,
+            next: here.task.next,
+            upto: self.next - 1,
+            revision: here.catalog.revision,
+            since: self.since,
+            elsewhere: Elsewhere::default(),
+            events: self.events,
+            settled: self.settled.into_iter().map(|(event, _)| event).collect(),
+            away,
+            obstacle: self.obstacle,
+        };
+        Proposal {
+            command: cross_group::redo(here.catalog, here.route.topic.group, redo),
+            payloads: self.payloads,
+        }
+    }
+}
+
+/// Whether an event was handled as the new plan has it.
+fn is_right(made: &Made, now: &Replanned) -> bool {
+    let Some(decision) = now.decisions.first() else {
+        // The subscription takes nothing at present.
+        return now.parked.is_empty();
+    };
+    let difference = Difference::of(made, (decision, &now.deliveries));
+    made.parked.is_none()
+        && now.parked.is_empty()
+        && difference.is_some_and(|difference| difference.is_none())
+}
+
+/// Refuses an event with a wrong message in a queue of another account. That account has let the
+/// topic send, and no more: nobody here may delete the message, or learn what became of it.
+fn check_account(here: Here<'_>, taken: &Taken, now: &Replanned) -> Result<(), ServiceError> {
+    let ((event, made), _) = taken;
+    let wanted = now.decisions.first().map(|it| (it, &now.deliveries[..]));
+    let difference = wanted.and_then(|wanted| Difference::of(made, wanted));
+    let wrong = difference.unwrap_or_default().wrong.into_iter();
+    let mut queues = wrong.filter_map(|at| here.catalog.queue(made.entries[at].0));
+    if queues.all(|queue| queue.name.account() == here.route.topic.name.account()) {
+        return Ok(());
+    }
+    let detail = format!(
+        "event {} went to a queue of another account, where a redo takes nothing back",
+        event.sequence
+    );
+    Err(Refusal::OtherAccount(detail).into())
+}
+
+/// Whether a message is in another group than its topic, or was when it came: then nobody here
+/// knows its number.
+fn is_away(here: Here<'_>, (id, sequence): (QueueId, u64)) -> bool {
+    let is_elsewhere = || {
+        let queue = here.catalog.queue(id);
+        queue.is_some_and(|queue| queue.delivered_to() != here.route.topic.group)
+    };
+    sequence == 0 || is_elsewhere()
+}
+
+/// Why a redo does not go on.
+fn obstacle(denied: &ServiceError) -> Obstacle {
+    Obstacle {
+        code: denied.code().to_owned(),
+        detail: denied.to_string(),
+        plugin: None,
+    }
+}
+
+/// Why a redo cannot go on whose plugin was deleted.
+fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obstacle> {
+    let (name, version) = (&task.plugin.name, &task.plugin.version);
+    if catalog.plugin(name, version).is_some() {
+        return None;
+    }
+    let missing = Refusal::PluginNotFound(format!("{name}@{version}"));
+    Some(obstacle(&missing.into()))
+}
+
+/// The subscription with the plugin of a redo. What its filter took is settled, so it has none.
+fn redoing(present: &Subscription, task: &RedoTask) -> Arc<Subscription> {
+    let mut one = with_plugin(present, Some(task.plugin.clone()));
+    let changed = Arc::make_mut(&mut one);
+    // No version of the catalog: what nodes have made ready for that runs the present plugin.
+    changed.settings.version = Revision(0);
+    let config = &mut changed.settings.config;
+    (config.filter, config.unmatched, config.fuel_per_second) = (None, false, None);
+    one
+}
