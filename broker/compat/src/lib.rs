@@ -12,6 +12,7 @@ mod aws;
 mod cmq;
 mod door;
 mod event_grid;
+mod precondition;
 mod recognise;
 mod settings;
 mod sns;

@@ -6,12 +6,15 @@
 
 mod arn;
 mod attributes;
+mod catalog;
+mod certificate;
 mod confirm;
 mod credentials;
 mod delivery;
 mod endpoint;
 mod fault;
 mod filter;
+mod labels;
 mod list;
 mod message;
 mod permissions;
@@ -72,12 +75,12 @@ pub(crate) const ACTIONS: &[Action] = actions! {
 
 /// Whether a path is that of a certificate by which notifications are checked.
 pub(crate) fn is_certificate(path: &str) -> bool {
-    endpoint::certificate_id(path).is_some()
+    certificate::id(path).is_some()
 }
 
 /// The certificate (PEM) at a path, if there is one.
 pub(crate) async fn certificate(service: &Service, path: &str) -> Option<String> {
-    endpoint::certificate(service, endpoint::certificate_id(path)?).await
+    endpoint::certificate_pem(service, certificate::id(path)?).await
 }
 
 /// The actions that links call. Such a request needs no key: a token in the link authorizes it.

@@ -4,16 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_gateway::Visit;
-use millrace_model::{BoxFuture, Name, Revision, Timestamp};
-use millrace_service::{Charge, Precondition, Principal, Service, Tag, Who};
+use millrace_model::{BoxFuture, Name, Timestamp};
+use millrace_service::{Charge, Principal, Service, Who};
 use serde::Serialize;
 
 use super::fault::{Fault, Kind};
 use super::parameters::Parameters;
+use crate::precondition::ATTEMPTS_MAX;
 use crate::settings::Settings;
-
-/// Most attempts at a change that conflicts with concurrent changes.
-const ATTEMPTS_MAX: usize = 8;
 
 /// Longest name of a queue, a topic or a subscription, in bytes.
 const NAME_BYTES_MAX: usize = 64;
@@ -136,22 +134,6 @@ impl Call {
 /// Whole seconds since 1970.
 pub(super) fn seconds(time: Timestamp) -> u64 {
     time.0 / 1_000
-}
-
-/// There must be nothing of that name yet.
-pub(super) fn absent() -> Precondition {
-    Precondition {
-        matches: Vec::new(),
-        matches_none: vec![Tag::Any],
-    }
-}
-
-/// The precondition that a resource is still at this version.
-pub(super) fn unchanged(version: Revision) -> Precondition {
-    Precondition {
-        matches: vec![Tag::Version(version)],
-        matches_none: Vec::new(),
-    }
 }
 
 /// Makes a change, and retries after a conflict with a concurrent change.

@@ -8,8 +8,9 @@ use millrace_service::{Precondition, RewindTo, Tag};
 use serde_json::json;
 
 use super::attributes::{self, queue_id};
-use super::call::{Call, Output, persistently, seconds, unchanged};
+use super::call::{Call, Output, persistently, seconds};
 use super::fault::{Fault, Kind};
+use crate::precondition::unchanged;
 
 /// `CreateQueue`.
 pub(super) async fn create(call: &Call) -> Result<Output, Fault> {

@@ -9,11 +9,12 @@ use millrace_service::{Precondition, ServiceError};
 use serde_json::{Value, json};
 
 use super::attributes::label;
-use super::call::{Call, Output, absent, persistently, unchanged};
+use super::call::{Call, Output, persistently};
 use super::endpoint::{self, Content, Strategy};
 use super::fault::{Fault, Kind};
 use super::message::{TAGS_MAX, check_key, check_tags};
 use super::topics::{Filtering, filtering, topic};
+use crate::precondition::{absent, unchanged};
 
 /// The label with the strategy of a subscription to a queue, which has no use for one.
 const STRATEGY: &str = "notifyStrategy";

@@ -8,8 +8,9 @@ use millrace_service::Precondition;
 use serde_json::{Value, json};
 
 use super::attributes::{QPS, SIZE_DEFAULT, SIZE_MIN, label, set_labels, tags, trace};
-use super::call::{Call, Output, absent, persistently, unchanged};
+use super::call::{Call, Output, persistently};
 use super::fault::{Fault, Kind};
+use crate::precondition::{absent, unchanged};
 
 /// The label that says what the subscriptions of a topic filter by.
 const FILTER_TYPE: &str = "filterType";

@@ -7,14 +7,12 @@ use millrace_model::catalog::{Subscription, Topic};
 use std::sync::Arc;
 
 use super::fault::By;
+use super::labels::{PREFIX, label};
 use super::{delivery, fault, filter, permissions};
 use crate::aws::call::{Call, RETRIES};
 use crate::aws::fault::Fault;
 use crate::aws::flag;
 use crate::aws::permissions::POLICY;
-
-/// Prefix of the labels that keep settings of SNS which the broker does not follow.
-const KEPT: &str = "aws:sns:";
 
 /// The attribute with the largest size of a message, in bytes.
 const SIZE: &str = "MaximumMessageSize";
@@ -54,11 +52,6 @@ const FEEDBACK: [&str; 3] = [
     "SuccessFeedbackSampleRate",
     "FailureFeedbackRoleArn",
 ];
-
-/// The label of a setting that is kept.
-pub(super) fn label(name: &str) -> String {
-    [KEPT, name].concat()
-}
 
 /// Whether the attribute is not set, and `value` is its default.
 pub(super) fn is_default(config: &TopicConfig, name: &str, value: &str) -> bool {
@@ -175,7 +168,7 @@ pub(super) fn of(
     let config = &topic.settings.config;
     let arn = call.topic_arn(topic.name.as_str());
     let kept = config.labels.0.iter();
-    let kept = kept.filter_map(|(key, value)| Some((key.strip_prefix(KEPT)?, value.clone())));
+    let kept = kept.filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.clone())));
     let pending = subscriptions
         .iter()
         .filter(|it| it.settings.config.is_pending());

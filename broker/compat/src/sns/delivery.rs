@@ -5,7 +5,7 @@ use millrace_model::{TopicConfig, limit};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::attributes::label;
+use super::labels::label;
 
 /// The attribute.
 pub(super) const NAME: &str = "DeliveryPolicy";

@@ -14,29 +14,22 @@ use millrace_model::notification::ConfirmToken;
 use millrace_model::push::{Push, PushFormat, SigningKey};
 use millrace_model::queue::DeadLetter;
 use millrace_model::{Data, Event, Name, QueueConfig, SubscriptionConfig};
-use millrace_service::{Incoming, Options, Precondition, Principal, Service, Span, Tag};
+use millrace_service::{Incoming, Options, Principal, Service, Span};
 use millrace_trust::{Notary, open, seal};
 use serde_json::json;
 use uuid::Uuid;
 
 use super::credentials::EndpointUrl;
-use super::subscriptions::ATTEMPTS_MAX;
-use super::topics::{self, absent};
-use super::{delivery, fault, settings, subscriptions};
+use super::{catalog, certificate, delivery, fault, settings};
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
+use crate::precondition::{ATTEMPTS_MAX, absent, unchanged};
 
 /// The prefix of the names of these queues.
 const QUEUE: &str = "sns-";
 
 /// How long an endpoint may take to confirm, in milliseconds: two days.
 const CONFIRM_MS: u64 = 2 * 86_400_000;
-
-/// What the path of a certificate begins with; the id of the subscription follows.
-const CERTIFICATE: &str = "/SimpleNotificationService-";
-
-/// What the path of a certificate ends with.
-const PEM: &str = ".pem";
 
 /// What an endpoint is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,24 +50,12 @@ pub(super) fn queue_name(subscription: &Name) -> Result<Name, Fault> {
 /// digest of topic, protocol and URL, so a forged subscription cannot claim another one's queue.
 pub(super) fn has_own_queue(call: &Call, topic: &Topic, subscription: &Subscription) -> bool {
     let (protocol, url) = settings::consumer(call, &subscription.settings.config);
-    let name = subscriptions::name_of(topic, &protocol, &url);
+    let name = catalog::subscription_name(topic, &protocol, &url);
     protocol.starts_with("http") && name.is_ok_and(|name| name == subscription.name)
 }
 
-/// The URL of the certificate with which endpoints check signatures.
-pub(super) fn certificate_url(call: &Call, name: &Name) -> String {
-    let id = name.as_str().replace('-', "");
-    format!("{}{CERTIFICATE}{id}{PEM}", call.asked.base_url)
-}
-
-/// The id in the path of a certificate.
-pub(super) fn certificate_id(path: &str) -> Option<Uuid> {
-    let id = path.strip_prefix(CERTIFICATE)?.strip_suffix(PEM)?;
-    Uuid::try_parse(id).ok()
-}
-
 /// The certificate of the endpoint with this id.
-pub(super) async fn certificate(service: &Service, id: Uuid) -> Option<String> {
+pub(super) async fn certificate_pem(service: &Service, id: Uuid) -> Option<String> {
     let name = format!("{QUEUE}{id}");
     let queue = service.queue(Principal::BROKER, &name).await.ok()?;
     let key = queue.settings.config.push.as_ref()?.signing_key.as_ref()?;
@@ -143,7 +124,7 @@ pub(super) async fn change(
 pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), Fault> {
     let service = call.service();
     let topic = service.topic(Principal::BROKER, topic).await?;
-    let all = topics::subscriptions(call, topic.name.as_str()).await?;
+    let all = catalog::subscriptions(call, topic.name.as_str()).await?;
     for subscription in all {
         if !has_own_queue(call, &topic, &subscription) {
             continue;
@@ -198,7 +179,10 @@ async fn edit(
     loop {
         attempt += 1;
         let (present, unchanged) = match service.known_queue(own.as_str()) {
-            Some(queue) => (queue.settings.config.clone(), unchanged(&queue)),
+            Some(queue) => (
+                queue.settings.config.clone(),
+                unchanged(queue.settings.version),
+            ),
             None => (QueueConfig::default(), absent()),
         };
         let mut config = present.clone();
@@ -212,13 +196,6 @@ async fn edit(
             Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
             Err(denied) => return Err(denied.into()),
         }
-    }
-}
-
-fn unchanged(queue: &Queue) -> Precondition {
-    Precondition {
-        matches: vec![Tag::Version(queue.settings.version)],
-        matches_none: Vec::new(),
     }
 }
 
@@ -311,7 +288,7 @@ fn is_of(queue: &Queue, topic: &Name) -> bool {
 /// Deletes the subscriptions of a topic that nobody confirmed in time.
 pub(super) async fn remove_unconfirmed(call: &Call, topic: &Topic) -> Result<(), Fault> {
     let now = call.service().clock().now();
-    for subscription in topics::subscriptions(call, topic.name.as_str()).await? {
+    for subscription in catalog::subscriptions(call, topic.name.as_str()).await? {
         let settings = &subscription.settings;
         let until = settings.updated_at.plus_ms(CONFIRM_MS);
         if settings.config.is_pending() && until < now {
@@ -383,7 +360,7 @@ fn event(
         "Timestamp": rfc3339::text(now),
         "SignatureVersion": "1",
         "Signature": "",
-        "SigningCertURL": certificate_url(call, name),
+        "SigningCertURL": certificate::url(call, name),
     });
     Event {
         id,

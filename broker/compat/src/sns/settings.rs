@@ -8,9 +8,9 @@ use millrace_model::notification::unsubscribe_text;
 use millrace_model::subscription::{Destinations, OnFailure};
 use millrace_model::{Labels, Name, Notification, SubscriptionConfig, document};
 
-use super::attributes::label;
 use super::fault::By;
-use super::{delivery, endpoint, filter, redrive};
+use super::labels::label;
+use super::{certificate, delivery, filter, redrive};
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 use crate::aws::flag;
@@ -85,7 +85,7 @@ fn notification(call: &Call, topic: &Topic, name: &Name, protocol: &str) -> Noti
         topic_arn: call.topic_arn(topic_name),
         protocol: protocol.to_owned(),
         raw: false,
-        signing_cert_url: (!is_fifo).then(|| endpoint::certificate_url(call, name)),
+        signing_cert_url: (!is_fifo).then(|| certificate::url(call, name)),
         unsubscribe_url: Some(link),
         pending: false,
         loose: false,

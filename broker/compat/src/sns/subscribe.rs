@@ -16,11 +16,11 @@ use super::credentials::EndpointUrl;
 use super::endpoint::{self, Question};
 use super::fault::By;
 use super::settings::{self, QUEUES};
-use super::topics::absent;
-use super::{fault, list, phones, subscriptions};
+use super::{catalog, fault, list, phones};
 use crate::aws::action::Output;
 use crate::aws::call::{Call, any_queue_of_arn};
 use crate::aws::fault::Fault;
+use crate::precondition::absent;
 
 /// Protocols of SNS to which the broker does not deliver.
 const NOT_SERVED: [&str; 6] = [
@@ -101,7 +101,7 @@ async fn subscribe_queue(
     if !is_own {
         return subscribe_abroad(call, topic, request, (account, &queue)).await;
     }
-    let name = subscriptions::name_of(topic, QUEUES, queue.as_str())?;
+    let name = catalog::subscription_name(topic, QUEUES, queue.as_str())?;
     let config = queue_config(call, (topic, &name), request, queue)?;
     put(call, (topic, &name), config, request).await
 }
@@ -140,7 +140,7 @@ async fn subscribe_abroad(
     request: &Request,
     (account, queue): (&str, &Name),
 ) -> Result<Arc<Subscription>, Fault> {
-    let name = subscriptions::name_of(topic, QUEUES, &request.endpoint)?;
+    let name = catalog::subscription_name(topic, QUEUES, &request.endpoint)?;
     let (own, service) = (topic.name.clone(), call.service());
     let present = service.subscription(call.principal, own.as_str(), name.as_str());
     if present
@@ -185,7 +185,7 @@ async fn subscribe_endpoint(
     // The name is public, so it must not depend on the password.
     let given = EndpointUrl::new(url);
     let url = given.masked();
-    let name = subscriptions::name_of(topic, protocol, &url)?;
+    let name = catalog::subscription_name(topic, protocol, &url)?;
     let resource = Resource::Subscription(topic.name.as_str(), name.as_str());
     // Authorize first: the next step deletes expired subscriptions that others have made.
     call.service()

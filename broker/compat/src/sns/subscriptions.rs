@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Subscription, Topic};
-use millrace_model::{Name, SubscriptionConfig, digest};
-use millrace_service::{Precondition, Principal, ServiceError, Span, Tag};
+use millrace_model::{Name, SubscriptionConfig};
+use millrace_service::{Principal, ServiceError, Span};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -14,9 +14,7 @@ use super::{endpoint, fault, list, settings};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
-
-/// Most attempts at a change that conflicts with concurrent changes.
-pub(super) const ATTEMPTS_MAX: usize = 8;
+use crate::precondition::{ATTEMPTS_MAX, unchanged};
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -46,16 +44,6 @@ pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let (topic, subscription) = find(call, call.principal, &topic, &name).await?;
     let shown = settings::of(call, &topic, &subscription);
     Ok(Output::of(&json!({ "Attributes": shown })))
-}
-
-/// The name of a subscription: a digest of topic, protocol and consumer. So concurrent requests to
-/// subscribe one consumer create only one subscription.
-pub(super) fn name_of(topic: &Topic, protocol: &str, consumer: &str) -> Result<Name, Fault> {
-    let text = format!("{}\n{protocol}\n{consumer}", topic.id.0);
-    let digest = digest::of(text.as_bytes()).0;
-    let bytes = std::array::from_fn(|at| digest[at]);
-    let id = uuid::Builder::from_custom_bytes(bytes).into_uuid();
-    Name::new(&id.to_string()).map_err(|_| fault::parameter("Endpoint"))
 }
 
 /// A subscription with its topic.
@@ -103,10 +91,7 @@ pub(super) async fn edit(
         let (found, subscription) = find(call, principal, topic, name).await?;
         let mut config = subscription.settings.config.clone();
         change(&found, &mut config)?;
-        let unchanged = Precondition {
-            matches: vec![Tag::Version(subscription.settings.version)],
-            matches_none: Vec::new(),
-        };
+        let unchanged = unchanged(subscription.settings.version);
         let (own, service) = (topic.clone(), call.service());
         let put = service.put_subscription(principal, own, name.clone(), config, &unchanged);
         match put.await {

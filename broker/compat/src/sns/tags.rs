@@ -6,7 +6,7 @@ use millrace_model::TopicConfig;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::topics::edit;
+use super::catalog::edit_topic;
 use super::{fault, list, strict};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
@@ -70,7 +70,7 @@ pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
     strict::tags(call, &request.tags)?;
-    let added = edit(call, name, |config| put(config, request.tags.clone()));
+    let added = edit_topic(call, name, |config| put(config, request.tags.clone()));
     added.await.map_err(untold)?;
     Ok(Output::nothing())
 }
@@ -79,7 +79,7 @@ pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn remove(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
-    let removed = edit(call, name, |config| {
+    let removed = edit_topic(call, name, |config| {
         let is_gone = |key: &String| request.tag_keys.contains(key) && !is_reserved(key);
         config.labels.0.retain(|key, _| !is_gone(key));
         Ok(())

@@ -1,23 +1,20 @@
 //! Topics: create, show, change, list, delete.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use millrace_model::catalog::{Subscription, Topic};
+use millrace_model::catalog::Topic;
 use millrace_model::{Name, TopicConfig, document};
-use millrace_service::{Precondition, Principal, Span, Tag};
+use millrace_service::{Precondition, Span};
 use serde::Deserialize;
 use serde_json::json;
 
 use super::fault::By;
-use super::{attributes, delivery, endpoint, fault, list, permissions, strict, tags};
+use super::{attributes, catalog, delivery, endpoint, fault, list, permissions, strict, tags};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 use crate::aws::permissions::POLICY;
-
-/// Most attempts at a change that conflicts with concurrent changes.
-const ATTEMPTS_MAX: usize = 8;
+use crate::precondition::absent;
 
 /// The suffix of the names of FIFO topics.
 const FIFO: &str = ".fifo";
@@ -41,14 +38,6 @@ struct Request {
 impl Request {
     fn topic<'a>(&'a self, call: &Call) -> Result<&'a str, Fault> {
         call.topic_of("TopicArn", self.topic_arn.as_deref())
-    }
-}
-
-/// The precondition for creating a resource: it does not exist yet.
-pub(super) fn absent() -> Precondition {
-    Precondition {
-        matches: Vec::new(),
-        matches_none: vec![Tag::Any],
     }
 }
 
@@ -133,23 +122,9 @@ pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
     let topic = call.service().topic(call.principal, name).await?;
-    let subscriptions = subscriptions(call, name).await?;
+    let subscriptions = catalog::subscriptions(call, name).await?;
     let shown = attributes::of(call, &topic, &subscriptions);
     Ok(Output::of(&json!({ "Attributes": shown })))
-}
-
-/// All subscriptions of a topic, for whoever may see or delete the topic.
-pub(super) async fn subscriptions(
-    call: &Call,
-    topic: &str,
-) -> Result<Vec<Arc<Subscription>>, Fault> {
-    let all = Span {
-        prefix: "",
-        after: "",
-        limit: u32::MAX - 1,
-    };
-    let found = call.service().subscriptions(Principal::BROKER, topic, all);
-    Ok(found.await?.into_iter().map(|(_, found)| found).collect())
 }
 
 /// `SetTopicAttributes`.
@@ -164,7 +139,7 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
         return Ok(Output::nothing());
     }
     let (attribute, value) = (&request.attribute_name, &request.attribute_value);
-    edit(call, name, |config| {
+    catalog::edit_topic(call, name, |config| {
         match strict::attribute_problem(call, config.key_required, attribute, value) {
             Some(why) => Err(By::Set.invalid(&why)),
             None => attributes::set_one(config, By::Set, attribute, value),
@@ -175,32 +150,6 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
         endpoint::apply_topic_policy(call, name).await?;
     }
     Ok(Output::nothing())
-}
-
-/// Changes a part of the configuration of a topic, and retries after a concurrent change.
-pub(super) async fn edit(
-    call: &Call,
-    name: &str,
-    change: impl Fn(&mut TopicConfig) -> Result<(), Fault>,
-) -> Result<(), Fault> {
-    let service = call.service();
-    let mut attempt = 0;
-    loop {
-        attempt += 1;
-        let topic = service.topic(call.principal, name).await?;
-        let mut config = topic.settings.config.clone();
-        change(&mut config)?;
-        let unchanged = Precondition {
-            matches: vec![Tag::Version(topic.settings.version)],
-            matches_none: Vec::new(),
-        };
-        let put = service.put_topic(call.principal, topic.name.clone(), config, &unchanged);
-        match put.await {
-            Ok(_) => return Ok(()),
-            Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
-            Err(denied) => return Err(denied.into()),
-        }
-    }
 }
 
 /// `ListTopics`.

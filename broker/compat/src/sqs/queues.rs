@@ -9,7 +9,7 @@ use millrace_model::access::ResourcePolicyConfig;
 use millrace_model::catalog::Queue;
 use millrace_model::document;
 use millrace_model::{Name, QueueConfig, Refusal};
-use millrace_service::{Precondition, ServiceError, Span, Tag};
+use millrace_service::{ServiceError, Span};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -21,9 +21,7 @@ use crate::aws::call::{Call, missing_queue};
 use crate::aws::fault::{Fault, Kind};
 use crate::aws::permissions::POLICY;
 use crate::aws::{list, number};
-
-/// Most attempts at a change that conflicts with concurrent changes.
-const ATTEMPTS_MAX: usize = 8;
+use crate::precondition::{ATTEMPTS_MAX, absent, unchanged};
 
 /// Longest name of a queue, in bytes.
 const NAME_BYTES_MAX: usize = 80;
@@ -66,10 +64,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let policy = read_policy(call, &name, &request.attributes).await?;
     strict::create(call, &name).await?;
     let service = call.service();
-    let absent = Precondition {
-        matches: Vec::new(),
-        matches_none: vec![Tag::Any],
-    };
+    let absent = absent();
     let put = service.put_queue(call.principal, name.clone(), config, &absent);
     match put.await {
         Ok(_) => set_policy(call, &name, policy).await?,
@@ -268,10 +263,7 @@ pub(super) async fn edit(
         let queue = service.queue(call.principal, name).await.map_err(unnamed)?;
         let mut config = queue.settings.config.clone();
         change(&mut config)?;
-        let unchanged = Precondition {
-            matches: vec![Tag::Version(queue.settings.version)],
-            matches_none: Vec::new(),
-        };
+        let unchanged = unchanged(queue.settings.version);
         let put = service.put_queue(call.principal, queue.name.clone(), config, &unchanged);
         match put.await {
             Ok(put) => return Ok(put.thing),

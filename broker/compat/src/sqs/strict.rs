@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 
 use millrace_model::access::{Action, Resource};
 use millrace_model::{Name, QueueConfig, QueueKind, Timestamp};
-use millrace_service::{Precondition, Principal, Tag};
+use millrace_service::Principal;
 
 use super::attributes::{Attributes, LIMIT, unknown};
 use super::label::label;
 use crate::aws::call::Call;
 use crate::aws::fault::{Fault, Kind};
+use crate::precondition::unchanged;
 
 /// Attributes that standard queues of SQS do not have, not even as `false`.
 const FIFO_NAMES: [&str; 2] = ["FifoQueue", "ContentBasedDeduplication"];
@@ -112,10 +113,7 @@ pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
         return Err(refused());
     }
     config.labels.0.insert(label(PURGED_AT), now.0.to_string());
-    let unchanged = Precondition {
-        matches: vec![Tag::Version(queue.settings.version)],
-        matches_none: Vec::new(),
-    };
+    let unchanged = unchanged(queue.settings.version);
     let principal = call.principal.with_broker_rights();
     let put = service.put_queue(principal, queue.name.clone(), config, &unchanged);
     match put.await {

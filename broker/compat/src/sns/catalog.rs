@@ -1,0 +1,63 @@
+//! Catalog reads and updates that several SNS actions share.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::{Subscription, Topic};
+use millrace_model::{Name, TopicConfig, digest};
+use millrace_service::{Principal, Span};
+
+use super::fault;
+use crate::aws::call::Call;
+use crate::aws::fault::Fault;
+use crate::precondition::{ATTEMPTS_MAX, unchanged};
+
+/// The name of a subscription: a digest of topic, protocol and consumer. So concurrent requests to
+/// subscribe one consumer create only one subscription.
+pub(super) fn subscription_name(
+    topic: &Topic,
+    protocol: &str,
+    consumer: &str,
+) -> Result<Name, Fault> {
+    let text = format!("{}\n{protocol}\n{consumer}", topic.id.0);
+    let digest = digest::of(text.as_bytes()).0;
+    let bytes = std::array::from_fn(|at| digest[at]);
+    let id = uuid::Builder::from_custom_bytes(bytes).into_uuid();
+    Name::new(&id.to_string()).map_err(|_| fault::parameter("Endpoint"))
+}
+
+/// All subscriptions of a topic. The caller must have authorized access to the topic.
+pub(super) async fn subscriptions(
+    call: &Call,
+    topic: &str,
+) -> Result<Vec<Arc<Subscription>>, Fault> {
+    let all = Span {
+        prefix: "",
+        after: "",
+        limit: u32::MAX - 1,
+    };
+    let found = call.service().subscriptions(Principal::BROKER, topic, all);
+    Ok(found.await?.into_iter().map(|(_, found)| found).collect())
+}
+
+/// Changes a part of the configuration of a topic, and retries after a concurrent change.
+pub(super) async fn edit_topic(
+    call: &Call,
+    name: &str,
+    change: impl Fn(&mut TopicConfig) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let service = call.service();
+    let mut attempt = 0;
+    loop {
+        attempt += 1;
+        let topic = service.topic(call.principal, name).await?;
+        let mut config = topic.settings.config.clone();
+        change(&mut config)?;
+        let unchanged = unchanged(topic.settings.version);
+        let put = service.put_topic(call.principal, topic.name.clone(), config, &unchanged);
+        match put.await {
+            Ok(_) => return Ok(()),
+            Err(error) if error.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
