@@ -273,7 +273,7 @@ fn find(api: Api, name: &str) -> Result<&'static Action, Fault> {
 
 /// `QueryQueueRoute` and `QueryTopicRoute`, with which SDKs for the TCP protocol begin.
 async fn no_route(call: &Call) -> Result<Output, Fault> {
-    let advice = "the broker does not speak the TCP protocol: use the SDK for HTTP";
+    let advice = "the broker does not support the TCP protocol: use the HTTP SDK";
     let name = call.parameters.text("Action").unwrap_or_default();
     Err(Fault::of(name, &Kind::ACTION, advice))
 }

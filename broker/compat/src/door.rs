@@ -246,7 +246,7 @@ fn find(head: &Parts, body: &Bytes) -> Found {
             }
         }
         None => {
-            let why = "the request has no Version of a service that the broker knows";
+            let why = "the Version parameter is missing or does not match a supported service";
             unknown(form, Fault::new(&Kind::ACTION, why))
         }
     }

@@ -71,7 +71,7 @@ pub(crate) async fn answer(mut visit: Visit) -> Answer {
     let done = match (&asked, visit.principal(b"").await) {
         (Some(asked), Ok(principal)) => run(&mut visit, principal, asked).await,
         (None, _) => Err(ServiceError::bug(
-            "a request came here that is not asked here",
+            "the request was routed to Event Grid but has no Event Grid path",
         )),
         (_, Err(denied)) => Err(denied),
     };

@@ -50,10 +50,12 @@ fn follow(event: &Event, said: Result<Decision, Failure>) -> Admitted {
         Ok(Decision::Outputs(outputs)) => match <[_; 1]>::try_from(outputs) {
             Ok([output]) if edit::is_untouched(&output) => return Ok(None),
             Ok([output]) => edit::edited(event, output, None),
-            Err(_) => Err(Failure::contract("the plugin makes several events of one")),
+            Err(_) => Err(Failure::contract(
+                "an admission plugin must return exactly one event",
+            )),
         },
         Ok(Decision::Keep(false) | Decision::To(_) | Decision::Handled(..)) => {
-            Err(Failure::contract("the plugin is none that admits events"))
+            Err(Failure::contract("the plugin is not an admission plugin"))
         }
         Err(failure) => Err(failure),
     };

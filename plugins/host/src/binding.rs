@@ -355,10 +355,14 @@ impl Binding {
         self.remembers.store(true, Ordering::Relaxed);
         self.shared.idle.forget(self.number);
         self.stats.found_impure();
-        self.tell(Level::Warn, format!(
-            "the answer for event {event} depends on other events: each event is decided alone from \
-             now on, which is slower; a plugin must not remember anything between events"
-        ));
+        self.tell(
+            Level::Warn,
+            format!(
+                "the result for event {event} depends on other events: from now on events are \
+             processed one at a time, which is slower; a plugin must not keep state between \
+             events"
+            ),
+        );
     }
 
     async fn turn(&self) -> Result<SemaphorePermit<'_>, PlanError> {
@@ -382,7 +386,7 @@ impl Binding {
             let first = problems.first().map_or_else(String::new, |one| {
                 format!("{}: {}", one.pointer, one.message)
             });
-            let detail = format!("the plugin refuses its configuration: {first}");
+            let detail = format!("the plugin rejected its configuration: {first}");
             NotReady::Failed(Failure::new("plugin_refuses_configuration", detail))
         })
     }

@@ -100,19 +100,20 @@ impl Cache {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Found::Nothing,
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "a compiled component cannot be read");
+                tracing::warn!(path = %path.display(), %error,
+                    "failed to read a compiled component");
                 return self.damaged(&path);
             }
         };
         match self.seal.load(engine, &self.name(digest), &file) {
             Some(Ok(component)) => Found::Component(component),
-            Some(Err(error)) => Found::Refused(format!("not within the limits: {error:#}")),
+            Some(Err(error)) => Found::Refused(format!("exceeds the limits: {error:#}")),
             None => self.damaged(&path),
         }
     }
 
     fn damaged(&self, path: &Path) -> Found {
-        tracing::warn!(path = %path.display(), "a compiled component is damaged: compiling it anew");
+        tracing::warn!(path = %path.display(), "a compiled component is corrupt; recompiling it");
         delete(path);
         Found::Damaged
     }
@@ -290,7 +291,7 @@ fn delete(path: &Path) {
     match fs::remove_file(path) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => tracing::warn!(path = %path.display(), %error, "a file cannot be deleted"),
+        Err(error) => tracing::warn!(path = %path.display(), %error, "failed to delete a file"),
     }
 }
 

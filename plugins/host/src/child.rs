@@ -50,7 +50,7 @@ fn work() -> io::Result<Result<(), String>> {
     };
     if compiled.len() as u64 > order.output_bytes_max {
         return Ok(Err(format!(
-            "compiled, it has more than {} MiB",
+            "the compiled component is larger than {} MiB",
             order.output_bytes_max >> 20
         )));
     }

@@ -36,7 +36,7 @@ impl Compiled {
         let world = contract::world(exports)?;
         let pre = wasi::linker(&sandbox.linker, component)
             .and_then(|linker| linker.instantiate_pre(component))
-            .map_err(|error| format!("an import does not fit: {error:#}"))?;
+            .map_err(|error| format!("incompatible import: {error:#}"))?;
         Ok(Self { world, pre })
     }
 }

@@ -190,7 +190,7 @@ impl Compiler {
         match self.loaded.get(digest, || self.read(digest)).await? {
             Some(compiled) => Ok(compiled),
             None => Err(CompileError::Unavailable(
-                "its compiled form does not stay on disk".into(),
+                "the compiled component disappeared from the disk cache".into(),
             )),
         }
     }
@@ -232,7 +232,7 @@ impl Compiler {
         match tokio::time::timeout(patience, job).await {
             Ok(outcome) => outcome,
             Err(_) => Err(CompileError::Unavailable(
-                "it is being compiled on this node: try again in a moment".into(),
+                "it is still being compiled on this node: retry shortly".into(),
             )),
         }
     }
@@ -245,7 +245,7 @@ impl Compiler {
         self.stats.compiled(done.is_ok(), began.elapsed());
         match &done {
             Ok(()) => tracing::info!(digest, seconds, "compiled a plugin"),
-            Err(error) => tracing::warn!(digest, seconds, %error, "a plugin was not compiled"),
+            Err(error) => tracing::warn!(digest, seconds, %error, "failed to compile a plugin"),
         }
         done
     }
@@ -284,8 +284,9 @@ impl Compiler {
         }
         let (cache, digest) = (Arc::clone(&self.cache), digest.to_owned());
         let taken = elsewhere(move || cache.take(&part, &digest)).await?;
-        Ok(taken
-            .map_err(|error| ProcessError::Failed(format!("keeping the compiled form: {error}"))))
+        Ok(taken.map_err(|error| {
+            ProcessError::Failed(format!("failed to store the compiled component: {error}"))
+        }))
     }
 
     async fn component(&self, digest: &str, source: &Source) -> Result<Bytes, CompileError> {
@@ -297,7 +298,7 @@ impl Compiler {
         if compiled::digest(&bytes) == digest {
             Ok(bytes)
         } else {
-            let why = format!("the stored bytes are not {digest}");
+            let why = format!("the stored component does not match the digest {digest}");
             Err(CompileError::Unavailable(why))
         }
     }
@@ -320,5 +321,5 @@ async fn elsewhere<T: Send + 'static>(
 ) -> Result<T, CompileError> {
     tokio::task::spawn_blocking(work)
         .await
-        .map_err(|_| CompileError::Invalid("the host failed on it".into()))
+        .map_err(|_| CompileError::Invalid("the plugin host failed while processing it".into()))
 }

@@ -41,7 +41,8 @@ impl Configured {
         let known = wishes.attributes.iter().all(|name| is_attribute(name));
         if wishes.attributes.len() > WISHES_MAX || !known {
             let detail = format!(
-                "wishes name at most {WISHES_MAX} attributes, of lower-case letters and digits"
+                "wishes may list at most {WISHES_MAX} attributes, with names of lower-case \
+                 letters and digits"
             );
             return Err(CallError::Failed(Failure::contract(detail)));
         }

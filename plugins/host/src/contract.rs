@@ -54,7 +54,7 @@ pub(crate) fn world(exports: impl Fn(&str) -> bool) -> Result<World, String> {
             all.map(entry).join(", ")
         )),
         _ => Err(format!(
-            "exports more than one of {}: a plugin has one world",
+            "exports more than one of {}: a plugin must target exactly one world",
             all.map(entry).join(", ")
         )),
     }

@@ -55,12 +55,14 @@ pub(crate) fn edited(event: &Event, output: Output, id: Option<String>) -> Resul
 
 fn set(event: &mut Event, AttributeEdit { name, value }: AttributeEdit) -> Result<(), Failure> {
     let required = |value: Option<String>| {
-        value.ok_or_else(|| Failure::contract(format!("the plugin removes {name}")))
+        value.ok_or_else(|| {
+            Failure::contract(format!("the plugin removed the required attribute {name}"))
+        })
     };
     match name.as_str() {
         "id" | "specversion" => {
             return Err(Failure::contract(format!(
-                "the plugin sets {name}, which stays as it is"
+                "the plugin set the read-only attribute {name}"
             )));
         }
         "source" => event.source = required(value)?,
@@ -111,7 +113,8 @@ fn data_of(event: &Event, data: Bytes) -> Result<Data, Failure> {
                 return Ok(Data::Json(data));
             }
             Err(Failure::contract(format!(
-                "the plugin's data is not JSON of up to {DATA_LEVELS_MAX} levels, but {media_type} says so"
+                "the plugin's data has the media type {media_type}, but is not valid JSON with \
+                 at most {DATA_LEVELS_MAX} levels of nesting"
             )))
         }
         None if is_json() => Ok(Data::Json(data)),
@@ -123,7 +126,7 @@ fn data_of(event: &Event, data: Bytes) -> Result<Data, Failure> {
 fn check(event: &Event) -> Result<(), Failure> {
     match event.problems().first() {
         Some(problem) => Err(Failure::contract(format!(
-            "the plugin's event is not good: {}: {}",
+            "the plugin's event is invalid: {}: {}",
             problem.pointer, problem.detail
         ))),
         None => Ok(()),
@@ -146,7 +149,8 @@ pub(crate) fn stored(event: &Event) -> Result<Bytes, Failure> {
 /// The failure of outputs that are good, but too large together.
 pub(crate) fn forms_too_large() -> Failure {
     let detail = format!(
-        "the plugins and notifications of the event have more than {EVENT_FORMS_BYTES_MAX} bytes"
+        "the plugin outputs and notifications for the event exceed {EVENT_FORMS_BYTES_MAX} bytes \
+         in total"
     );
     Failure::new("plugin_output_too_large", detail)
 }
@@ -154,7 +158,7 @@ pub(crate) fn forms_too_large() -> Failure {
 fn too_large(bytes: usize) -> Failure {
     Failure::new(
         "plugin_output_too_large",
-        format!("the plugin made an event of {bytes} bytes"),
+        format!("the plugin produced an event of {bytes} bytes, which is too large"),
     )
 }
 

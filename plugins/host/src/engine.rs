@@ -35,7 +35,9 @@ pub(crate) fn engine(limits: &Limits) -> wasmtime::Result<(Engine, Form)> {
         match Engine::new(&config) {
             Ok(engine) => return Ok((engine, form)),
             Err(error) => {
-                tracing::warn!(%error, "no address space for a pool of instances: making each on demand");
+                tracing::warn!(%error,
+                    "not enough address space for the instance pool; allocating instances on \
+                     demand");
             }
         }
     }

@@ -56,7 +56,7 @@ impl Failure {
     /// The failure of a call for several events, as each of them gets it.
     pub(crate) fn shared(&self) -> Self {
         let detail = format!(
-            "not tried alone, because too many events in a row had failed; in its batch {}",
+            "not retried individually after too many consecutive failures; its batch failed: {}",
             self.detail
         );
         Self {
@@ -157,13 +157,13 @@ impl CallError {
         if trap == Some(&Trap::OutOfFuel) {
             return failed(
                 "plugin_timeout",
-                "the plugin used more instructions than it may".into(),
+                "the plugin exceeded its instruction limit".into(),
             );
         }
         if memory_refused {
             return failed(
                 "plugin_out_of_memory",
-                "the plugin asked for more memory than it may have".into(),
+                "the plugin exceeded its memory limit".into(),
             );
         }
         if let Some(trap) = trap {
@@ -175,15 +175,16 @@ impl CallError {
         if text.contains("fuel allocated for hostcalls has been exhausted") {
             return failed(
                 "plugin_output_too_large",
-                "the plugin handed over more bytes than it may".into(),
+                "the plugin exceeded the limit on bytes passed to the host".into(),
             );
         }
         match missing_function(&text) {
             Some(name) if name.starts_with("wasi:cli/exit@") => {
-                failed("plugin_exit", "the plugin ended itself".into())
+                failed("plugin_exit", "the plugin exited".into())
             }
             Some(name) => {
-                let detail = format!("the plugin called {name}, and it may reach nothing outside");
+                let detail =
+                    format!("the plugin called {name}, but has no access outside its sandbox");
                 failed("plugin_denied", detail)
             }
             None => failed("plugin_contract", text),

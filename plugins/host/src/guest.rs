@@ -56,7 +56,7 @@ pub(crate) struct TimedOut;
 
 impl std::fmt::Display for TimedOut {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("the plugin ran longer than it may")
+        f.write_str("the plugin exceeded its time limit")
     }
 }
 

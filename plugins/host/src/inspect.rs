@@ -51,14 +51,14 @@ pub(crate) async fn inspect(
     let said = described.await.map_err(|error| match error {
         CallError::Busy => InspectError::Busy,
         CallError::Failed(failure) => {
-            InspectError::Invalid(format!("it does not describe itself: {}", failure.detail))
+            InspectError::Invalid(format!("its describe function failed: {}", failure.detail))
         }
     })?;
     check(shape, digest, said).map_err(InspectError::Invalid)
 }
 
 fn check(shape: Shape, digest: String, said: contract::Description) -> Result<Inspection, String> {
-    Name::new(&said.name).map_err(|error| format!("its name is not good: {error}"))?;
+    Name::new(&said.name).map_err(|error| format!("its name is invalid: {error}"))?;
     if !is_version(&said.version) {
         return Err(format!(
             "its version {:?} is not 1 to 64 letters, digits, '.', '_', '+' or '-'",
@@ -108,7 +108,7 @@ fn destinations(said: Vec<contract::Destination>) -> Result<Vec<PluginDestinatio
     }
     let check = |one: contract::Destination| {
         Name::new(&one.name)
-            .map_err(|error| format!("a destination's name is not good: {error}"))?;
+            .map_err(|error| format!("a destination's name is invalid: {error}"))?;
         check_summary("a destination's summary", &one.summary)?;
         Ok(PluginDestination {
             name: one.name,

@@ -191,7 +191,7 @@ impl Instance {
             }
             World::Stateful => {
                 let [event] = batch else {
-                    let detail = "a plugin that remembers handles one event after the other";
+                    let detail = "a stateful plugin handles one event at a time";
                     return Err(CallError::Failed(Failure::contract(detail)));
                 };
                 let (said,) = self.call(self.run, time, (*event,)).await?;
@@ -200,7 +200,7 @@ impl Instance {
         };
         if results.len() != batch.len() {
             let detail = format!(
-                "the plugin gave {} results for {} events",
+                "the plugin returned {} results for {} events",
                 results.len(),
                 batch.len()
             );

@@ -22,7 +22,7 @@ impl Collector for Instances {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let (name, help) = (
             "millrace_plugin_instances",
-            "Instances of plugins that run, or wait for the next events.",
+            "Plugin instances that are running or idle.",
         );
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         let Shared { sandbox, idle, .. } = &*self.0;

@@ -14,7 +14,7 @@ pub(crate) enum CompileError {
     #[error("{0}")]
     Invalid(String),
     /// Too many uploads wait already.
-    #[error("too many uploads wait")]
+    #[error("too many uploads are waiting to be compiled")]
     Overloaded,
     /// Not now: its bytes cannot be had, or it is still being compiled.
     #[error("{0}")]
@@ -50,7 +50,7 @@ impl Jobs {
         W: Future<Output = Outcome> + Send + 'static,
     {
         let mut outcome = self.start(digest, work);
-        let failed = || Err(CompileError::Invalid("the compiler failed on it".into()));
+        let failed = || Err(CompileError::Invalid("the compiler failed".into()));
         match outcome.wait_for(Option::is_some).await {
             Ok(outcome) => outcome.clone().unwrap_or_else(failed),
             Err(_) => failed(),

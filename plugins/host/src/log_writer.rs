@@ -69,7 +69,7 @@ impl LogWriter {
             self.add(
                 ring,
                 Level::Warn,
-                format!("{lost_before} lines were lost"),
+                format!("{lost_before} lines were dropped"),
                 &called,
             );
         }
@@ -78,7 +78,7 @@ impl LogWriter {
         }
         if loses {
             let text = format!(
-                "lines are lost from here on: a plugin may write {LINES_PER_SECOND} a second"
+                "further lines are dropped: a plugin may log {LINES_PER_SECOND} lines per second"
             );
             self.add(ring, Level::Warn, text, &called);
         }

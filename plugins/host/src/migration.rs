@@ -21,7 +21,7 @@ pub(crate) async fn run(
     let route = routes.get(shared, &request.route, &request.catalog).await?;
     let route = route.with_only(shared, &request.subscription, &request.catalog)?;
     let binding = route.subscriptions[0].canary.as_ref();
-    let nobody = || PlanError::Unavailable("no plugin is to take over".to_owned());
+    let nobody = || PlanError::Unavailable("there is no plugin version to migrate to".to_owned());
     let binding = binding.ok_or_else(nobody)?;
     let migrated = binding.migrate(&request.old, (request.at, &request.memory));
     Ok(migrated.await?.map_err(|failure| Obstacle {

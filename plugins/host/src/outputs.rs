@@ -35,7 +35,7 @@ impl<'r> Prepared<'r> {
         let targets = targets.chosen(&output.to)?;
         let delay_ms = output.delay_ms;
         if delay_ms.is_some_and(|ms| ms > DURATION_SECONDS_MAX * 1000) {
-            let detail = "the plugin delays an event for more than a hundred years";
+            let detail = "the plugin delayed an event by more than 100 years";
             return Err(Failure::contract(detail));
         }
         let changed = if place == 1 && edit::is_untouched(&output) {

@@ -128,7 +128,7 @@ impl CompilerProcess {
         let ended = tokio::time::timeout(time, run(&mut child, &order, component)).await;
         match ended {
             Ok(Ok((status, sentence))) => self.judge(status, sentence, budget),
-            Ok(Err(error)) => Err(ProcessError::Failed(format!("the compiler: {error}"))),
+            Ok(Err(error)) => Err(ProcessError::Failed(format!("compiler error: {error}"))),
             Err(_) => {
                 // It is killed when it is dropped, too; this waits until its memory is free.
                 let _ = child.kill().await;
@@ -149,7 +149,7 @@ impl CompilerProcess {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
-            .map_err(|error| ProcessError::Failed(format!("the compiler does not start: {error}")))
+            .map_err(|error| ProcessError::Failed(format!("failed to start the compiler: {error}")))
     }
 
     fn judge(&self, status: ExitStatus, sentence: String, budget: u64) -> Result<(), ProcessError> {
@@ -160,7 +160,7 @@ impl CompilerProcess {
             return Err(ProcessError::Invalid(sentence));
         }
         if status.code().is_some() {
-            return Err(ProcessError::Failed(format!("the compiler: {sentence}")));
+            return Err(ProcessError::Failed(format!("compiler error: {sentence}")));
         }
         // Rust prints this text when an allocation fails, and then aborts.
         if sentence.contains("memory allocation of") {
@@ -176,7 +176,7 @@ impl CompilerProcess {
                 ))
             }
             _ => Err(ProcessError::Invalid(format!(
-                "the compiler failed on it ({status})"
+                "the compiler failed ({status})"
             ))),
         }
     }

@@ -365,7 +365,7 @@ fn filter(subscription: &Subscription) -> Result<Option<Arc<Filter>>, PlanError>
     // The gateway compiled it before it was stored.
     let bad = |_| {
         PlanError::Unavailable(format!(
-            "the filter of subscription {} is not good",
+            "the filter of subscription {} is invalid",
             subscription.name
         ))
     };

@@ -21,9 +21,9 @@ type Changed<T> = std::result::Result<T, StateRefusal>;
 /// Why a function of the state fails, and the event with it.
 #[derive(Debug, thiserror::Error)]
 enum Misuse {
-    #[error("the plugin asks for its state, which is there only while it handles an event")]
+    #[error("the plugin read its state, which is only available while it handles an event")]
     NotNow,
-    #[error("the plugin asks for more than {STATE_GET_KEYS_MAX} keys at once")]
+    #[error("the plugin requested more than {STATE_GET_KEYS_MAX} keys in one call")]
     TooMany,
 }
 

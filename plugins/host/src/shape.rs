@@ -64,7 +64,7 @@ impl Shape {
         check_imports(&reader.imports)?;
         if reader.core_instances > limits.core_instances_max {
             return Err(format!(
-                "it has {} core instances, and may have {}",
+                "it has {} core instances; the limit is {}",
                 reader.core_instances, limits.core_instances_max
             ));
         }
@@ -72,7 +72,7 @@ impl Shape {
         let world = contract::world(exports)?;
         if let Some(name) = reader.imports.iter().find(|it| !is_for(world, it)) {
             return Err(format!(
-                "imports {name}, which is for the world stateful alone"
+                "imports {name}, which is only available in the stateful world"
             ));
         }
         Ok(Self {
@@ -112,8 +112,8 @@ fn check_imports(names: &[String]) -> Result<(), String> {
         said += &format!(" and {} more", refused.len() - NAMED_MAX);
     }
     Err(format!(
-        "imports {said}, which a plugin may not have: it can import millrace:plugin 0.1, and cli, clocks, filesystem, \
-         http, io, random and sockets of WASI 0.2"
+        "imports {said}, which is not allowed: a plugin can import millrace:plugin 0.1, and cli, \
+         clocks, filesystem, http, io, random and sockets of WASI 0.2"
     ))
 }
 
@@ -245,7 +245,7 @@ fn check_memory(pages: u64, limits: &Limits) -> Result<(), Unfit> {
         return Ok(());
     }
     Err(Unfit::Over(format!(
-        "a memory begins with {pages} pages: a plugin may have {} MiB of memory",
+        "a memory has an initial size of {pages} pages; the limit is {} MiB",
         limits.memory_bytes_max >> 20
     )))
 }
@@ -255,7 +255,7 @@ fn check_table(elements: u64, limits: &Limits) -> Result<(), Unfit> {
         return Ok(());
     }
     Err(Unfit::Over(format!(
-        "a table begins with {elements} elements, and may have {}",
+        "a table has an initial size of {elements} elements; the limit is {}",
         limits.table_elements_max
     )))
 }
@@ -289,8 +289,8 @@ fn check_function(
         return Ok(());
     }
     Err(Unfit::Over(format!(
-        "body {number} of a core module has {locals} locals and {branches} branches, the product of which may be {}: \
-         split the function, or optimise it (`wasm-opt -O`)",
+        "function body {number} of a core module has {locals} locals and {branches} branches, \
+         whose product exceeds {}: split the function, or optimise it (`wasm-opt -O`)",
         limits.function_flow_max
     )))
 }

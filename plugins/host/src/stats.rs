@@ -120,17 +120,18 @@ impl CompilerStats {
         }
         registry.register(
             "millrace_plugin_compilations",
-            "Compilations of plugins on this node, by result",
+            "Plugin compilations on this node, by result",
             self.compilations.clone(),
         );
         registry.register(
             "millrace_plugin_compile_seconds",
-            "Time in compilations of plugins on this node",
+            "Time spent compiling plugins on this node",
             self.compile_seconds.clone(),
         );
         registry.register(
             "millrace_plugin_cache_loads",
-            "Compiled plugins read from the disk of this node, by result: a damaged one is compiled anew",
+            "Compiled plugins loaded from this node's disk cache, by result; corrupt entries are \
+             recompiled",
             self.loads.clone(),
         );
     }
@@ -200,31 +201,31 @@ impl Collector for AllStats {
         };
         one(
             "batches",
-            "Calls of a plugin, each with one or more events.",
+            "Plugin calls, each with one or more events.",
             |it| &it.batches,
         )?;
-        one("events", "Events that a plugin was called with.", |it| {
-            &it.events
-        })?;
-        one("fuel", "WebAssembly instructions of a plugin.", |it| {
-            &it.fuel
-        })?;
+        one("events", "Events passed to a plugin.", |it| &it.events)?;
+        one(
+            "fuel",
+            "WebAssembly instructions executed by a plugin.",
+            |it| &it.fuel,
+        )?;
         one(
             "retries",
-            "Events that a plugin was called with again, since it asked for a retry.",
+            "Events passed to a plugin again because it requested a retry.",
             |it| &it.retries,
         )?;
         one(
             "impure",
-            "Times that a plugin was found to remember something between events.",
+            "Times a plugin was found to keep state between events.",
             |it| &it.impure,
         )?;
-        one("log_lines", "Lines that a plugin wrote to its log.", |it| {
+        one("log_lines", "Log lines written by a plugin.", |it| {
             &it.lines
         })?;
         one(
             "log_lines_lost",
-            "Lines of a plugin that were lost, since it wrote too many.",
+            "Plugin log lines dropped by the rate limit.",
             |it| &it.lines_lost,
         )?;
         let seconds = |stats: &Stats| {
@@ -233,13 +234,13 @@ impl Collector for AllStats {
         };
         let about = (
             "run_seconds",
-            "Time in calls of a plugin, waiting included.",
+            "Time spent in plugin calls, including waiting.",
             None,
         );
         family(&mut encoder, about, &stats, seconds)?;
         let about = (
             "outcomes",
-            "What became of the events that a plugin was called with.",
+            "Events passed to a plugin, by outcome.",
             Some("outcome"),
         );
         family(&mut encoder, about, &stats, Stats::outcomes)?;

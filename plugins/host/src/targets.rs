@@ -109,14 +109,14 @@ impl Targets {
 
 fn denied(queue: &Name) -> Failure {
     let detail = format!(
-        "queue {queue} is not there, or does not let the topic in: its account can allow that with \
-         `millrace queue policy set`"
+        "queue {queue} does not exist or denies access to the topic: its account can grant \
+         access with `millrace queue policy set`"
     );
     Failure::new("destination_denied", detail)
 }
 
 fn gone(queue: &Name) -> Failure {
-    Failure::new(QUEUE_GONE, format!("queue {queue} is not there"))
+    Failure::new(QUEUE_GONE, format!("queue {queue} does not exist"))
 }
 
 fn unknown(name: &str) -> Failure {

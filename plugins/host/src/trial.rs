@@ -102,7 +102,7 @@ fn answer(verdict: Verdict, destinations: &[String]) -> PluginAnswer {
         }),
         Ok(Decision::NoRoom) => failed(Failure::new(
             "plans_too_large",
-            "the answers of the plugin take too much memory: try fewer events",
+            "the plugin's results exceed the memory limit: use fewer events",
         )),
         Err(failure) => failed(failure),
     };

@@ -171,7 +171,7 @@ class Sns(unittest.TestCase):
         why = self.refused(
             "InvalidParameter", self.sns.publish, PhoneNumber="+447428545375", Message="x"
         )
-        self.assertIn("sends no text messages", why)
+        self.assertIn("does not support SMS", why)
 
     def test_fifo_topics_keep_order_and_know_duplicates(self):
         topic = self.topic("order.fifo", FifoTopic="true", ContentBasedDeduplication="true")

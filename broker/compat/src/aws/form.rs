@@ -56,12 +56,14 @@ struct Node {
 pub(crate) fn read(parameters: &[u8]) -> Result<Map<String, Value>, String> {
     // The parser replaces invalid UTF-8 silently, which would change a message.
     if percent_decode(parameters).decode_utf8().is_err() {
-        return Err("parameters are texts in UTF-8".to_owned());
+        return Err("parameters must be valid UTF-8".to_owned());
     }
     let mut root = Node::default();
     for (count, (name, value)) in form_urlencoded::parse(parameters).enumerate() {
         if count >= PARAMETERS_MAX {
-            return Err(format!("a request has at most {PARAMETERS_MAX} parameters"));
+            return Err(format!(
+                "a request may have at most {PARAMETERS_MAX} parameters"
+            ));
         }
         let parts: Vec<_> = name.split('.').take(PARTS_MAX + 1).collect();
         if parts.len() > PARTS_MAX {
@@ -76,7 +78,7 @@ pub(crate) fn read(parameters: &[u8]) -> Result<Map<String, Value>, String> {
     }
     match root.value() {
         Value::Object(parameters) => Ok(parameters),
-        _ => Err("parameters have names".to_owned()),
+        _ => Err("parameter names must not be empty".to_owned()),
     }
 }
 

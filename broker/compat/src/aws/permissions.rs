@@ -81,7 +81,7 @@ impl Guarded<'_> {
         let (most, bytes) = (limit::RESOURCE_POLICY_BYTES_MAX, text.len());
         if bytes > most {
             return Err(wrong(&format!(
-                "a policy has at most {most} bytes, got {bytes}"
+                "a policy may have at most {most} bytes, got {bytes}"
             )));
         }
         let document =
@@ -204,8 +204,8 @@ impl Guarded<'_> {
         let text = self.shown(policy);
         let document = text.and_then(|text| document::value(text.as_bytes()).ok());
         document.ok_or_else(|| {
-            let why = "the policy was set in the words of the broker: change it there, with \
-                       `millrace queue policy` or `millrace topic policy`";
+            let why = "the policy was set through the native API: change it with `millrace queue \
+                 policy` or `millrace topic policy`";
             (self.words.wrong)(why)
         })
     }

@@ -91,7 +91,7 @@ fn set_dead_letter(config: &mut QueueConfig, given: &Parameters) -> Result<(), F
     };
     let queue = Name::new(name);
     let queue = queue.map_err(|error| Fault::new(&Kind::QUEUE_NAME, error.to_string()))?;
-    let lacked = |name| given.fault(name, &Kind::LACKED, "the policy needs it");
+    let lacked = |name| given.fault(name, &Kind::LACKED, "required by the policy");
     let receives_max = limit::DEAD_LETTER_RECEIVES_MAX;
     let has_waited = given.number::<u8>("policy", 0, 1)? == Some(1);
     let receives = given.number("maxReceiveCount", 1, receives_max.into())?;

@@ -123,8 +123,8 @@ impl Call {
         let name = Name::new(text).ok().filter(|_| is_name);
         name.ok_or_else(|| {
             let advice = format!(
-                "a name has up to {NAME_BYTES_MAX} letters, digits, - and _, and begins with a \
-                 letter; got {text:?}"
+                "a name must begin with a letter and have at most {NAME_BYTES_MAX} letters, \
+                 digits, - and _; got {text:?}"
             );
             Fault::new(kind, advice)
         })

@@ -36,7 +36,7 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
             receipt_handle: excerpt(handles[place as usize]),
         }
     });
-    let mut fault = Fault::new(kind, "errorList has the reasons");
+    let mut fault = Fault::new(kind, "see errorList for the reasons");
     fault.failed = failed.collect();
     Err(fault)
 }

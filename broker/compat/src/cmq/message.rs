@@ -29,7 +29,7 @@ const DOTS_MAX: usize = 15;
 pub(super) fn one(call: &Call) -> Result<Vec<&str>, Fault> {
     let given = &call.parameters;
     let body = given.text("msgBody").or_else(|| given.text("msgContent"));
-    let body = body.ok_or_else(|| Fault::new(&Kind::BODY_EMPTY, "send 1 byte or more"))?;
+    let body = body.ok_or_else(|| Fault::new(&Kind::BODY_EMPTY, "send at least 1 byte"))?;
     Ok(vec![body])
 }
 
@@ -41,7 +41,10 @@ pub(super) fn several(call: &Call) -> Result<Vec<&str>, Fault> {
     let bodies = call.parameters.list("msgBody")?;
     check_batch(call, "msgBody", bodies.len())?;
     if bodies.iter().any(|body| body.is_empty()) {
-        return Err(Fault::new(&Kind::BODY_EMPTY, "send 1 byte or more in each"));
+        return Err(Fault::new(
+            &Kind::BODY_EMPTY,
+            "send at least 1 byte in each message",
+        ));
     }
     let most = limit::EVENT_BYTES_MAX;
     let bytes = bodies.iter().map(|body| body.len()).sum::<usize>();
@@ -81,7 +84,7 @@ pub(super) fn incoming(
 ) -> Result<Incoming, Fault> {
     let bytes = body.len();
     if bytes > bytes_max {
-        let advice = format!("the message has {bytes} bytes, and may have {bytes_max}");
+        let advice = format!("the message has {bytes} bytes; the limit is {bytes_max}");
         return Err(Fault::new(&Kind::SIZE, advice));
     }
     let service = call.service();
@@ -129,8 +132,8 @@ pub(super) fn check_tags(
         None => Ok(()),
         Some(tag) => {
             let advice = format!(
-                "a tag has 1 to {TAG_CHARACTERS_MAX} characters, no comma, no control character \
-                 and no space at its ends; got {tag:?}"
+                "a tag must have 1 to {TAG_CHARACTERS_MAX} characters, with no commas, control \
+                 characters, or leading or trailing spaces; got {tag:?}"
             );
             Err(call.parameters.fault(name, &Kind::RANGE, advice))
         }
@@ -143,12 +146,15 @@ pub(super) fn check_tags(
 /// 10350, or 10691.
 pub(super) fn check_key(call: &Call, name: &str, key: &str) -> Result<(), Fault> {
     if key.matches('.').count() > DOTS_MAX {
-        let advice = format!("a key has at most {} words with dots between", DOTS_MAX + 1);
+        let advice = format!(
+            "a key may have at most {} dot-separated words",
+            DOTS_MAX + 1
+        );
         return Err(Fault::new(&Kind::DOTS, advice));
     }
     if (1..=KEY_BYTES_MAX).contains(&key.len()) && is_extension("routingkey", key) {
         return Ok(());
     }
-    let advice = format!("a key has 1 to {KEY_BYTES_MAX} bytes and no control character");
+    let advice = format!("a key must have 1 to {KEY_BYTES_MAX} bytes and no control characters");
     Err(call.parameters.fault(name, &Kind::RANGE, advice))
 }

@@ -38,7 +38,7 @@ impl Parameters {
             check_name(&name)?;
             let value = part().ok_or_else(|| not_text(&name))?;
             if all.texts.contains_key(&name) {
-                let advice = "send it once, or with numbers: name.1, name.2";
+                let advice = "send it once, or number the values: name.1, name.2";
                 return Err(Fault::of(&name, &Kind::REPEATED, advice));
             }
             all.add(name, value)?;
@@ -53,7 +53,11 @@ impl Parameters {
     pub(super) fn of_json(text: &[u8]) -> Result<Self, Fault> {
         let mut all = Self::default();
         let value = document::parameter(text).map_err(|error| {
-            Fault::of("the body", &Kind::MALFORMED, format!("no JSON: {error}"))
+            Fault::of(
+                "the body",
+                &Kind::MALFORMED,
+                format!("invalid JSON: {error}"),
+            )
         })?;
         if !value.is_object() {
             let advice = "it must be a JSON object with the parameters";
@@ -86,7 +90,7 @@ impl Parameters {
 
     fn add(&mut self, name: String, value: String) -> Result<(), Fault> {
         if self.texts.len() >= PARAMETERS_MAX {
-            let advice = format!("a request has at most {PARAMETERS_MAX} parameters");
+            let advice = format!("a request may have at most {PARAMETERS_MAX} parameters");
             return Err(Fault::new(&Kind::REQUEST, advice));
         }
         self.texts.insert(name, value);
@@ -205,7 +209,7 @@ impl Parameters {
 
 fn check_name(name: &str) -> Result<(), Fault> {
     if name.len() > NAME_BYTES_MAX {
-        let advice = format!("names of parameters have at most {NAME_BYTES_MAX} bytes");
+        let advice = format!("parameter names may have at most {NAME_BYTES_MAX} bytes");
         return Err(Fault::new(&Kind::REQUEST, advice));
     }
     Ok(())
@@ -221,7 +225,7 @@ fn decode(text: &[u8]) -> Option<String> {
 }
 
 fn not_text(name: &str) -> Fault {
-    let advice = "texts are UTF-8: send other bytes in base64";
+    let advice = "text must be valid UTF-8: encode binary data as base64";
     Fault::of(name, &Kind::MALFORMED, advice)
 }
 

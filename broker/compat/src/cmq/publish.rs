@@ -47,7 +47,10 @@ async fn published(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault>
     }
     let (kind, advice) = match service.has_subscriptions(&topic) {
         false => (&Kind::NO_SUBSCRIPTION, ""),
-        true => (&Kind::NO_MATCH, "no queue got the message"),
+        true => (
+            &Kind::NO_MATCH,
+            "the message was not delivered to any queue",
+        ),
     };
     Err(Fault::new(kind, advice))
 }

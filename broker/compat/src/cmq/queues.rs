@@ -27,7 +27,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     match put.await {
         Ok(put) => Ok(Output::of(&json!({ "queueId": queue_id(&put.thing) }))),
         Err(denied) if denied.code() == "precondition_failed" => {
-            let advice = "SetQueueAttributes changes the queue that is there";
+            let advice = "use SetQueueAttributes to change the existing queue";
             Err(Fault::new(&Kind::QUEUE_EXISTS, advice))
         }
         Err(denied) => Err(denied.into()),
@@ -135,7 +135,8 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
         .dead_letter_sources(principal, name.as_str())
         .await?;
     if let Some(source) = sources.first() {
-        let advice = format!("it takes the dead letters of {source}: UnbindDeadLetter first");
+        let advice =
+            format!("it is the dead-letter queue of {source}: call UnbindDeadLetter first");
         return Err(Fault::new(&Kind::BOUND, advice));
     }
     service.delete_used_queue(principal, name).await?;

@@ -73,7 +73,7 @@ async fn new_signer(
 async fn old_signer(visit: &Visit, key: &str, parameters: &Parameters) -> Result<Who, Fault> {
     let (head, service) = (&visit.head, visit.service());
     if !key.starts_with(SECRET_ID) {
-        let advice = "`millrace key create USER --access-key` makes a SecretId and its SecretKey";
+        let advice = "create a SecretId and SecretKey with `millrace key create USER --access-key`";
         return Err(Fault::new(&Kind::SECRET_ID, advice));
     }
     check_time(service, parameters.text("Timestamp").unwrap_or_default())?;
@@ -113,8 +113,8 @@ fn check_time(service: &Service, signed_at: &str) -> Result<(), ServiceError> {
         return Ok(());
     }
     let detail = format!(
-        "Timestamp must be the present time in seconds since 1970, here {now}: set the clock of \
-         the client"
+        "Timestamp must be the current Unix time in seconds ({now} on the broker): check the \
+         client's clock"
     );
     Err(ServiceError::problem(
         "timestamp",
@@ -127,8 +127,8 @@ fn denied(wrong: Wrong) -> ServiceError {
     let detail = match wrong {
         Wrong::Incomplete(why) => why,
         Wrong::Mismatch => {
-            "the request is not signed with the SecretKey of its SecretId, or was sent to another \
-             host than the client has signed"
+            "the request was not signed with the SecretKey of its SecretId, or was signed for a \
+             different host"
         }
     };
     ServiceError::problem(AUTHORIZATION.as_str(), "invalid_credentials", detail)

@@ -84,7 +84,7 @@ async fn put_new(
 }
 
 fn exists() -> Fault {
-    let advice = "SetSubscriptionAttributes changes it";
+    let advice = "use SetSubscriptionAttributes to change it";
     Fault::new(&Kind::SUBSCRIPTION_EXISTS, advice)
 }
 

@@ -59,7 +59,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         Ok(put) => Ok(Output::of(&json!({ "topicId": topic_id(&put.thing) }))),
         Err(denied) => Err(match denied.code() {
             "precondition_failed" => {
-                Fault::new(&Kind::TOPIC_EXISTS, "SetTopicAttributes changes it")
+                Fault::new(&Kind::TOPIC_EXISTS, "use SetTopicAttributes to change it")
             }
             "limit_reached" => Fault::from(denied).with_kind(&Kind::TOPICS),
             _ => denied.into(),

@@ -126,7 +126,8 @@ impl Retries {
         let (least, most) = (self.min_delay_target, self.max_delay_target);
         if self.num_retries > RETRIES_MAX || own > self.num_retries {
             return Err(format!(
-                "numRetries must be at most {RETRIES_MAX}, and at least the sum of all others"
+                "numRetries must be at most {RETRIES_MAX}, and at least the sum of the other \
+                 retry counts"
             ));
         }
         if least == 0 || least > most || most > DELAY_SECONDS_MAX {

@@ -65,7 +65,7 @@ struct Done {
 pub(super) async fn publish(call: &Call) -> Result<Output, Fault> {
     let one: One = call.input()?;
     if one.phone_number.is_some() {
-        let what = "PhoneNumber Reason: the broker sends no text messages to phones";
+        let what = "PhoneNumber Reason: the broker does not support SMS";
         return Err(fault::parameter(what));
     }
     let arn = one.topic_arn.as_deref().or(one.target_arn.as_deref());

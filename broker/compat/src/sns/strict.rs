@@ -52,7 +52,8 @@ pub(super) fn tags(call: &Call, tags: &BTreeMap<String, String>) -> Result<(), F
     };
     if call.settings.is_strict && tags.iter().any(is_too_long) {
         return Err(fault::parameter(format!(
-            "Tags Reason: a key has at most {TAG_KEY_MAX} characters, and a value {TAG_VALUE_MAX}"
+            "Tags Reason: a key may have at most {TAG_KEY_MAX} characters, and a value at most \
+             {TAG_VALUE_MAX}"
         )));
     }
     Ok(())

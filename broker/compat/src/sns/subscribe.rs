@@ -59,7 +59,7 @@ pub(super) async fn subscribe(call: &Call) -> Result<Output, Fault> {
         }
         other if NOT_SERVED.contains(&other) => {
             let what = format!(
-                "Protocol Reason: the broker delivers to sqs, http and https, and not to {other}"
+                "Protocol Reason: the broker supports sqs, http and https, but not {other}"
             );
             return Err(fault::parameter(what));
         }
@@ -194,7 +194,7 @@ async fn subscribe_endpoint(
     endpoint::remove_unconfirmed(call, topic).await?;
     let own = endpoint::queue_name(&name)?;
     if given.is_masked() && call.service().known_queue(own.as_str()).is_none() {
-        let what = "Endpoint Reason: the password is masked: give the real one";
+        let what = "Endpoint Reason: the password is masked: provide the actual password";
         return Err(fault::parameter(what));
     }
     let authorization = given.authorization();

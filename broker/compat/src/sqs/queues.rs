@@ -163,7 +163,9 @@ fn config_fault(denied: ServiceError, queue: &str, attributes: &Attributes) -> F
     let (attribute, reason) = match refusal {
         Refusal::DeadLetterNotAllowed { to, from } if to == queue || !has_redrive => (
             ALLOW,
-            format!("The {REDRIVE} of queue {from} names this queue: change that first."),
+            format!(
+                "This queue is used by the {REDRIVE} of queue {from}: change that policy first."
+            ),
         ),
         Refusal::DeadLetterNotAllowed { to, .. } => (REDRIVE, policy::not_allowed(to)),
         Refusal::KindsDiffer(_) => (

@@ -209,7 +209,7 @@ fn shown(call: &Call, queue: &str, task: &RedriveTask) -> Value {
         let why = match is_there {
             // The message was sent directly to the dead-letter queue, or its source queue is gone.
             None => "CouldNotDetermineMessageSource",
-            Some(true) => "The queue takes no more messages.",
+            Some(true) => "The queue does not accept more messages.",
             Some(false) => Kind::QUEUE_MISSING.code,
         };
         shown["FailureReason"] = why.into();

@@ -14,7 +14,7 @@ pub(super) fn numbers(interface: &mut LinkerInstance<'_, Guest>, get: &str) -> R
     let bytes = |mut store: Store<'_>, (length,): (u64,)| {
         if length > DRAW_BYTES_MAX {
             return Err(format_err!(
-                "the plugin asked for {length} random bytes, and may have {DRAW_BYTES_MAX} at once"
+                "the plugin requested {length} random bytes; the limit is {DRAW_BYTES_MAX} per call"
             ));
         }
         let mut bytes = vec![0; length as usize];

@@ -55,7 +55,7 @@ async fn a_published_event_that_was_not_tried_alone_is_never_dropped() {
     let plans = moody("skip").await.plan("orders", events(&kinds)).await;
     assert_eq!(plans[511].explained[0].outcome, Verdict::Dropped);
     let detail = &plans[520].parked[0].detail;
-    assert!(detail.starts_with("not tried alone"), "{detail}");
+    assert!(detail.starts_with("not retried individually"), "{detail}");
 
     let plans = moody("reject").await.plan("orders", events(&kinds)).await;
     let code = |at: usize| plans[at].rejection.as_ref().unwrap().code();

@@ -194,7 +194,7 @@ async fn a_plugin_that_compiles_for_longer_than_a_plan_waits_is_there_later() {
     let Err(PlanError::Unavailable(why)) = refused else {
         panic!("it cannot be compiled yet: {refused:?}");
     };
-    assert!(why.contains("p0@1: it is being compiled"), "{why}");
+    assert!(why.contains("p0@1: it is still being compiled"), "{why}");
     assert!(
         began.elapsed() < Duration::from_secs(1),
         "{:?}",

@@ -142,8 +142,9 @@ impl Attribute {
         let has_dots = name.starts_with('.') || name.ends_with('.') || name.contains("..");
         if is_reserved || has_dots || name.chars().count() > limit::NAME_BYTES_MAX {
             return Some(format!(
-                "The message attribute name '{name}' is invalid: it has up to 256 characters, does \
-                 not begin with aws. or amazon., and has no period in front, at the end, or twice."
+                "The message attribute name '{name}' is invalid: it must have at most 256 \
+                 characters, must not begin with aws. or amazon., and must not have leading, \
+                 trailing or consecutive periods."
             ));
         }
         if !["Binary", "Number", "String"].contains(&self.kind()) {
@@ -167,8 +168,8 @@ impl Attribute {
         let is_too_long = kind.len() > limit::NAME_BYTES_MAX;
         (is_too_long || !is_xml(value)).then(|| {
             format!(
-                "The message attribute '{name}' is invalid: its type has up to 256 characters, and \
-                 its value the characters of XML 1.0 alone."
+                "The message attribute '{name}' is invalid: its type must have at most 256 \
+                 characters, and its value may contain only XML 1.0 characters."
             )
         })
     }
