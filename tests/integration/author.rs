@@ -91,7 +91,7 @@ fn a_plugin_is_written_tested_built_and_run_without_the_source_of_millrace() {
     );
     let said = String::from_utf8_lossy(&wrong.stderr);
     assert!(
-        said.contains("1 of 2 answers are not what is expected"),
+        said.contains("1 of 2 results differ from the expected ones"),
         "{wrong:?}"
     );
     push_and_run(&broker, &router);
@@ -107,9 +107,9 @@ fn push_and_run(broker: &Broker, router: &Path) {
     let told = push("0.1.0");
     for part in [
         "my-router@0.1.0 is stored\n",
-        "│ world            ┆ router ",
-        "│ reads            ┆ as configured ",
-        "memory 64 MiB; a call 100 ms, 1,000,000,000 instructions",
+        "│ kind            ┆ router ",
+        "│ reads           ┆ as configured ",
+        "memory 64 MiB; per call 100 ms, 1,000,000,000 instructions",
     ] {
         assert!(told.contains(part), "{part} is missing in {told}");
     }
@@ -130,9 +130,9 @@ fn push_and_run(broker: &Broker, router: &Path) {
 
     let told = push("0.1.1");
     for part in [
-        "│ reads            ┆ type ",
-        "│ in place of      ┆ version 0.1.0 in t/s ",
-        "│ more than before ┆ – ",
+        "│ reads           ┆ type ",
+        "│ replaces        ┆ version 0.1.0 in t/s ",
+        "│ new permissions ┆ – ",
     ] {
         assert!(told.contains(part), "{part} is missing in {told}");
     }

@@ -253,7 +253,11 @@ fn the_command_judges_what_would_change() {
         &rules,
     ];
     let told = said(&broker, &line);
-    for part in ["2 same, 2 changed, 1 not taken", "from eu to rest", "4, 5"] {
+    for part in [
+        "2 same, 2 changed, 1 filtered out",
+        "from eu to rest",
+        "4, 5",
+    ] {
         assert!(told.contains(part), "{part} is missing in {told}");
     }
     let listed = said(&broker, &["plugin", "backtests", "orders/route"]);

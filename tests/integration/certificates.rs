@@ -70,7 +70,7 @@ fn one_command_makes_what_the_nodes_need_and_another_one_adds_to_it() {
         folder.path(),
     );
     assert!(
-        more.contains("for node 3") && more.contains("Kept that of node 2"),
+        more.contains("for node 3") && more.contains("Kept the certificate of node 2"),
         "{more}"
     );
     let after = files(&certs);

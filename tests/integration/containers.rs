@@ -46,5 +46,5 @@ fn data_on_tmpfs_is_named_by_the_log_and_the_doctor() {
     let mut doctor = Command::new(millrace());
     let output = doctor.args(["doctor", "--server", broker.url()]).output();
     let findings = String::from_utf8(output.unwrap().stdout).unwrap();
-    assert!(findings.contains("has its data on tmpfs"), "{findings}");
+    assert!(findings.contains("stores its data on tmpfs"), "{findings}");
 }

@@ -198,8 +198,8 @@ fn the_command_deploys_only_what_passes() {
     );
     assert_eq!(history(&client).len(), 1);
     let told = said(&broker, &careful("newly_failing>0"));
-    let deployed = "router@1.1.0 is deployed, as deployment number 2\n";
-    for part in [deployed, "│ reads            ┆ data ", "memory 64 MiB"] {
+    let deployed = "router@1.1.0 is deployed (deployment 2)\n";
+    for part in [deployed, "│ reads           ┆ data ", "memory 64 MiB"] {
         assert!(told.contains(part), "{part} is missing in {told}");
     }
     let back = said(
@@ -212,7 +212,7 @@ fn the_command_deploys_only_what_passes() {
             "eu is missed",
         ],
     );
-    assert_eq!(back, "router@1.0.0 is deployed, as deployment number 3\n");
+    assert_eq!(back, "router@1.0.0 is deployed (deployment 3)\n");
     let told = said(&broker, &["plugin", "history", "orders/route"]);
     for part in ["eu is missed", "1.1.0", "router"] {
         assert!(told.contains(part), "{part} is missing in {told}");

@@ -75,9 +75,9 @@ fn the_first_commands_work_without_flags() {
 fn a_thing_that_exists_is_not_changed_by_its_creation() {
     let broker = Broker::start();
     let create = ["queue", "create", "q", "--visibility-seconds", "60"];
-    assert_eq!(said(&broker, &create), "q created\n");
-    assert_eq!(said(&broker, &create), "q exists already\n");
-    assert_eq!(said(&broker, &create[..3]), "q exists already\n");
+    assert_eq!(said(&broker, &create), "queue q created\n");
+    assert_eq!(said(&broker, &create), "queue q already exists\n");
+    assert_eq!(said(&broker, &create[..3]), "queue q already exists\n");
     let other = ["queue", "create", "q", "--visibility-seconds", "5"];
     let refusal = refused(&broker, &other);
     assert!(

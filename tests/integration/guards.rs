@@ -113,7 +113,7 @@ fn a_shadow_handles_nothing_and_keeps_score() {
     assert_eq!(score["failed"], json!({"from": 0, "to": 0}));
     let line = said(&broker, &["plugin", "progress", "orders/route", "--once"]);
     assert!(
-        line.starts_with("running: 400 events compared, 400 went another way"),
+        line.starts_with("running: 400 events compared, 400 differed"),
         "{line}"
     );
 

@@ -261,7 +261,7 @@ fn pushes_and_schedules_do_not_run_in_both_brokers() {
     let schedule = json!({"cron": "0 0 29 2 *", "to": {"queue": "q"}, "event": {"type": "t"}});
     from.put("/v1/schedules/s", &schedule).expect(201);
     let report = import(&source, &target, 0);
-    assert!(report.contains("queue q: its push is paused"), "{report}");
+    assert!(report.contains("queue q: push is paused"), "{report}");
     assert!(report.contains("schedule s: it is disabled"), "{report}");
     assert_eq!(to.get("/v1/queues/q").json()["push"]["paused"], true);
     assert_eq!(to.get("/v1/schedules/s").json()["enabled"], false);

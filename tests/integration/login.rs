@@ -54,7 +54,12 @@ fn commands_after_a_login_need_no_flags_until_the_logout() {
     assert_eq!(succeeds(home, "--profile ann whoami", ""), ann);
     fails(home, "queue create q --profile ann", "", "forbidden");
     succeeds(home, "queue create q", "");
-    fails(home, "queue list --profile bob", "", "are: ann, default");
+    fails(
+        home,
+        "queue list --profile bob",
+        "",
+        "profiles: ann, default",
+    );
     // A new token keeps the broker of the profile.
     succeeds(home, "login", &key);
     fails(home, "queue create r", "", "forbidden");

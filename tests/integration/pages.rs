@@ -78,7 +78,7 @@ pub(crate) fn check(page: &Path, text: &str, folder: &Path) {
     for (block, printed) in blocks.iter().zip(&printed) {
         let Some(shown) = &block.output else { continue };
         // The doctor adds a finding if the temporary directory is on tmpfs or overlayfs.
-        if printed.contains("has its data on ") {
+        if printed.contains("stores its data on ") {
             continue;
         }
         let (printed, shown) = (printed.trim(), shown.trim());

@@ -210,8 +210,8 @@ fn parked_events_are_dropped_for_good_and_stay_so_after_a_restart() {
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
-    assert!(discard(&["2", "3"]).contains("2 parked events dropped"));
-    assert!(discard(&["--all"]).contains("2 parked events dropped"));
+    assert!(discard(&["2", "3"]).contains("2 parked events discarded"));
+    assert!(discard(&["--all"]).contains("2 parked events discarded"));
     publish_tagged(&client, &["e"]);
     broker.kill();
     broker.restart();

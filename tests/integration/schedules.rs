@@ -86,8 +86,8 @@ fn a_topic_of_a_schedule_stays_until_the_schedule_goes() {
         &["Europe/Berlin", "--to", "topic:t", "--type", "day.began"],
     ]
     .concat();
-    assert_eq!(said(&broker, &line), "daily created\n");
-    assert_eq!(said(&broker, &line), "daily exists already\n");
+    assert_eq!(said(&broker, &line), "schedule daily created\n");
+    assert_eq!(said(&broker, &line), "schedule daily already exists\n");
     let listed = said(&broker, &["schedule", "list"]);
     assert!(listed.contains("0 9 * * MON-FRI"), "{listed}");
     client.delete("/v1/topics/t").refused(409, "in_use");

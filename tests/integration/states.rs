@@ -123,12 +123,12 @@ fn a_state_is_set_saved_and_brought_back() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("state");
     std::fs::write(&file, cli("export t/s")).expect("written");
-    assert!(cli("reset t/s").contains("forgotten"));
+    assert!(cli("reset t/s").contains("was reset"));
     assert_eq!(state(&client, "")["keys"], 0);
     order(&client, "c");
     assert_eq!(numbered(&client, 1), [("c".to_owned(), "1".to_owned())]);
     let imported = cli(&format!("import t/s {} --reset", file.display()));
-    assert!(imported.contains("keys set: 2"), "{imported}");
+    assert!(imported.contains("keys imported: 2"), "{imported}");
     assert!(cli("get t/s a").contains("42"));
     let found = state(&client, "");
     let brought = json!([{"key": "a", "value": "42"}, {"key": "b", "value_base64": "/w=="}]);

@@ -177,7 +177,7 @@ fn the_command_tries_a_file_and_the_events_of_a_topic() {
     fs::write(file, other).expect("a file");
     let wrong = refused(&broker, &["plugin", "try", "router@1.0.0", file]);
     assert!(
-        wrong.contains("1 of 2 answers are not what is expected"),
+        wrong.contains("1 of 2 results differ from the expected ones"),
         "{wrong}"
     );
 

@@ -250,8 +250,5 @@ fn changes_are_saved_elsewhere_and_whoever_edits_them_is_found() {
     }
     fs::write(&file, second.replace("queue/b", "queue/c")).expect("written");
     let (is_saved, said) = save();
-    assert!(
-        !is_saved && said.contains("does not have change 2"),
-        "{said}"
-    );
+    assert!(!is_saved && said.contains("change 2 in "), "{said}");
 }

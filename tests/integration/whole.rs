@@ -100,7 +100,7 @@ fn what_is_refused_keeps_nothing_else_from_being_done() {
     let output = output.expect("the command runs");
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
-    for told in ["create people: ", "create backlog: ", "all else is as"] {
+    for told in ["create people: ", "create backlog: ", "all other changes"] {
         assert!(said.contains(told), "{said}");
     }
     let client = broker.client();

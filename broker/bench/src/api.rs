@@ -24,7 +24,7 @@ impl Api {
             Some(Door::Sqs) => Ok(Self::Sqs),
             Some(Door::Cmq) => Ok(Self::Cmq),
             Some(Door::Sns) => {
-                let why = "SNS has nothing to receive: take --door sqs";
+                let why = "SNS has no receive operation: use --door sqs";
                 Err(Usage::new(why))
             }
         }

@@ -30,19 +30,19 @@ const RECEIVE_MAX: usize = 64;
 pub(crate) enum Scenario {
     /// Publish to a topic with one subscribed queue
     Publish,
-    /// Receive and acknowledge what waits in a queue
+    /// Receive and acknowledge events from a prefilled queue
     Receive,
-    /// Publish, receive and acknowledge at once; latency is from publish to confirmed ack
+    /// Publish, receive and acknowledge concurrently; latency is from publish to confirmed ack
     EndToEnd,
     /// Publish to a topic with many queues, receive and acknowledge every delivery
     FanOut,
-    /// Fill and drain a queue, with a restart of the broker in between unless --server is given
+    /// Fill and drain a queue, restarting the broker in between unless --server is given
     Backlog,
     /// Keep long polls open on an empty queue, then wake them one by one
     Idle,
-    /// Compare a plugin with itself on the events that a topic keeps
+    /// Backtest a plugin against itself on retained events
     Backtest,
-    /// A bare HTTP echo alone: the limit of the machine
+    /// Measure a bare HTTP echo server, as a baseline for the machine
     Floor,
 }
 
@@ -64,80 +64,84 @@ pub(crate) enum Door {
 /// The arguments of `millrace bench`.
 #[derive(Debug, Clone, Args)]
 pub struct BenchArgs {
-    /// The load
+    /// Workload to run
     #[arg(value_enum)]
     pub(crate) scenario: Scenario,
-    /// Broker to load [default: one of its own, started for the run and stopped after]
+    /// URL of the broker to benchmark [default: start a temporary broker]
     ///
-    /// The load shows the token of MILLRACE_TOKEN, if there is one. With https, it trusts the
-    /// certificates of the file MILLRACE_CA, or those that the system trusts.
+    /// Requests use the token in MILLRACE_TOKEN, if set. With https, the broker is verified against
+    /// MILLRACE_CA or the system roots.
     #[arg(long, value_name = "URL")]
     pub(crate) server: Option<String>,
-    /// Form of the report
+    /// Output format
     #[arg(long, value_name = "FORM", value_enum, default_value = "table")]
     pub(crate) output: OutputForm,
-    /// Connections, half of them publishing where there are receivers [default: 64; idle: 2000]
+    /// Number of connections; half of them publish in scenarios that also receive [default: 64, or
+    /// 2000 for idle]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     connections: Option<u32>,
-    /// Threads that make the load
+    /// Number of load generator threads
     #[arg(long, value_name = "N", default_value_t = THREADS, value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: u16,
-    /// Events of one publish; more than one go out in the batch mode of CloudEvents
+    /// Events per publish request; more than one uses CloudEvents batch mode
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     batch: u32,
     /// Size of each event's data, in bytes
     #[arg(long, value_name = "N", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(64..=1_048_576))]
     bytes: u32,
-    /// Make the queues FIFO queues, and give the events this many keys
+    /// Use FIFO queues, and spread the events over this many keys
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub(crate) keys: Option<u64>,
-    /// Attributes that each event has beside those of CloudEvents, for a plugin to read: a1, a2, …
+    /// Number of extension attributes per event (a1, a2, …), for a plugin to read
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=50))]
     attributes: u32,
-    /// Time to measure, in seconds, after a fifth of it (at most one second) to warm up
+    /// Duration in seconds, after a warm-up of a fifth of that (at most one second)
     #[arg(long, value_name = "S", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub(crate) seconds: u64,
-    /// Publish this many events a second [default: as many as possible]
+    /// Events to publish per second [default: as many as possible]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) rate: Option<u64>,
-    /// Queues of fan-out
+    /// Number of queues in fan-out
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     queues: u32,
-    /// Entries of backlog [default: 1000000], and of receive and backtest [default: 200000]
+    /// Number of events to prefill [default: 1000000 for backlog, 200000 for receive and backtest]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     entries: Option<u64>,
-    /// Most events of one receive [default: 64, or the batch if that is larger]
+    /// Maximum events per receive [default: 64, or --batch if larger]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     max: Option<u32>,
-    /// Most unacknowledged deliveries in end-to-end and fan-out
+    /// Maximum unacknowledged deliveries in end-to-end and fan-out
     #[arg(long, value_name = "N", default_value_t = 100_000)]
     pub(crate) in_flight: u64,
-    /// Bytes of events that the topic keeps; 0 shows what that costs [default: that of a new topic]
+    /// Retention limit of the topic in bytes; 0 measures without retention [default: the topic
+    /// default]
     #[arg(long, value_name = "N")]
     pub(crate) retention_bytes: Option<u64>,
-    /// Plugin that events go through; `publish` measures with and without it
+    /// Plugin component to run on the events; `publish` measures with and without it
     #[arg(long, value_name = "FILE", required_if_eq("scenario", "backtest"))]
     pub(crate) plugin: Option<PathBuf>,
-    /// Configuration of the plugin: JSON, or a file of it [default: a rule for the content-router]
+    /// Plugin configuration, as JSON or a JSON file [default: a rule for content-router]
     ///
     /// The destination is named `queue`.
     #[arg(long, value_name = "JSON|FILE", requires = "plugin")]
     pub(crate) plugin_config: Option<JsonArg>,
-    /// API of another service to ask as its SDKs do, with the broker's own API beside it
+    /// Benchmark a compatible API as its SDKs use it, and compare it with the native API
     ///
-    /// For `publish`; SQS and CMQ also for `receive`, and for `idle`, where the broker's own API is
-    /// not measured beside them. Requests have 10 messages at most.
+    /// All three support `publish`. SQS and CMQ also support `receive` and `idle`; `idle` has no
+    /// comparison. Requests carry at most 10 messages.
     #[arg(long, value_name = "API", value_enum)]
     pub(crate) door: Option<Door>,
-    /// Sign the publishes as SDKs of AWS do, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+    /// Sign publish requests like an AWS SDK, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
     ///
-    /// For `publish` with --server, within the 15 minutes that a signature is good.
+    /// Only for `publish` with --server. The run must end within the 15 minutes that a signature is
+    /// valid.
     #[arg(long, requires = "server", conflicts_with = "keys")]
     pub(crate) sign: bool,
-    /// Measure the floor in the same run, half before and half after
+    /// Also measure the `floor` baseline, half before and half after the scenario
     #[arg(long)]
     pub(crate) floor: bool,
-    /// Directory for the data of a broker of its own, deleted after [default: the temporary one]
+    /// Parent directory for the temporary broker's data, which is deleted afterwards [default: the
+    /// system's temporary directory]
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
 }

@@ -51,7 +51,10 @@ async fn compare(client: &mut Client, stage: &Stage) -> Result<(u64, u64)> {
         task = client.get(endpoint.clone()).await?;
         requests += 1;
     }
-    ensure!(task["state"] == "done", "the backtest has ended: {task}");
+    ensure!(
+        task["state"] == "done",
+        "the backtest did not complete: {task}"
+    );
     Ok((
         requests,
         task["report"]["events"].as_u64().unwrap_or_default(),

@@ -96,7 +96,7 @@ fn put_rate(args: &BenchArgs, report: &mut Report, [before, after]: &[Report; 2]
 pub async fn serve() -> Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
         .await
-        .context("a free port")?;
+        .context("cannot listen on a free port")?;
     println!("listening on http://{}", listener.local_addr()?);
     let mut stop = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
     tokio::select! {

@@ -122,8 +122,8 @@ async fn wake(
         tally.judge(wire.exchange(request.stamped(0)).await?);
         let woken = timeout(WAKE_MAX, wakes.recv())
             .await
-            .context("an event woke no poll")?;
-        match woken.context("every poll has ended")? {
+            .context("no long poll received the event in time")?;
+        match woken.context("all long polls have ended")? {
             Ok(at) => tally.latency(at.saturating_duration_since(began)),
             Err(error) => tally.error(|| error),
         }

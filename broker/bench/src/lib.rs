@@ -78,11 +78,13 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
         Scenario::Publish | Scenario::Receive | Scenario::Idle
     );
     if args.door.is_some() && !has_door {
-        bail!(Usage::new("--door is for publish, receive and idle"));
+        bail!(Usage::new(
+            "--door applies only to publish, receive and idle"
+        ));
     }
     if args.sign {
         if args.scenario != Scenario::Publish {
-            bail!(Usage::new("--sign is for publish"));
+            bail!(Usage::new("--sign applies only to publish"));
         }
         token::sign()?;
     }

@@ -66,9 +66,8 @@ pub(crate) fn call_us_per_event(metrics: &str, label: &str) -> Option<f64> {
     reason = "ticks and pages stay far below 2^52"
 )]
 fn of_process(id: u32) -> Result<Usage> {
-    let stat = fs::read_to_string(format!("/proc/{id}/stat")).context("the server has ended")?;
-    let (ticks, pages) =
-        parse_stat(&stat).context("/proc/…/stat has another form than expected")?;
+    let stat = fs::read_to_string(format!("/proc/{id}/stat")).context("the server has exited")?;
+    let (ticks, pages) = parse_stat(&stat).context("unexpected format of /proc/…/stat")?;
     Ok(Usage {
         cpu_seconds: Some(ticks as f64 / clock_ticks_per_second() as f64),
         rss_bytes: Some(pages as f64 * page_size() as f64),

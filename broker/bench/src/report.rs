@@ -98,7 +98,7 @@ impl Report {
         let first = self.first_error.as_deref().unwrap_or("unknown");
         (self.errors > 0).then(|| {
             format!(
-                "{} requests or events failed; the first: {first}",
+                "{} requests or events failed; first error: {first}",
                 self.errors
             )
         })
@@ -108,8 +108,8 @@ impl Report {
 fn warning(slow_percent: f64) -> Option<String> {
     (slow_percent > SLOW_PERCENT_MAX).then(|| {
         format!(
-            "for {slow_percent} % of the time the processor ran at less than a third of its usual speed; high percentiles \
-             tell of that, and not of the broker: run again when the machine is quiet"
+            "the CPU ran at less than a third of its usual speed for {slow_percent} % of the \
+             time, which distorts the high percentiles; run again when the machine is idle"
         )
     })
 }
@@ -142,6 +142,6 @@ mod tests {
     fn a_processor_that_was_slow_for_more_than_a_hundredth_is_told() {
         assert_eq!(warning(SLOW_PERCENT_MAX), None);
         let told = warning(4.25).expect("more than that");
-        assert!(told.starts_with("for 4.25 % of the time"), "{told}");
+        assert!(told.contains("for 4.25 % of the time"), "{told}");
     }
 }

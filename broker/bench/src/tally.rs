@@ -83,7 +83,7 @@ impl Tally {
         self.latency
             .add(&other.latency)
             .and_then(|()| self.received.add(&other.received))
-            .context("two histograms of the same bounds")?;
+            .context("cannot merge latency histograms")?;
         self.events += other.events;
         self.requests += other.requests;
         self.errors += other.errors;
@@ -97,14 +97,14 @@ impl Tally {
     pub(crate) async fn sum(mut tasks: JoinSet<Result<Self>>) -> Result<Self> {
         let mut sum = Self::new()?;
         while let Some(tally) = tasks.join_next().await {
-            sum.add(&tally.context("a connection's task")??)?;
+            sum.add(&tally.context("a connection task failed")??)?;
         }
         Ok(sum)
     }
 }
 
 fn histogram() -> Result<Histogram<u32>> {
-    Histogram::new_with_bounds(1, LATENCY_US_MAX, 3).context("a histogram of latencies")
+    Histogram::new_with_bounds(1, LATENCY_US_MAX, 3).context("cannot create a latency histogram")
 }
 
 fn microseconds(latency: Duration) -> u64 {

@@ -40,7 +40,7 @@ impl Target {
         }
         let root = args.data.clone().unwrap_or_else(std::env::temp_dir);
         let data = TempDir::with_prefix_in("millrace-bench-", root)
-            .context("a directory for the broker's data")?;
+            .context("cannot create a temporary data directory")?;
         let process = Process::broker(data.path()).await?;
         let mut target = Self {
             client: Client::new(process.url())?,
@@ -99,7 +99,7 @@ impl Target {
     /// When it is another's, or does not come back.
     pub(crate) async fn crash_and_restart(&mut self) -> Result<Duration> {
         let Some((process, data)) = self.own.take() else {
-            bail!("only a broker of its own can be killed")
+            bail!("cannot restart an external broker")
         };
         process.kill().await?;
         let began = Instant::now();
@@ -119,7 +119,8 @@ impl Target {
         match self.own.take() {
             Some((process, data)) => {
                 process.stop().await?;
-                data.close().context("the broker's data cannot be deleted")
+                data.close()
+                    .context("cannot delete the temporary data directory")
             }
             None => {
                 for stage in &self.stages {

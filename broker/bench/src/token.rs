@@ -66,8 +66,8 @@ pub(crate) fn sign() -> Result<(), Usage> {
     let key = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"));
     let key = key.ok_or_else(|| {
         Usage::new(
-            "--sign needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: `millrace key create USER \
-             --access-key` makes both",
+            "--sign requires AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: create them with \
+             `millrace key create USER --access-key`",
         )
     })?;
     KEY.get_or_init(|| key);

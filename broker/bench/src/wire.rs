@@ -152,13 +152,13 @@ fn content_length(headers: &[httparse::Header<'_>]) -> io::Result<usize> {
         .and_then(|value| value.trim().parse().ok());
     length
         .filter(|length| *length <= ANSWER_BYTES_MAX)
-        .ok_or_else(|| malformed("a wrong content-length"))
+        .ok_or_else(|| malformed("invalid content-length"))
 }
 
 fn malformed(why: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("the answer cannot be read: {why}"),
+        format!("invalid response: {why}"),
     )
 }
 

@@ -29,10 +29,10 @@ Examples:
   millrace user create root --account 123456789012
   millrace key create root --account 123456789012
 
-The user called root may do everything in the account, and makes the other users.
-Whoever has a key of the account needs no --account.")]
+The user named root has all permissions in the account and creates the other users.
+Requests with a key of the account do not need --account.")]
     Create {
-        /// Number of the account: 12 digits
+        /// Account number (12 digits)
         number: String,
         #[command(flatten)]
         config: AccountConfig,
@@ -41,46 +41,46 @@ Whoever has a key of the account needs no --account.")]
     List(ListArgs),
     /// Show an account
     Show {
-        /// Number of the account
+        /// Account number
         number: String,
     },
     /// Change the limits of an account, or disable it
     Update {
-        /// Number of the account
+        /// Account number
         number: String,
         #[command(flatten)]
         config: AccountConfig,
-        /// Give a setting its default: display_name, disabled or limits; give it again for each
+        /// Reset a setting to its default: display_name, disabled or limits; repeatable
         #[arg(long, value_name = "SETTING")]
         unset: Vec<String>,
     },
-    /// Delete an account with its users, teams, policies and alarms
+    /// Delete an account and its users, teams, policies and alarms
     ///
-    /// The account must have no topics, queues, schedules and plugins.
+    /// The account must have no topics, queues, schedules or plugins.
     Delete {
-        /// Number of the account
+        /// Account number
         number: String,
     },
 }
 
 #[derive(Debug, Args)]
 struct AccountConfig {
-    /// What people call the account
+    /// Display name of the account
     #[arg(long, value_name = "TEXT")]
     display_name: Option<String>,
-    /// Refuse all users of the account
+    /// Reject requests from all users of the account
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     disabled: Option<bool>,
-    /// Most topics
+    /// Maximum number of topics
     #[arg(long, value_name = "N")]
     topics: Option<u64>,
-    /// Most queues
+    /// Maximum number of queues
     #[arg(long, value_name = "N")]
     queues: Option<u64>,
-    /// Most subscriptions of all topics together
+    /// Maximum number of subscriptions across all topics
     #[arg(long, value_name = "N")]
     subscriptions: Option<u64>,
-    /// Most bytes in all queues and topics together
+    /// Maximum bytes stored across all queues and topics
     #[arg(long, value_name = "N")]
     stored_bytes: Option<u64>,
     #[command(flatten)]
@@ -133,7 +133,6 @@ pub(crate) async fn run(args: AccountArgs) -> Result<()> {
 }
 
 /// Said of a broker with the default account alone.
-const NO_ACCOUNTS: &str =
-    "there is the default account alone; `millrace account create --help` shows how to make others";
+const NO_ACCOUNTS: &str = "only the default account exists; see `millrace account create --help`";
 
 const LIST_COLUMNS: [&str; 4] = ["name", "display_name", "disabled", "limits"];

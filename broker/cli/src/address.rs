@@ -7,23 +7,23 @@
 pub fn host_and_port(text: &str) -> Result<(&str, u16), String> {
     if let Some((_, rest)) = text.split_once("://") {
         let rest = rest.trim_end_matches('/');
-        return Err(format!("this is a URL; write host and port alone: {rest}"));
+        return Err(format!("expected HOST:PORT, not a URL; use {rest}"));
     }
     let Some((host, port)) = text.rsplit_once(':') else {
         return Err(without_colon(text));
     };
     let port = port
         .parse()
-        .map_err(|_| format!("`{port}` is not a port; ports are numbers from 0 to 65535"))?;
+        .map_err(|_| format!("`{port}` is not a port; expected a number from 0 to 65535"))?;
     let inner = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
     if inner.is_none() && host.contains(':') {
         return Err("an IPv6 address needs brackets, as in [::1]:7440".to_owned());
     }
     if host == "*" {
-        return Err(format!("write :{port} for every address of this machine"));
+        return Err(format!("use :{port} to listen on all interfaces"));
     }
     if host.contains(char::is_whitespace) {
-        return Err(format!("`{host}` is not the name of a host"));
+        return Err(format!("`{host}` is not a valid host name"));
     }
     Ok((inner.unwrap_or(host), port))
 }
@@ -31,10 +31,10 @@ pub fn host_and_port(text: &str) -> Result<(&str, u16), String> {
 fn without_colon(text: &str) -> String {
     if text.parse::<u16>().is_ok() {
         return format!(
-            "write :{text} for every address of this machine, or localhost:{text} for this machine alone"
+            "use :{text} for all interfaces, or localhost:{text} for local connections only"
         );
     }
-    "the port is missing; write HOST:PORT, as in localhost:7440".to_owned()
+    "the port is missing; use HOST:PORT, such as localhost:7440".to_owned()
 }
 
 /// One member, written `N=HOST:PORT`.
@@ -43,9 +43,9 @@ fn without_colon(text: &str) -> String {
 /// A sentence that says what is wrong with it.
 pub fn member(part: &str) -> Result<(u64, String), String> {
     let wrong = |why: &str| format!("`{part}` is not N=HOST:PORT: {why}");
-    let (node, address) = part.split_once('=').ok_or_else(|| {
-        wrong("write the number of the node and `=` first, as in 1=localhost:7441")
-    })?;
+    let (node, address) = part
+        .split_once('=')
+        .ok_or_else(|| wrong("start with the node number and `=`, such as 1=localhost:7441"))?;
     let node: u64 = node.trim().parse().unwrap_or(0);
     if node == 0 {
         return Err(wrong("nodes are numbered from 1"));

@@ -59,13 +59,13 @@ Examples:
         /// Name of the alarm
         name: String,
     },
-    /// Change parts of an alarm
+    /// Update an alarm
     Update {
         /// Name of the alarm
         name: String,
         #[command(flatten)]
         config: AlarmConfig,
-        /// Setting that goes back to its default, as in clear_threshold
+        /// Reset a setting to its default, such as clear_threshold
         #[arg(long, value_name = "FIELD")]
         unset: Vec<String>,
     },
@@ -74,9 +74,9 @@ Examples:
         /// Name of the alarm
         name: String,
     },
-    /// Say when an alarm would have fired, without creating one
+    /// Show when an alarm would have fired, without creating it
     Check {
-        /// Name of an alarm that exists, to try it as it is or with changes
+        /// Existing alarm to check; options override its settings
         name: Option<String>,
         #[command(flatten)]
         config: AlarmConfig,
@@ -84,17 +84,17 @@ Examples:
         #[arg(long, value_name = "N")]
         hours: Option<u64>,
     },
-    /// List for what alarms fire, or soon will
+    /// List firing and pending alarms by object
     States {
         /// Name of the alarm [default: all]
         name: Option<String>,
-        /// Only this state; all but ok when absent
+        /// Filter by state [default: all except ok]
         #[arg(long, value_enum)]
         state: Option<State>,
         #[command(flatten)]
         page: Page,
     },
-    /// List what alarms have said and who was told, the newest first
+    /// List alarm state changes and their notifications, newest first
     Log {
         /// Name of the alarm [default: all]
         name: Option<String>,
@@ -108,7 +108,7 @@ struct Page {
     /// Maximum number of rows
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
-    /// Only rows after this one; the last line of an unfinished list names it
+    /// Start after this row, as printed at the end of the previous page
     #[arg(long, value_name = "ROW")]
     after: Option<String>,
 }
@@ -116,13 +116,13 @@ struct Page {
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum State {
-    /// All is well
+    /// The threshold is not crossed
     Ok,
-    /// For not long enough yet
+    /// The threshold is crossed, but not yet for long enough
     Pending,
-    /// The alarm fires
+    /// The alarm is firing
     Firing,
-    /// It fires, and nobody is told
+    /// The alarm is firing, but notifications are suppressed
     Silenced,
 }
 
@@ -134,25 +134,25 @@ impl std::fmt::Display for State {
 
 #[derive(Debug, Args)]
 struct AlarmConfig {
-    /// Series that is watched, as in queue.ready or topic.published
+    /// Metric to watch, such as queue.ready or topic.published
     #[arg(long, value_name = "SERIES")]
     metric: Option<String>,
-    /// Names of the objects, where * stands for anything [default: *]
+    /// Pattern for the names of the objects to watch; * is a wildcard [default: *]
     #[arg(long = "match", value_name = "NAMES")]
     matches: Option<String>,
-    /// Names that do not count although they match
+    /// Pattern for names to exclude
     #[arg(long, value_name = "NAMES")]
     except: Option<String>,
-    /// Whether queues count that take dead letters of others [default: true]
+    /// Include dead-letter queues [default: true]
     #[arg(long, value_name = "BOOL")]
     dead_letter_queues: Option<bool>,
-    /// What is made of a period [default: last of a state, sum of a total]
+    /// Aggregation over each period [default: last for gauges, sum for counters]
     #[arg(long, value_enum)]
     statistic: Option<Statistic>,
-    /// Fire when the value is larger
+    /// Fire when the value is above this threshold
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     above: Option<Number>,
-    /// Fire when the value is smaller
+    /// Fire when the value is below this threshold
     #[arg(
         long,
         value_name = "N",
@@ -160,31 +160,31 @@ struct AlarmConfig {
         conflicts_with = "above"
     )]
     below: Option<Number>,
-    /// Value at which the alarm ends, if not the same
+    /// Value at which the alarm clears [default: the threshold]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     clear_threshold: Option<Number>,
     /// Length of a period, in seconds [default: 60]
     #[arg(long, value_name = "S")]
     period_seconds: Option<u64>,
-    /// Periods, one after the other, that must be so [default: 1]
+    /// Number of consecutive periods that must cross the threshold [default: 1]
     #[arg(long, value_name = "N")]
     consecutive: Option<u64>,
-    /// What counts while an object that --match names does not exist [default: clear]
+    /// Alarm state while the object named by --match does not exist [default: clear]
     #[arg(long, value_enum)]
     missing: Option<Missing>,
-    /// Time until notifiers are told again while the alarm goes on, in seconds
+    /// Interval between repeated notifications while the alarm is firing, in seconds
     #[arg(long, value_name = "S")]
     repeat_seconds: Option<u64>,
-    /// How bad it is [default: warning]
+    /// Severity of the alarm [default: warning]
     #[arg(long, value_enum)]
     severity: Option<Severity>,
-    /// Notifier that is told; several times for several
+    /// Notifier to send notifications to; repeatable
     #[arg(long, value_name = "NOTIFIER")]
     notify: Vec<String>,
-    /// What to do, for whoever is told
+    /// Instructions to include in notifications
     #[arg(long)]
     note: Option<String>,
-    /// Whether anything is watched [default: true]
+    /// Whether the alarm is evaluated [default: true]
     #[arg(long, value_name = "BOOL")]
     enabled: Option<bool>,
 }
@@ -192,37 +192,37 @@ struct AlarmConfig {
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Statistic {
-    /// The last value
+    /// Last value
     Last,
-    /// The mean
+    /// Average
     Avg,
-    /// The least
+    /// Minimum
     Min,
-    /// The largest
+    /// Maximum
     Max,
-    /// By how much a total has grown
+    /// Increase of a counter
     Sum,
-    /// The same, a second
+    /// Increase of a counter per second
     Rate,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Missing {
-    /// All is well
+    /// Do not fire
     Clear,
-    /// The alarm fires
+    /// Fire
     Fire,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Severity {
-    /// Good to know
+    /// Informational
     Info,
-    /// To be looked at today
+    /// Needs attention today
     Warning,
-    /// To be looked at now
+    /// Needs attention immediately
     Critical,
 }
 
@@ -260,7 +260,8 @@ impl AlarmConfig {
     /// [`Usage`] when something is missing.
     fn whole(&self) -> Result<Fields, Usage> {
         if self.metric.is_none() || (self.above.is_none() && self.below.is_none()) {
-            let what = "say what is too much, as in --metric queue.ready --above 10000";
+            let what =
+                "a metric and a threshold are required, such as --metric queue.ready --above 10000";
             return Err(Usage::new(what));
         }
         Ok(self.fields())
@@ -314,7 +315,7 @@ pub(crate) async fn run(args: AlarmArgs) -> Result<()> {
                 .query("alarm", name)
                 .query("state", state);
             let answer = client.get(page.of(endpoint)).await?;
-            out.rows(&answer, "items", &STATE_COLUMNS, "no alarm fires")
+            out.rows(&answer, "items", &STATE_COLUMNS, "no alarms are firing")
         }
         AlarmVerb::Log { name, page } => {
             let endpoint = Endpoint::of(["v1", "alarm-log"]).query("alarm", name);
@@ -396,7 +397,7 @@ fn text(value: &Value) -> String {
 }
 
 /// What to do about an alarm that every account has.
-const SHIPPED: &str = "`millrace alarm update NAME --enabled false` turns it off.";
+const SHIPPED: &str = "`millrace alarm update NAME --enabled false` disables it.";
 
 const LIST_COLUMNS: [&str; 8] = [
     "name",

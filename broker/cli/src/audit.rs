@@ -25,10 +25,10 @@ pub struct AuditArgs {
     /// Only changes older than the one with this number
     #[arg(long, value_name = "N")]
     after: Option<u64>,
-    /// Append the missing changes to this file, the oldest first, one JSON object a line
+    /// Append new records to this file as JSON Lines, oldest first
     ///
-    /// The command fails if the last record of the file differs from the record of the broker.
-    /// `millrace check FILE` finds out whether the file itself was changed.
+    /// Fails if the last record in the file differs from the broker's. `millrace check FILE`
+    /// verifies that the file itself has not been modified.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["limit", "after"])]
     save: Option<PathBuf>,
 }
@@ -53,7 +53,7 @@ pub(crate) async fn run(args: AuditArgs) -> Result<()> {
             }
         }
     }
-    out.rows(&answer, "items", &COLUMNS, "nothing was changed yet")
+    out.rows(&answer, "items", &COLUMNS, "the audit log is empty")
 }
 
 const COLUMNS: [&str; 5] = ["at", "user", "from", "action", "resource"];
@@ -83,8 +83,8 @@ async fn save(client: &mut Client, file: &Path) -> Result<usize> {
     };
     ensure!(
         known.unwrap_or_default() == last,
-        "the broker does not have change {number} as {name} has it: it was changed, or is too old. \
-         Save to another file, and compare"
+        "change {number} in {name} does not match the broker's audit log: it was modified, or is \
+         too old. Save to another file and compare"
     );
     let saved = lines.len();
     lines.reverse();

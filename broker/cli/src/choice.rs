@@ -30,8 +30,8 @@ impl FromStr for JsonArg {
         let value = value.map_err(|error| format!("{name} is not JSON: {error}"))?;
         if let Some(number) = output::inexact_number(&json) {
             failure::note(&format!(
-                "configuration holds numbers in 64 bits, so {number} is rounded; a string keeps \
-                 all digits"
+                "configuration stores numbers in 64 bits, so {number} is rounded; use a string to \
+                 keep all digits"
             ));
         }
         Ok(Self(value))
@@ -52,7 +52,7 @@ impl FromStr for SecondsOrUnlimited {
         }
         text.parse()
             .map(|seconds| Self(Some(seconds)))
-            .map_err(|_| "give seconds, or `unlimited`".to_owned())
+            .map_err(|_| "expected a number of seconds or `unlimited`".to_owned())
     }
 }
 
@@ -89,7 +89,7 @@ impl FromStr for PluginVersion {
                 name: name.to_owned(),
                 version: version.to_owned(),
             }),
-            _ => Err("give it as NAME@VERSION, as in order-router@1.2.0".to_owned()),
+            _ => Err("expected NAME@VERSION, such as order-router@1.2.0".to_owned()),
         }
     }
 }
@@ -152,7 +152,7 @@ impl FromStr for Subscription {
                 topic: topic.to_owned(),
                 name: name.to_owned(),
             }),
-            _ => Err("give it as TOPIC/SUBSCRIPTION, as in orders/route".to_owned()),
+            _ => Err("expected TOPIC/SUBSCRIPTION, such as orders/route".to_owned()),
         }
     }
 }
@@ -181,7 +181,7 @@ impl FromStr for Pair {
                 name: name.to_owned(),
                 value: value.to_owned(),
             }),
-            _ => Err("give it as NAME=VALUE".to_owned()),
+            _ => Err("expected NAME=VALUE".to_owned()),
         }
     }
 }

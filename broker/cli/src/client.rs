@@ -71,7 +71,7 @@ impl Client {
     /// [`Usage`] when the file cannot be used, or nothing is encrypted.
     pub fn with_certificate(mut self, file: &Path) -> Result<Self, Usage> {
         let Some(tls) = self.tls.take() else {
-            let why = "--cert: certificates are shown with https:// alone";
+            let why = "--cert: client certificates require an https:// server";
             return Err(Usage::new(why));
         };
         let tls = tls.with_certificate(file);
@@ -106,7 +106,7 @@ impl Client {
     pub fn trusting(server: &str, authority: Option<&Path>) -> Result<Self, Usage> {
         let wrong = |why: &str| {
             Usage::new(format!(
-                "--server {server}: {why}; give it as http://HOST:PORT"
+                "--server {server}: {why}; expected http://HOST:PORT"
             ))
         };
         let url = if server.contains("://") {
@@ -114,7 +114,7 @@ impl Client {
         } else {
             format!("http://{server}")
         };
-        let uri: Uri = url.parse().map_err(|_| wrong("this is not a URL"))?;
+        let uri: Uri = url.parse().map_err(|_| wrong("not a valid URL"))?;
         let (tls, port) = match uri.scheme_str() {
             Some("https") => {
                 let tls = ClientTls::new(authority);
@@ -122,10 +122,10 @@ impl Client {
                 (Some(tls), 443)
             }
             Some("http") => (None, 80),
-            _ => return Err(wrong("brokers speak http and https")),
+            _ => return Err(wrong("the scheme must be http or https")),
         };
         if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
-            return Err(wrong("the URL of a broker has no path"));
+            return Err(wrong("the URL must not have a path"));
         }
         let host = uri.host().unwrap_or_default();
         if host.is_empty() {
@@ -135,7 +135,7 @@ impl Client {
         let has_port = address.is_some_and(|it| it.as_str().rsplit('@').next() != Some(host));
         // Otherwise the token would go to the default port, where another program may listen.
         if has_port && uri.port_u16().is_none() {
-            return Err(wrong("the port is not a number up to 65535"));
+            return Err(wrong("the port must be a number up to 65535"));
         }
         Ok(Self {
             authority: format!("{host}:{}", uri.port_u16().unwrap_or(port)),
@@ -283,7 +283,7 @@ impl Client {
         };
         let answer = timeout(ANSWER_MAX, talk).await.with_context(|| {
             format!(
-                "{} did not answer within {} seconds",
+                "{} did not respond within {} seconds",
                 self.url(),
                 ANSWER_MAX.as_secs()
             )
@@ -291,10 +291,10 @@ impl Client {
         self.connection = Some(connection);
         answer.with_context(|| {
             let advice = match self.tls {
-                None => "; if the broker has a certificate, use https://",
+                None => "; if the broker uses TLS, use https://",
                 Some(_) => "",
             };
-            format!("the connection to {} broke{advice}", self.url())
+            format!("the connection to {} was lost{advice}", self.url())
         })
     }
 
@@ -306,7 +306,7 @@ impl Client {
         let request = self.request(Method::POST, &endpoint, &[], Payload::empty())?;
         let mut connection = self.connected().await?;
         let response = timeout(ANSWER_MAX, connection.send_request(request)).await;
-        let response = response.with_context(|| format!("{} does not answer", self.url()))??;
+        let response = response.with_context(|| format!("{} did not respond", self.url()))??;
         let (head, body) = response.into_parts();
         if head.status.is_success() {
             return Ok(Download::new(connection, body));
@@ -345,7 +345,7 @@ impl Client {
         }
         builder
             .body(body)
-            .map_err(|error| Usage::new(format!("a header cannot be sent: {error}")).into())
+            .map_err(|error| Usage::new(format!("invalid header: {error}")).into())
     }
 }
 

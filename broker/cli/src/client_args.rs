@@ -27,7 +27,7 @@ pub struct ClientArgs {
         help_heading = CLIENT
     )]
     server: Option<String>,
-    /// Broker and token that `millrace login` has saved [default: default]
+    /// Profile saved by `millrace login` [default: default]
     #[arg(
         long,
         global = true,
@@ -37,7 +37,7 @@ pub struct ClientArgs {
         help_heading = CLIENT
     )]
     profile: Option<String>,
-    /// Certificate that the broker is trusted by (PEM) [default: those of the system]
+    /// CA certificate for verifying the broker (PEM) [default: system roots]
     #[arg(
         long,
         global = true,
@@ -47,7 +47,7 @@ pub struct ClientArgs {
         help_heading = CLIENT
     )]
     ca: Option<PathBuf>,
-    /// Certificate of yours with its key (PEM), in place of a token
+    /// Client certificate and key (PEM), instead of a token
     #[arg(
         long,
         global = true,
@@ -57,7 +57,7 @@ pub struct ClientArgs {
         help_heading = CLIENT
     )]
     cert: Option<PathBuf>,
-    /// File with the token of the broker; MILLRACE_TOKEN may have the token itself
+    /// File containing the token; or set MILLRACE_TOKEN to the token itself
     #[arg(
         long,
         global = true,
@@ -65,7 +65,7 @@ pub struct ClientArgs {
         help_heading = CLIENT
     )]
     token_file: Option<PathBuf>,
-    /// Account to work in: 12 digits [default: yours]
+    /// Account to operate on (12 digits) [default: your own]
     #[arg(
         long,
         global = true,
@@ -75,7 +75,7 @@ pub struct ClientArgs {
         help_heading = CLIENT
     )]
     account: Option<String>,
-    /// Form of the output: table or json [default: table]
+    /// Output format: table or json [default: table]
     #[arg(
         long,
         global = true,
@@ -153,7 +153,7 @@ impl ClientArgs {
             return Ok(Some(found.clone()));
         }
         let own = &found.server;
-        let why = format!("profile {name} is for {own}: leave out --server and MILLRACE_SERVER");
+        let why = format!("profile {name} is for {own}: omit --server and unset MILLRACE_SERVER");
         Err(Usage::new(why).into())
     }
 

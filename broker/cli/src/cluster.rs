@@ -30,45 +30,45 @@ pub struct ClusterArgs {
 enum ClusterVerb {
     /// Show the groups, their leaders and their members
     Status,
-    /// Add a node that waits to join
+    /// Add a node that is waiting to join
     ///
-    /// Start the node first, on an empty directory, with some members and itself in --cluster. It
-    /// votes when it has caught up.
+    /// First start the node with an empty data directory, listing itself and some existing members
+    /// in --cluster. It becomes a voter once it has caught up.
     Add {
         /// Number and peer address of the node
         #[arg(value_name = "N=HOST:PORT", value_parser = member)]
         member: (u64, String),
-        /// Longest time to wait until the node has caught up, in seconds; 0 does not wait
+        /// Maximum time to wait for the node to catch up, in seconds; 0 returns immediately
         #[arg(long, value_name = "S", default_value_t = 600)]
         wait: u64,
     },
-    /// Remove a node, whether it runs or not
+    /// Remove a node, running or not
     Remove {
-        /// Number of the node
+        /// Node number
         node: u64,
     },
-    /// Let a node that has lost its data get everything again
+    /// Rebuild a node that has lost its data
     ///
-    /// Ask another node than the one that is replaced. The node is removed, its data directory is
-    /// emptied, and the node is added again as soon as its broker runs.
+    /// Run this against a different node. It removes the node, clears its data directory, and adds
+    /// it again once its broker is running.
     Replace(replace::ReplaceArgs),
-    /// Make a node the leader
+    /// Transfer leadership to a node
     Transfer {
-        /// Number of the node
+        /// Node number
         node: u64,
-        /// Group that it leads [default: all groups]
+        /// Group to transfer [default: all groups]
         #[arg(long, value_name = "N")]
         group: Option<u32>,
     },
-    /// Move a queue to another data group while it is used
+    /// Move a queue to another data group without downtime
     ///
-    /// The queues that share its dead-letter queue move with it.
+    /// Queues that share its dead-letter queue move with it.
     Move {
         /// Name of the queue
         queue: String,
-        /// Number of the group
+        /// Number of the target group
         group: u32,
-        /// Longest time to wait until the queue is there, in seconds; 0 does not wait
+        /// Maximum time to wait for the move, in seconds; 0 returns immediately
         #[arg(long, value_name = "S", default_value_t = 3_600)]
         wait: u64,
     },
@@ -134,7 +134,7 @@ async fn status(client: &mut Client, out: Output) -> Result<()> {
             "format",
             "supports",
         ],
-        "the cluster has no groups yet: its first members have not all met",
+        "the cluster has no groups yet: not all initial members have connected",
     )
 }
 
@@ -158,7 +158,7 @@ async fn join(client: &mut Client, node: u64, deadline: Instant) -> Result<()> {
     let caught_up = catch_up(client, node, deadline, &bar).await;
     bar.finish_and_clear();
     if !caught_up? {
-        bail!("node {node} is added and has not caught up yet; see `millrace cluster status`");
+        bail!("node {node} was added but has not caught up yet; see `millrace cluster status`");
     }
     Ok(())
 }

@@ -19,39 +19,39 @@ pub struct CollaboratorArgs {
 
 #[derive(Debug, Subcommand)]
 enum CollaboratorVerb {
-    /// Let a user of another account do something in this one
+    /// Grant a user of another account access to this account
     #[command(after_help = "\
 Examples:
   millrace collaborator create 123456789012:ann --policy consumer
 
-The policies that the user has at home must allow the same. The user says where to
-work with --account, and has no other key for that.")]
+The user's policies in their own account must also allow the actions. The user keeps
+their existing key and selects this account with --account.")]
     Create {
-        /// The user with the account, as in 123456789012:ann
+        /// Account and user name, such as 123456789012:ann
         user: String,
         #[command(flatten)]
         config: UserConfig,
     },
-    /// List users of other accounts who may do something here
+    /// List collaborators
     List(ListArgs),
-    /// Show what a user of another account may do here
+    /// Show a collaborator
     Show {
-        /// The user with the account
+        /// Account and user name
         user: String,
     },
-    /// Change what a user of another account may do here
+    /// Update a collaborator
     Update {
-        /// The user with the account
+        /// Account and user name
         user: String,
         #[command(flatten)]
         config: UserConfig,
-        /// Give a setting its default: policies, teams, disabled or limits; give it again for each
+        /// Reset a setting to its default: policies, teams, disabled or limits; repeatable
         #[arg(long, value_name = "SETTING")]
         unset: Vec<String>,
     },
-    /// End what a user of another account may do here
+    /// Revoke a collaborator's access
     Delete {
-        /// The user with the account
+        /// Account and user name
         user: String,
     },
 }
@@ -86,5 +86,4 @@ pub(crate) async fn run(args: CollaboratorArgs) -> Result<()> {
 }
 
 /// Said of an account where nobody else works.
-const NOBODY: &str =
-    "nobody of another account works here; `millrace collaborator create --help` shows an example";
+const NOBODY: &str = "there are no collaborators; see `millrace collaborator create --help`";

@@ -27,11 +27,11 @@ use crate::{ClientArgs, failure, start};
 /// What can be done with the configuration of a running broker.
 #[derive(Debug, Subcommand)]
 pub enum ConfigVerb {
-    /// Print all topics, queues, schedules, alarms, users and policies as JSON
+    /// Print topics, queues, schedules, alarms, users and policies as JSON
     ///
-    /// It covers every account that you may read, or only that of --account. Plugins, messages,
-    /// the keys of users, and the secrets and headers of webhooks are not part of it; notes on
-    /// standard error name the resources that lack them.
+    /// Exports every account that you can read, or only the one given with --account. Plugins,
+    /// messages, user keys, and webhook secrets and headers are not exported; the affected
+    /// resources are listed on standard error.
     Export {
         /// Which broker.
         #[command(flatten)]
@@ -43,19 +43,20 @@ Examples:
   millrace config export > broker.json
   millrace config apply broker.json --dry-run
 
-Resources that the file does not name stay as they are, unless --prune is given. Settings
-that it omits return to their defaults; a resource that may differ only in those is
-listed as `confirm`. Upload plugins first.")]
+Resources that are not in the file are kept, unless --prune is given. Settings that the
+file omits are reset to their defaults. A resource is listed as `confirm` if it matches
+the file but has settings that the file omits: it is written again, and changes only if
+those settings are not at their defaults. Upload plugins first.")]
     Apply {
         /// Which broker.
         #[command(flatten)]
         client: ClientArgs,
-        /// The file, as `config export` prints it
+        /// Configuration file in the format of `config export`
         file: PathBuf,
-        /// Check the file and list the changes, without making them
+        /// Validate the file and list the changes without applying them
         #[arg(long)]
         dry_run: bool,
-        /// Delete what the file does not name, queues with their messages
+        /// Delete resources that are not in the file, including queues and their messages
         #[arg(long)]
         prune: bool,
     },
@@ -91,7 +92,7 @@ async fn run(verb: ConfigVerb) -> Result<()> {
                 check(&mut client, &changes).await?;
             } else {
                 let refused = attempt(&mut client, &changes).await?;
-                report(&changes, refused, "all else is as the file says")?;
+                report(&changes, refused, "all other changes were applied")?;
             }
             changes.iter().for_each(note_missing_secrets);
             tell(out, &changes, dry_run)
@@ -104,7 +105,7 @@ async fn check(client: &mut Client, changes: &[Change]) -> Result<()> {
     match apply::dry_run(client, changes).await? {
         DryRun::Checked { refused, .. } => report(changes, refused, "nothing was changed"),
         DryRun::Unchecked(why) => {
-            failure::note(&format!("the broker has not checked the changes: {why}"));
+            failure::note(&format!("the broker did not validate the changes: {why}"));
             Ok(())
         }
     }
@@ -154,6 +155,6 @@ fn tell(out: Output, changes: &[Change], dry_run: bool) -> Result<()> {
         &answer,
         "changes",
         &columns,
-        "everything is as the file says",
+        "no changes: the broker matches the file",
     )
 }

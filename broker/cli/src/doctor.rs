@@ -23,7 +23,7 @@ use finding::Finding;
 pub struct DoctorArgs {
     #[command(flatten)]
     client: ClientArgs,
-    /// Another node to look at, too; as often as there are more
+    /// Additional node to check; repeatable
     #[arg(long, global = true, value_name = "URL")]
     node: Vec<String>,
     #[command(subcommand)]
@@ -32,11 +32,11 @@ pub struct DoctorArgs {
 
 #[derive(Debug, Subcommand)]
 enum DoctorVerb {
-    /// Write all that helps to find a mistake into one file
+    /// Write a diagnostic bundle to a file
     ///
-    /// The file has the configuration, the state of the cluster, the metrics and the logs that you
-    /// name. It has no events. Secrets, and what plugins are configured with, are masked; look into
-    /// it before you give it away.
+    /// The bundle contains the configuration, cluster state, metrics and the logs given with --log.
+    /// It contains no events. Secrets and plugin configuration are masked, but review it before you
+    /// share it.
     Bundle(bundle::BundleArgs),
 }
 
@@ -81,13 +81,13 @@ fn tell(out: Output, mut findings: Vec<Finding>) -> Result<()> {
     findings.sort_by_key(|finding| finding.severity);
     let lines: Vec<_> = findings.iter().map(ToString::to_string).collect();
     let text = match lines.as_slice() {
-        [] => "all is well".to_owned(),
+        [] => "no problems found".to_owned(),
         lines => lines.join("\n"),
     };
     out.done(&text, &json!({ "findings": findings }))?;
     match findings.iter().filter(|finding| finding.asks()).count() {
         0 => Ok(()),
-        1 => Err(Judged::new(1, "1 thing needs attention".to_owned()).into()),
-        some => Err(Judged::new(1, format!("{some} things need attention")).into()),
+        1 => Err(Judged::new(1, "1 problem needs attention".to_owned()).into()),
+        some => Err(Judged::new(1, format!("{some} problems need attention")).into()),
     }
 }

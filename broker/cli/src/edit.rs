@@ -33,7 +33,7 @@ pub(crate) struct ListArgs {
     /// Maximum number of rows
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
-    /// Only names after this one; the last line of an unfinished list names it
+    /// Start after this name, as printed at the end of the previous page
     #[arg(long, value_name = "NAME")]
     after: Option<String>,
 }

@@ -21,41 +21,42 @@ use data::Data;
 /// One event: its data and its attributes.
 #[derive(Debug, Args)]
 pub(crate) struct EventArgs {
-    /// Data of the event, as in '{"a": 1}' or hello; `@FILE` reads a file, and `-` standard input,
-    /// as does no data at all
+    /// Event data, such as '{"a": 1}' or hello; `@FILE` reads a file; `-` or no argument reads
+    /// standard input
     #[arg(value_name = "DATA", allow_negative_numbers = true)]
     data: Option<String>,
-    /// File with the data of the event; `-` is standard input
+    /// Read the event data from a file; `-` is standard input
     #[arg(long, value_name = "FILE", conflicts_with = "data")]
     file: Option<PathBuf>,
-    /// Deprecated: give DATA. The text is the data, even `-` or one that begins with `@`
+    /// Deprecated: use DATA. The text is sent literally, even `-` or `@…`
     #[arg(long = "data", value_name = "TEXT", hide = true, conflicts_with_all = ["data", "file"])]
     text: Option<String>,
-    /// Media type of the data [default: JSON, text or bytes, by the look of the data]
+    /// Media type of the data [default: detected as JSON, text or binary]
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
-    /// Type of the event, as in order.placed [default: millrace.message]
+    /// Event type, such as order.placed [default: millrace.message]
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
-    /// Source of the event, as in /shop [default: the topic or queue, as in /topics/orders]
+    /// Event source, such as /shop [default: the topic or queue, such as /topics/orders]
     #[arg(long, value_name = "URI")]
     source: Option<String>,
-    /// Subject of the event, as in order-7
+    /// Event subject, such as order-7
     #[arg(long, value_name = "TEXT")]
     subject: Option<String>,
-    /// Id of the event [default: a new one]
+    /// Event ID [default: generated]
     #[arg(long, value_name = "ID")]
     id: Option<String>,
-    /// Deliver the event only at this time (RFC 3339), as in 2030-01-31T08:00:00Z
+    /// Delay delivery until this time (RFC 3339), such as 2030-01-31T08:00:00Z
     #[arg(long, value_name = "TIME")]
     deliver_at: Option<String>,
-    /// Accept only the first event with this id, of 1 to 128 bytes, within the deduplication window
+    /// Deduplication ID, 1 to 128 bytes: only the first event with this ID is accepted within the
+    /// deduplication window
     #[arg(long, value_name = "ID")]
     deduplication_id: Option<String>,
-    /// Another attribute, as in tags=a,b or routingkey=order.new.eu or partitionkey=customer-7
+    /// Additional attribute, such as tags=a,b, routingkey=order.new.eu or partitionkey=customer-7
     #[arg(long, value_name = "NAME=VALUE")]
     attribute: Vec<Pair>,
-    /// Header of the HTTP request
+    /// Additional HTTP request header
     #[arg(long, value_name = "NAME=VALUE")]
     header: Vec<Pair>,
 }
@@ -115,13 +116,16 @@ impl EventArgs {
                 (file.display().to_string(), read(file)?)
             }
             (_, Some(data), Some(file)) if file.as_os_str() != "-" => {
-                let advice =
-                    || format!("{data} names a file; a text that begins with @ goes by a pipe");
+                let advice = || {
+                    format!(
+                        "{data} names a file; to send text that starts with @, use standard input"
+                    )
+                };
                 (file.display().to_string(), read(file).with_context(advice)?)
             }
             (_, None, None) if std::io::stdin().is_terminal() => {
                 let why =
-                    "there is no data; give it as an argument, with --file FILE, or through a pipe";
+                    "no event data; pass it as an argument, with --file FILE, or on standard input";
                 return Err(Usage::new(why).into());
             }
             _ => (text::STDIN.to_owned(), text::read_stdin_bytes()?),
@@ -172,12 +176,13 @@ impl EventArgs {
         // A shell takes the quotes out of `{"a":1}`.
         if argument.starts_with('{') {
             failure::note(
-                "the data is not JSON and goes out as text/plain; JSON needs single quotes, as in '{\"a\": 1}'",
+                "the data is not JSON and is sent as text/plain; put JSON in single quotes, such \
+                 as '{\"a\": 1}'",
             );
         } else if Path::new(argument).is_file() {
             let name = output::one_line(argument);
             failure::note(&format!(
-                "the data is the text {name}; --file sends the file of this name"
+                "sending the text {name}; use --file to send the file of that name"
             ));
         }
         Ok(body)
@@ -191,7 +196,8 @@ fn complete(headers: &mut Headers, place: &str) -> Result<(), Usage> {
     let content_type = headers.get("content-type").unwrap_or_default();
     if content_type.starts_with("application/cloudevents") {
         return Err(Usage::new(
-            "a whole CloudEvent has attributes of its own; leave out --type, --attribute and the like",
+            "a structured CloudEvent has its own attributes; omit --type, --attribute and similar \
+             options",
         ));
     }
     headers.fill_in("ce-specversion", || "1.0".to_owned());
@@ -267,7 +273,10 @@ mod tests {
             ["content-type: text/plain; charset=utf-8"]
         );
         let error = request(&["@bob hello"]).expect_err("no such file");
-        assert!(format!("{error:#}").contains("goes by a pipe"), "{error:#}");
+        assert!(
+            format!("{error:#}").contains("use standard input"),
+            "{error:#}"
+        );
     }
 
     #[test]

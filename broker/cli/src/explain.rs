@@ -12,10 +12,10 @@ use crate::{ClientArgs, log_line};
 pub struct ExplainArgs {
     /// Name of the topic
     topic: String,
-    /// The event: its sequence in the topic, or its id
+    /// Sequence number or ID of the event
     #[arg(value_name = "SEQUENCE|ID")]
     event: String,
-    /// Read the argument as an id, even if it is a number
+    /// Treat the argument as an ID even if it is a number
     #[arg(long)]
     id: bool,
     #[command(flatten)]
@@ -70,7 +70,7 @@ async fn find(client: &mut Client, topic: &str, id: &str) -> Result<u64> {
         }
         after = answer["next"].as_str().map(str::to_owned);
         if after.is_none() {
-            bail!("{topic} keeps no event with the id {id}");
+            bail!("{topic} has no retained event with ID {id}");
         }
     }
 }
@@ -105,9 +105,9 @@ fn place(place: &Value) -> String {
     }
 }
 
-const NOBODY: &str = "the topic has no subscription, so nobody receives the event";
+const NOBODY: &str = "the topic has no subscriptions, so the event is not delivered";
 
-const WHY_FILTERED: &str = "`millrace explain TOPIC EVENT` tells why a filter left an event out";
+const WHY_FILTERED: &str = "`millrace explain TOPIC EVENT` shows why a filter did not match";
 
 /// Prints one row for each event and subscription; JSON output is the answer as it came.
 pub(crate) fn print(out: Output, answer: &Value) -> Result<()> {

@@ -16,7 +16,7 @@ impl Headers {
     pub(crate) fn give(&mut self, option: &str, name: &str, value: String) -> Result<(), Usage> {
         let name = name.to_ascii_lowercase();
         if self.get(&name).is_some() {
-            let sentence = format!("{option}: the header `{name}` is given twice; leave one out");
+            let sentence = format!("{option}: the header `{name}` is given twice");
             return Err(Usage::new(sentence));
         }
         self.0.push((name, value));

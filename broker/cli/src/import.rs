@@ -35,31 +35,31 @@ Examples:
   millrace import --from http://127.0.0.1:7450
   millrace import --from https://old.example:7440 --from-token-file old.token --profile new
 
-Stop the publishers and consumers of the source first. The source is only read. Repeat the
-command after an interruption or a failure: it copies no message twice. It exits with 1 if
-something is left to do.")]
+Stop the source's publishers and consumers first. The source is not modified. After an
+interruption or failure, run the command again: no message is copied twice. The exit code
+is 1 if the import is incomplete.")]
 pub struct ImportArgs {
     #[command(flatten)]
     client: ClientArgs,
-    /// URL of the Millrace to copy from
+    /// URL of the source broker
     #[arg(long, value_name = "URL", help_heading = SOURCE)]
     from: String,
     /// Saved profile with the credentials for the source
     #[arg(long, value_name = "NAME", help_heading = SOURCE)]
     from_profile: Option<String>,
-    /// File with a token of the source; MILLRACE_FROM_TOKEN may have the token itself
+    /// File containing a token for the source; or set MILLRACE_FROM_TOKEN to the token itself
     #[arg(long, value_name = "FILE", help_heading = SOURCE)]
     from_token_file: Option<PathBuf>,
-    /// Certificate that the source is trusted by (PEM) [default: those of the system]
+    /// CA certificate for verifying the source (PEM) [default: system roots]
     #[arg(long, value_name = "FILE", help_heading = SOURCE)]
     from_ca: Option<PathBuf>,
-    /// Client certificate with its key (PEM) for the source, in place of a token
+    /// Client certificate and key (PEM) for the source, instead of a token
     #[arg(long, value_name = "FILE", help_heading = SOURCE)]
     from_cert: Option<PathBuf>,
-    /// Copy only this account of the source [default: all that the token may list]
+    /// Copy only this account of the source [default: all that the token can list]
     #[arg(long, value_name = "NUMBER", help_heading = SOURCE)]
     from_account: Option<String>,
-    /// Use resources that the target has with other settings, and leave their settings as they are
+    /// Keep the target's settings for resources that already exist with different ones
     #[arg(long)]
     keep_existing: bool,
 }
@@ -73,7 +73,7 @@ impl ImportArgs {
             saved = (profiles.0.get(name).cloned()).ok_or_else(|| profiles.unknown(name))?;
             if saved.server.trim_end_matches('/') != self.from.trim_end_matches('/') {
                 let own = &saved.server;
-                let why = format!("profile {name} is for {own}: give this URL to --from");
+                let why = format!("profile {name} is for {own}: pass this URL to --from");
                 return Err(Usage::new(why).into());
             }
         }
@@ -109,8 +109,8 @@ impl Account {
         let present = target.inventory().await?;
         let is_same_address = source.authority() == target.authority();
         if (is_same_address && from.account == to.account) || inventory.is_same_as(&present) {
-            let why = "the source is the target, or one of them was restored from a backup of the \
-                       other: name the new broker with --server or --profile";
+            let why = "the source is the target, or one was restored from a backup of the other: select \
+                 the new broker with --server or --profile";
             return Err(Usage::new(why).into());
         }
         Ok(Self {
@@ -158,7 +158,7 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
     check_conflicts(&mut accounts, args.keep_existing, &mut report).await?;
     let copied = copy(&mut accounts, &mut report).await;
     if let Err(error) = copied {
-        output::tell("the import is incomplete; the same command continues it");
+        output::tell("the import is incomplete; run the same command to resume");
         return Err(error);
     }
     let failures = report.failed.len();
@@ -166,7 +166,7 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
     match failures {
         0 => Ok(()),
         count => bail!(
-            "the import is incomplete ({}); the same command continues it",
+            "the import is incomplete ({}); run the same command to resume",
             output::count(count as u64, "failure")
         ),
     }
@@ -179,7 +179,7 @@ async fn survey(from: &Profile, to: &Profile, report: &mut Report) -> Result<Vec
     if from.account.is_some() || to.account.is_some() {
         first.plan.changes.retain(|it| it.kind != "accounts");
         for number in others.drain(..) {
-            let why = "the command names one account, so the others are left out";
+            let why = "skipped because the command selects one account";
             report.omit(format!("account {number}"), why);
         }
     }
@@ -214,8 +214,8 @@ async fn check_conflicts(accounts: &mut [Account], keep: bool, report: &mut Repo
             .iter()
             .map(|(name, how)| format!("  {name}: {how}\n"));
         bail!(
-            "the target has resources of the same names with other settings:\n{}Nothing was \
-             imported. Change or delete them, or use them as they are with --keep-existing.",
+            "these resources exist in the target with different settings:\n{}Nothing was \
+             imported. Update or delete them, or keep them with --keep-existing.",
             lines.collect::<Vec<_>>().concat()
         );
     }

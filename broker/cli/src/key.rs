@@ -20,25 +20,25 @@ pub struct KeyArgs {
 
 #[derive(Debug, Subcommand)]
 enum KeyVerb {
-    /// Make a key, and show its token or secret for the only time
+    /// Create a key and print its token or secret, which is shown only once
     #[command(after_help = "\
 Examples:
   millrace key create ann --days 90 >ann.token
   millrace key create shop --allow topic:publish --on topic/orders
   millrace key create shop --access-key
 
-Programs send the token as `Authorization: Bearer TOKEN`; the commands read
-MILLRACE_TOKEN, or the file that --token-file names.")]
+Programs send the token as `Authorization: Bearer TOKEN`. The CLI reads it from
+MILLRACE_TOKEN or from the file given with --token-file.")]
     Create {
         /// Name of the user
         user: String,
-        /// Days until the key ends; without this it never does
+        /// Days until the key expires [default: never]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=36_600))]
         days: Option<u32>,
-        /// Make an access key, with which SDKs of AWS sign requests, in place of a token
+        /// Create an access key for signing requests with AWS SDKs, instead of a token
         #[arg(long)]
         access_key: bool,
-        /// Take away everything but this from what the user may do
+        /// Restrict the key to a subset of the user's permissions
         #[command(flatten)]
         restriction: Statement,
     },
@@ -51,7 +51,7 @@ MILLRACE_TOKEN, or the file that --token-file names.")]
     Delete {
         /// Name of the user
         user: String,
-        /// Number of the key
+        /// ID of the key
         key: u64,
     },
 }
@@ -87,11 +87,11 @@ pub(crate) async fn run(args: KeyArgs) -> Result<()> {
                 Some(token) => {
                     if !out.is_json() {
                         let id = &key["id"];
-                        failure::note(&format!("the token of key {id} is not shown again"));
+                        failure::note(&format!("the token of key {id} is shown only once"));
                     }
                     out.done(token, &key)
                 }
-                None => out.headed_object("Keep the secret: it is not shown again.", &key),
+                None => out.headed_object("Save the secret: it is shown only once.", &key),
             }
         }
         KeyVerb::List { user } => {
@@ -104,7 +104,7 @@ pub(crate) async fn run(args: KeyArgs) -> Result<()> {
                 "expires_at",
                 "restriction/statements",
             ];
-            let empty = format!("{user} has no keys; `{create}` makes one");
+            let empty = format!("{user} has no keys; create one with `{create}`");
             out.rows(&answer.await?, "items", &columns, &empty)
         }
         KeyVerb::Delete { user, key } => {

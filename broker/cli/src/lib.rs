@@ -58,68 +58,68 @@ pub use config::{ApplyError, ConfigVerb, StartupConfig};
 /// A command that speaks to a broker. `plugin` has some that do not: those of a plugin's author.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Topics: events are published to them
+    /// Manage topics, which events are published to
     Topic(topic::TopicArgs),
-    /// Queues: events wait in them until they are received
+    /// Manage queues, which hold events for consumers
     Queue(queue::QueueArgs),
-    /// Subscriptions: they carry events from a topic to queues
+    /// Manage subscriptions, which route events to queues
     Subscription(subscription::SubscriptionArgs),
-    /// Schedules: events that the broker publishes at set times
+    /// Manage schedules, which publish events at set times
     Schedule(schedule::ScheduleArgs),
-    /// Alarms: rules on what queues, plugins and nodes look like
+    /// Manage alarms on queue, plugin and node metrics
     Alarm(alarm::AlarmArgs),
-    /// Notifiers: who is told of alarms
+    /// Manage notifiers, which deliver alarm notifications
     Notifier(notifier::NotifierArgs),
-    /// Silences: times in which nobody is told of alarms
+    /// Manage silences, which suppress alarm notifications
     Silence(silence::SilenceArgs),
     /// Publish an event to a topic
     Publish(publish::PublishArgs),
-    /// Send an event straight to a queue
+    /// Send an event directly to a queue
     Send(publish::SendArgs),
     /// Receive events from a queue
     Receive(receive::ReceiveArgs),
-    /// Acknowledge received events: the queue deletes them
+    /// Acknowledge received events, which deletes them
     Ack(settle::AckArgs),
-    /// Give received events back to the queue
+    /// Return received events to the queue
     Nack(settle::NackArgs),
-    /// Make received events dead letters: they can never be processed
+    /// Dead-letter received events that cannot be processed
     Reject(settle::RejectArgs),
-    /// Keep received events leased for longer
+    /// Extend the leases of received events
     Extend(settle::ExtendArgs),
-    /// Show what became of an event that a topic keeps
+    /// Show how a retained event was routed and delivered
     Explain(explain::ExplainArgs),
-    /// Show the busiest queues, again and again
+    /// Show a live view of the busiest queues
     Top(top::TopArgs),
-    /// Plugins: components that filter, route and transform
+    /// Build, deploy and manage WebAssembly plugins
     Plugin(plugin::PluginArgs),
-    /// Events that a plugin failed on, and what to do with them
+    /// Inspect, redrive or discard events that a plugin failed on
     Parked(parked::ParkedArgs),
-    /// Save the address of a broker and your token for later commands
+    /// Save a broker address and token as a profile
     #[command(after_help = login::EXAMPLES)]
     Login(login::LoginArgs),
-    /// Forget what `login` has saved
+    /// Delete a saved profile
     ///
-    /// The token stays good: `millrace key delete` ends it.
+    /// The token remains valid; revoke it with `millrace key delete`.
     Logout(login::LoginArgs),
-    /// Show which broker the commands ask, and as whom
+    /// Show the current broker and user
     Whoami(login::LoginArgs),
-    /// Accounts: each has queues, topics and users of its own
+    /// Manage accounts, which isolate queues, topics and users
     Account(account::AccountArgs),
-    /// Collaborators: users of other accounts who work in this one
+    /// Manage access for users of other accounts
     Collaborator(collaborator::CollaboratorArgs),
-    /// Users: people and programs that have a token
+    /// Manage users
     User(user::UserArgs),
-    /// Teams: users who may do the same
+    /// Manage teams, which share policies among users
     Team(team::TeamArgs),
-    /// Keys: each is a token of a user
+    /// Manage the tokens and access keys of users
     Key(key::KeyArgs),
-    /// Policies: what users may do
+    /// Manage access policies
     Policy(policy::PolicyArgs),
-    /// List who changed what, the newest first
+    /// Show the audit log, newest first
     Audit(audit::AuditArgs),
     /// Show and change the nodes of the cluster
     Cluster(cluster::ClusterArgs),
-    /// Say what is wrong with a cluster and its queues, and what to do
+    /// Diagnose problems in a cluster and its queues
     Doctor(doctor::DoctorArgs),
     /// Copy configuration, plugins and messages from another Millrace
     Import(import::ImportArgs),

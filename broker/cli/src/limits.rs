@@ -7,16 +7,16 @@ use crate::edit::Fields;
 
 #[derive(Debug, Args)]
 pub(crate) struct RequestLimits {
-    /// Most requests a second, at each node
+    /// Maximum requests per second, per node
     #[arg(long, value_name = "N")]
     requests_per_second: Option<u32>,
-    /// Most bytes a second of published and sent events, at each node
+    /// Maximum bytes of published and sent events per second, per node
     #[arg(long, value_name = "N")]
     bytes_per_second: Option<u32>,
-    /// Most requests at one time, with long polls and streams, at each node
+    /// Maximum concurrent requests per node, including long polls and streams
     #[arg(long, value_name = "N")]
     requests_in_flight: Option<u32>,
-    /// Most open connections, at each node
+    /// Maximum open connections per node
     #[arg(long, value_name = "N")]
     connections: Option<u32>,
 }

@@ -17,13 +17,13 @@ use crate::profile::{self, Profile, Profiles};
 /// The help of `login` ends with this text.
 pub(crate) const EXAMPLES: &str = "\
 Examples:
-  millrace login --server https://broker.example:7440          # asks for the token
+  millrace login --server https://broker.example:7440          # prompts for the token
   millrace login --profile test --server test:7440 --token-file token
   millrace queue list --profile test
 
-Later commands use the profile `default`, unless --profile names another one.
-The token of a profile is sent to the broker of that profile alone.
-Profiles are in ~/.config/millrace/profiles.json, which only you can read.";
+Later commands use the profile `default` unless --profile selects another.
+A profile's token is sent only to that profile's broker.
+Profiles are stored in ~/.config/millrace/profiles.json, readable only by you.";
 
 #[derive(Debug, Args)]
 pub struct LoginArgs {
@@ -118,7 +118,7 @@ fn described(me: &Value, profile: &Profile, name: Option<&str>) -> (String, Valu
     let who = match (me["user"]["name"].as_str(), me["subject"]["name"].as_str()) {
         (Some(user), _) => format!("you are user {}", harmless(user)),
         (_, Some(subject)) => format!("you are {}", harmless(subject)),
-        _ => "you may do everything".to_owned(),
+        _ => "you have full access".to_owned(),
     };
     let named = name.filter(|name| *name != profile::DEFAULT);
     let named = named.map_or_else(String::new, |name| format!(" (profile {name})"));

@@ -28,11 +28,11 @@ pub(crate) async fn run(
     let answer = answer?;
     if answer["is_moving"] == true && wait > 0 {
         bail!(
-            "queue {queue} is still on its way to group {group}; the same command waits for it again"
+            "queue {queue} is still moving to group {group}; run the same command to keep waiting"
         );
     }
     let sentence = match &answer["is_moving"] {
-        Value::Bool(true) => format!("queue {queue} is on its way to group {group}"),
+        Value::Bool(true) => format!("queue {queue} is moving to group {group}"),
         _ => format!("queue {queue} is in group {group}"),
     };
     out.done(&sentence, &answer)

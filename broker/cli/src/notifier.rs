@@ -53,19 +53,19 @@ Examples:
         /// Name of the notifier
         name: String,
     },
-    /// Change a notifier
+    /// Update a notifier
     Update {
         /// Name of the notifier
         name: String,
         #[command(flatten)]
         config: NotifierConfig,
     },
-    /// Delete a notifier that no alarm names
+    /// Delete a notifier that no alarm uses
     Delete {
         /// Name of the notifier
         name: String,
     },
-    /// Tell a notifier that you try it, and say what comes of that
+    /// Send a test notification
     Test {
         /// Name of the notifier
         name: String,
@@ -74,28 +74,29 @@ Examples:
 
 #[derive(Debug, Args)]
 struct NotifierConfig {
-    /// Endpoint that gets each notification as a CloudEvent
+    /// URL that receives each notification as a CloudEvent
     #[arg(long, value_name = "URL", group = "place")]
     webhook: Option<String>,
-    /// Key that signs the requests to the webhook, as in whsec_…; twice while you change it
+    /// Secret for signing webhook requests (whsec_…); give it twice during rotation
     #[arg(long, value_name = "SECRET")]
     secret: Vec<String>,
-    /// Incoming webhook of Slack, or of a service that takes the same form
+    /// Incoming webhook URL of Slack or a compatible service
     #[arg(long, value_name = "URL", group = "place")]
     slack: Option<String>,
-    /// Person who gets an e-mail; up to 10. The nodes need `serve --smtp-url`
+    /// Email recipient; repeatable up to 10 times. Requires `serve --smtp-url`
     #[arg(long, value_name = "ADDRESS", group = "place")]
     email: Vec<String>,
-    /// Topic that gets each notification as an event
+    /// Topic to publish each notification to
     #[arg(long, value_name = "TOPIC", group = "place")]
     topic: Option<String>,
-    /// Queue that gets each notification as an event
+    /// Queue to send each notification to
     #[arg(long, value_name = "QUEUE", group = "place")]
     queue: Option<String>,
-    /// Whether each node tells it that there is no majority of the nodes [default: false]
+    /// Have each node notify it when the cluster loses its quorum [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     emergency: Option<bool>,
-    /// Interval of messages that say that alarms are watched, in seconds [default: never]
+    /// Interval between heartbeats that confirm alarms are being evaluated, in seconds [default:
+    /// never]
     #[arg(long, value_name = "S")]
     heartbeat_seconds: Option<u64>,
 }
@@ -129,8 +130,8 @@ impl NotifierConfig {
             .with("emergency", self.emergency)
             .with("heartbeat_seconds", self.heartbeat_seconds);
         if fields.0.is_empty() || !is_placed {
-            let what =
-                "say who is told, as in --webhook https://example.com/alarms, or --topic ops";
+            let what = "a destination is required, such as --webhook https://example.com/alarms or \
+                 --topic ops";
             return Err(Usage::new(what));
         }
         Ok(fields)
@@ -182,18 +183,17 @@ pub(crate) async fn run(args: NotifierArgs) -> Result<()> {
             let answer = client.post(endpoint, &json!({})).await?;
             if answer["told"] != true {
                 bail!(
-                    "{name} was not told: {}",
+                    "the test notification to {name} failed: {}",
                     answer["reason"].as_str().unwrap_or("")
                 );
             }
-            out.done(&format!("{name} was told"), &answer)
+            out.done(&format!("test notification sent to {name}"), &answer)
         }
     }
 }
 
 /// Said of a broker without notifiers.
-const NO_NOTIFIERS: &str =
-    "there are no notifiers; `millrace notifier create --help` shows examples";
+const NO_NOTIFIERS: &str = "there are no notifiers; see `millrace notifier create --help`";
 
 const LIST_COLUMNS: [&str; 6] = ["name", "webhook/url", "slack", "email/to", "topic", "queue"];
 

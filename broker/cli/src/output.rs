@@ -30,9 +30,9 @@ const CELL_CHARS_MAX: usize = 160;
 /// Form of the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum OutputForm {
-    /// For people.
+    /// Human-readable tables
     Table,
-    /// For programs.
+    /// JSON
     Json,
 }
 

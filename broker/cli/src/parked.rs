@@ -14,10 +14,10 @@ use crate::output::{self, Output};
 /// Which parked events are meant.
 #[derive(Debug, Default, Args)]
 struct Reasons {
-    /// Only events that were parked for a reason with this code
+    /// Only events parked with this error code
     #[arg(long, value_name = "CODE")]
     code: Option<String>,
-    /// Only events that this version failed on, NAME@VERSION
+    /// Only events that this plugin version (NAME@VERSION) failed on
     #[arg(long, value_name = "PLUGIN")]
     plugin: Option<String>,
 }
@@ -46,29 +46,29 @@ pub struct ParkedArgs {
 enum ParkedVerb {
     /// List parked events, oldest first
     List(ListArgs),
-    /// Show one, with what its plugin wrote
+    /// Show a parked event and its plugin's log
     Show {
-        /// The subscription, as in orders/route
+        /// Subscription, such as orders/route
         #[arg(value_name = "TOPIC/SUBSCRIPTION")]
         on: Subscription,
-        /// Sequence of the event, as `parked list` shows it
+        /// Sequence number of the event, from `parked list`
         sequence: u64,
     },
-    /// Send parked events through the subscription again, in order
+    /// Run parked events through the subscription again, in order
     Redrive(RedriveArgs),
-    /// Drop parked events for good: those that are named, or all
+    /// Permanently delete selected parked events, or all
     Discard(DiscardArgs),
 }
 
 #[derive(Debug, Args)]
 struct ListArgs {
-    /// The subscription, as in orders/route
+    /// Subscription, such as orders/route
     #[arg(value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
     /// Maximum number of events
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
-    /// Only events after this sequence; the last line of an unfinished list names it
+    /// Start after this sequence number, as printed at the end of the previous page
     #[arg(long, value_name = "SEQUENCE")]
     after: Option<String>,
     #[command(flatten)]
@@ -77,15 +77,15 @@ struct ListArgs {
 
 #[derive(Debug, Args)]
 struct RedriveArgs {
-    /// The subscription, as in orders/route
+    /// Subscription, such as orders/route
     #[arg(value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
-    /// Sequences of the events, as `parked list` shows them [default: all]
+    /// Sequence numbers of the events, from `parked list` [default: all]
     sequences: Vec<u64>,
     /// Maximum number of events, up to 1000 [default: all]
     #[arg(long, value_name = "N")]
     max: Option<u64>,
-    /// Only events with larger sequences, to leave out what fails again and again
+    /// Only events after this sequence number, to skip those that keep failing
     #[arg(long, value_name = "SEQUENCE")]
     after: Option<u64>,
     #[command(flatten)]
@@ -94,13 +94,13 @@ struct RedriveArgs {
 
 #[derive(Debug, Args)]
 struct DiscardArgs {
-    /// The subscription, as in orders/route
+    /// Subscription, such as orders/route
     #[arg(value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
-    /// Sequences of the events, as `parked list` shows them
+    /// Sequence numbers of the events, from `parked list`
     #[arg(required_unless_present_any = ["all", "code", "plugin"], conflicts_with = "all")]
     sequences: Vec<u64>,
-    /// Drop all parked events of the subscription
+    /// Discard all parked events of the subscription
     #[arg(long, conflicts_with_all = ["code", "plugin"])]
     all: bool,
     #[command(flatten)]
@@ -261,7 +261,7 @@ impl DiscardArgs {
             body["after"] = answer["next"].clone();
             if body["after"].is_null() {
                 let done = json!({"purged": purged});
-                return out.done(&format!("{purged} parked events dropped"), &done);
+                return out.done(&format!("{purged} parked events discarded"), &done);
             }
         }
     }

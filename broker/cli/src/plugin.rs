@@ -39,19 +39,19 @@ pub struct PluginArgs {
 
 #[derive(Debug, Subcommand)]
 enum PluginVerb {
-    /// Write a new plugin, with tests
+    /// Create a plugin project with tests
     New(new::NewArgs),
     /// Compile a plugin to a component
     Build(project::BuildArgs),
-    /// Run the tests of a plugin, without a broker
+    /// Run a plugin's tests; no running broker is needed
     Test(testing::TestArgs),
-    /// Store a version of a plugin in the broker
+    /// Upload a plugin version to the broker
     Push {
-        /// Name and version, as in order-router@1.0.0
+        /// Name and version, such as order-router@1.0.0
         plugin: PluginVersion,
-        /// The component [default: `plugin build` compiles the plugin of this directory]
+        /// Component file [default: build the plugin in the current directory]
         file: Option<PathBuf>,
-        /// Private key that signs the version (PEM), for a broker that takes only signed plugins
+        /// Private key to sign the version with (PEM), for brokers that require signed plugins
         #[arg(long, value_name = "KEY")]
         sign: Option<PathBuf>,
     },
@@ -64,44 +64,44 @@ enum PluginVerb {
         /// Write the component of the version to this file
         #[arg(long, value_name = "FILE")]
         wasm: Option<PathBuf>,
-        /// Subscription whose present version is compared with this one
+        /// Compare this version's permissions with those of a subscription's current version
         #[arg(long, value_name = "TOPIC/SUBSCRIPTION", conflicts_with = "wasm")]
         on: Option<Subscription>,
     },
-    /// Check a component without storing it
+    /// Validate a component without storing it
     Check {
-        /// The component
+        /// Component file
         file: PathBuf,
     },
-    /// Run a version of a plugin on events, without delivering any
+    /// Run a plugin version on events without delivering them
     Try(trial::TryArgs),
-    /// Compare a version with that of a subscription, on events that the topic keeps
+    /// Compare a version with a subscription's current version on retained events
     Backtest(backtest::BacktestArgs),
-    /// List the backtests of a subscription that run, and the last ones that have ended
+    /// List a subscription's running and recent backtests
     Backtests(backtest::BacktestsArgs),
-    /// Give a subscription another version
+    /// Deploy a plugin version to a subscription
     Deploy(deployment::DeployArgs),
-    /// Let a canary or shadow handle all events
+    /// Promote a canary or shadow to handle all events
     Promote(deployment::PromoteArgs),
-    /// Bring back the version that a subscription had before
+    /// Roll a subscription back to its previous version
     Rollback(deployment::RollbackArgs),
-    /// Put right what a version made of events, by running another one
+    /// Reprocess retained events with another plugin version
     Redo(redo::RedoArgs),
-    /// Show how a deployment does, until it ends
+    /// Follow a deployment until it ends
     Progress(progress::ProgressArgs),
-    /// List the plugins that a subscription had
+    /// List a subscription's deployments
     History(deployment::HistoryArgs),
-    /// What the plugin of a subscription remembers: values by key
+    /// Inspect and edit the key-value state of a subscription's plugin
     #[command(subcommand)]
     State(state::StateVerb),
-    /// Delete a version of a plugin
+    /// Delete a plugin version
     Delete {
         /// Name and version
         plugin: PluginVersion,
     },
-    /// Show what a version of a plugin wrote to its log
+    /// Show the log of a plugin version
     Logs(logs::LogsArgs),
-    /// Publish an event, and show what each subscription and its plugin did with it
+    /// Publish an event and show how each subscription and plugin handled it
     Explain(PublishArgs),
     #[command(flatten)]
     Deprecated(DeprecatedVerb),
@@ -131,7 +131,7 @@ async fn run_remote(client: &ClientArgs, verb: PluginVerb) -> Result<()> {
                 out,
                 Endpoint::of(["v1", "plugins"]),
                 &remote::LIST_COLUMNS,
-                "there are no plugins; `millrace plugin push NAME@VERSION FILE` stores one",
+                "there are no plugins; upload one with `millrace plugin push NAME@VERSION FILE`",
             )
             .await
         }

@@ -31,16 +31,16 @@ enum PolicyVerb {
         #[command(flatten)]
         config: PolicyConfig,
     },
-    /// List policies, those that every broker has among them
+    /// List policies, including the built-in ones
     List(ListArgs),
     /// Show a policy
     Show {
         /// Name of the policy
         name: String,
     },
-    /// Replace what a policy allows and denies
+    /// Replace the statements of a policy
     ///
-    /// In a cluster this takes a few seconds: what was taken away counts on no node any more then.
+    /// In a cluster this takes a few seconds, and returns once every node enforces the change.
     #[command(after_help = EXAMPLES)]
     Update {
         /// Name of the policy
@@ -48,22 +48,23 @@ enum PolicyVerb {
         #[command(flatten)]
         config: PolicyConfig,
     },
-    /// Delete a policy that no user has
+    /// Delete a policy that is not in use
     Delete {
         /// Name of the policy
         name: String,
     },
-    /// Print a policy of AWS IAM or Tencent Cloud CAM as statements for `policy create`
+    /// Convert an AWS IAM or Tencent Cloud CAM policy to statements for `policy create`
     ///
-    /// What the broker has no equal for is refused by its name.
+    /// Elements without an equivalent in Millrace are rejected, and named in the error.
     #[command(after_help = CONVERT)]
     Convert {
-        /// The policy, as JSON or a file of it
+        /// Policy document, as JSON or a JSON file
         #[arg(value_name = "JSON|FILE")]
         document: JsonArg,
-        /// Your account as the policy writes it; resources of other accounts keep their number
+        /// Your account number in the policy; resources of other accounts keep their number
         ///
-        /// Without this option, it is the one number that is no other account of the broker.
+        /// By default, this is the only number in the policy that is not another account of this
+        /// broker.
         #[arg(long, value_name = "NUMBER")]
         own_account: Option<String>,
     },
@@ -79,14 +80,14 @@ Examples:
   millrace policy create billing --allow queue:receive,queue:ack --on 'queue/billing-*'
   millrace policy create careful --statements careful.json
 
-Actions are KIND:ACTION, as in topic:publish; `queue:*` are all of queues, `*:get`
-that of all kinds. What no policy of a user allows is denied.";
+Actions have the form KIND:ACTION, such as topic:publish. `queue:*` matches all queue
+actions, and `*:get` matches get on every kind. Anything not allowed is denied.";
 
 #[derive(Debug, Args)]
 struct PolicyConfig {
     #[command(flatten)]
     statement: Statement,
-    /// All statements, as a JSON array or a file of it
+    /// All statements, as a JSON array or a JSON file
     #[arg(long, value_name = "JSON|FILE", conflicts_with_all = ["allow", "deny", "on", "from"])]
     statements: Option<JsonArg>,
 }
@@ -94,10 +95,10 @@ struct PolicyConfig {
 /// One statement of a policy.
 #[derive(Debug, Args)]
 pub(crate) struct Statement {
-    /// Actions that are allowed, with commas between, as in queue:receive,queue:ack
+    /// Actions to allow, comma-separated, such as queue:receive,queue:ack
     #[arg(long, value_name = "ACTIONS", value_delimiter = ',', requires = "on")]
     allow: Vec<String>,
-    /// Actions that are denied, whatever allows them
+    /// Actions to deny, overriding any allow
     #[arg(
         long,
         value_name = "ACTIONS",
@@ -106,10 +107,10 @@ pub(crate) struct Statement {
         conflicts_with = "allow"
     )]
     deny: Vec<String>,
-    /// Things that the actions are about, with commas between, as in queue/orders-*
+    /// Resources that the actions apply to, comma-separated, such as queue/orders-*
     #[arg(long, value_name = "THINGS", value_delimiter = ',')]
     on: Vec<String>,
-    /// Networks, with commas between, as in 10.0.0.0/8: this counts for requests from there alone
+    /// Apply only to requests from these networks, comma-separated, such as 10.0.0.0/8
     #[arg(long, value_name = "NETWORKS", value_delimiter = ',', requires = "on")]
     from: Vec<String>,
 }
@@ -124,7 +125,7 @@ impl Statement {
             ([], []) if self.on.is_empty() => return Ok(None),
             ([], []) => {
                 return Err(Usage::new(
-                    "say what is allowed, as in --allow queue:receive",
+                    "--on requires actions, such as --allow queue:receive",
                 ));
             }
             (allow, []) => ("allow", allow),
@@ -161,7 +162,7 @@ impl PolicyConfig {
         let one = self.statement.given()?.map(|it| json!([it]));
         let statements = self.statements.as_ref().map(|it| it.0.clone()).or(one);
         if statements.is_none() {
-            let what = "say what the policy allows, as in --allow queue:receive --on queue/orders";
+            let what = "a statement is required, such as --allow queue:receive --on queue/orders";
             return Err(Usage::new(what));
         }
         Ok(Fields::default().with("statements", statements))
@@ -207,7 +208,7 @@ pub(crate) async fn run(args: PolicyArgs) -> Result<()> {
 }
 
 /// What can be done about the users of a policy.
-const USERS: &str = "`millrace user update NAME --policy OTHER` gives the user another policy.";
+const USERS: &str = "`millrace user update NAME --policy OTHER` assigns a different policy.";
 
 #[cfg(test)]
 mod tests {

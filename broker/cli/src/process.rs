@@ -57,7 +57,7 @@ impl Process {
         let mut child = command()?
             .args(arguments)
             .spawn()
-            .context("cannot start a server of its own")?;
+            .context("cannot start a temporary server")?;
         let last_lines = Arc::new(Mutex::new(VecDeque::new()));
         let (found, mut urls) = mpsc::unbounded_channel();
         if let Some(stdout) = child.stdout.take() {
@@ -74,7 +74,7 @@ impl Process {
                 last_lines,
             }),
             Ok(None) => bail!(
-                "the server ended before it was ready:\n{}",
+                "the server exited before it was ready:\n{}",
                 show(&last_lines)
             ),
             Err(_) => bail!(
@@ -96,7 +96,7 @@ impl Process {
     pub fn id(&self) -> Result<u32> {
         self.child
             .id()
-            .with_context(|| format!("the server has ended:\n{}", show(&self.last_lines)))
+            .with_context(|| format!("the server has exited:\n{}", show(&self.last_lines)))
     }
 
     /// Kills it with SIGKILL, as a crash would.
@@ -115,7 +115,7 @@ impl Process {
         let id = i32::try_from(self.id()?)
             .ok()
             .and_then(Pid::from_raw)
-            .context("a process id")?;
+            .context("invalid process ID")?;
         kill_process(id, Signal::TERM).context("cannot stop the server")?;
         let Ok(status) = timeout(STOP_MAX, self.child.wait()).await else {
             bail!(
@@ -126,7 +126,7 @@ impl Process {
         let status: ExitStatus = status?;
         if !status.success() {
             bail!(
-                "the server ended with {status}:\n{}",
+                "the server exited with {status}:\n{}",
                 show(&self.last_lines)
             );
         }
@@ -157,7 +157,7 @@ pub async fn wait_until_ready(client: &mut Client) -> Result<()> {
 
 /// This program, with nothing of the user's settings: two runs are to be comparable.
 fn command() -> Result<Command> {
-    let mut command = Command::new(std::env::current_exe().context("the path of this program")?);
+    let mut command = Command::new(std::env::current_exe().context("cannot find this executable")?);
     for (name, _) in
         std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("MILLRACE_"))
     {

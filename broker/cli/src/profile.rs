@@ -58,14 +58,15 @@ impl Profiles {
         // The error of the parser may quote a token.
         let profiles = serde_json::from_str(&text).map_err(|error| {
             let (file, line) = (file.display(), error.line());
-            anyhow!("{file}, line {line}: this is no profile; mend the file, or delete it")
+            anyhow!("{file}, line {line}: invalid profile; fix or delete the file")
         })?;
         Ok(Self(profiles))
     }
 
     /// Replaces the file in one step. Only its owner can read the new file.
     pub(crate) fn write(&self) -> Result<PathBuf> {
-        let file = file().context("profiles need a home: set HOME or XDG_CONFIG_HOME")?;
+        let file =
+            file().context("profiles require a home directory: set HOME or XDG_CONFIG_HOME")?;
         let write = || {
             let folder = file.parent().ok_or(ErrorKind::InvalidInput)?;
             DirBuilder::new()
@@ -77,7 +78,7 @@ impl Profiles {
             new.as_file().sync_all()?;
             new.persist(&file).map_err(|failed| failed.error)
         };
-        write().with_context(|| format!("{} cannot be written", file.display()))?;
+        write().with_context(|| format!("cannot write {}", file.display()))?;
         Ok(file)
     }
 
@@ -85,9 +86,9 @@ impl Profiles {
     pub(crate) fn unknown(&self, name: &str) -> Usage {
         let names: Vec<&str> = self.0.keys().map(String::as_str).collect();
         Usage::new(match names.is_empty() {
-            true => format!("there is no profile {name}: `millrace login` makes profiles"),
+            true => format!("profile {name} not found: create it with `millrace login`"),
             false => format!(
-                "there is no profile {name}; there are: {}",
+                "profile {name} not found; available profiles: {}",
                 names.join(", ")
             ),
         })

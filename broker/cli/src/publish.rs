@@ -29,7 +29,7 @@ pub struct PublishArgs {
     topic: String,
     #[command(flatten)]
     what: What,
-    /// Show what each subscription did with the event
+    /// Show how each subscription handled the event
     #[arg(long)]
     explain: bool,
 }
@@ -54,14 +54,14 @@ pub struct SendArgs {
 struct What {
     #[command(flatten)]
     event: EventArgs,
-    /// File of CloudEvents: JSON Lines, an array, or values as `jq` prints them; `-` is standard
+    /// File of CloudEvents: JSON Lines, a JSON array, or concatenated JSON values; `-` is standard
     /// input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "data", "text", "kind", "source", "subject", "id", "deliver_at", "deduplication_id", "attribute", "header", "content_type"])]
     batch_file: Option<PathBuf>,
-    /// Key that makes a repeated request harmless: the second one is not published again
+    /// Key that makes retries safe: a repeated request is not published again
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
-    /// Deliver the event only after this time, in seconds
+    /// Delay before the event is delivered, in seconds
     #[arg(long, value_name = "S")]
     delay_seconds: Option<u64>,
 }
@@ -111,7 +111,7 @@ impl What {
 fn note_of_no_delivery(out: Output, answer: &Value) {
     let mut messages = answer["messages"].as_array().into_iter().flatten();
     if !out.is_json() && messages.any(|message| message["deliveries"] == 0) {
-        failure::note("0 deliveries: no subscription took the event; --explain tells why");
+        failure::note("0 deliveries: no subscription matched the event; --explain shows why");
     }
 }
 
@@ -166,11 +166,9 @@ fn note_of_duplicates(out: Output, answer: &Value) {
         .filter(|message| message["duplicate"] == true)
         .count();
     if count > 0 && !out.is_json() {
-        failure::note(&format!(
-            "events that were accepted before, and are not accepted again: {count}"
-        ));
+        failure::note(&format!("duplicate events ignored: {count}"));
     }
 }
 
 /// The text for an answer without events, which no broker gives.
-const NOTHING: &str = "no event was taken";
+const NOTHING: &str = "no events were accepted";

@@ -61,72 +61,72 @@ enum QueueVerb {
     Create {
         /// Name of the queue
         name: String,
-        /// Which events come first [default: standard]
+        /// Delivery order [default: standard]
         #[arg(long, value_enum)]
         kind: Option<Kind>,
         #[command(flatten)]
         config: QueueConfig,
     },
-    /// List queues, and how many events are in them
+    /// List queues with their event counts
     List(ListArgs),
-    /// Show a queue: its configuration, and how many events are in it
+    /// Show a queue's configuration and event counts
     Show {
         /// Name of the queue
         name: String,
     },
-    /// Say why a queue grows, or why nothing leaves it
+    /// Diagnose why a queue is growing or stalled
     Diagnose {
         /// Name of the queue
         name: String,
     },
-    /// Change parts of a queue's configuration
+    /// Update a queue
     Update {
         /// Name of the queue
         name: String,
         #[command(flatten)]
         config: QueueConfig,
-        /// Setting that goes back to its default, as in dead_letter or push
+        /// Reset a setting to its default, such as dead_letter or push
         #[arg(long, value_name = "FIELD")]
         unset: Vec<String>,
     },
-    /// Delete a queue with everything in it
+    /// Delete a queue and its events
     Delete {
         /// Name of the queue
         name: String,
-        /// Keep the queue if there are events in it
+        /// Delete the queue only if it is empty
         #[arg(long)]
         if_empty: bool,
     },
-    /// Delete everything in a queue, or one event
+    /// Delete all events in a queue, or a single event
     Purge {
         /// Name of the queue
         name: String,
-        /// Only this event, as in a delayed one that is not wanted any more
+        /// Delete only the event with this sequence number, for example to cancel a delayed event
         #[arg(long, value_name = "N")]
         sequence: Option<u64>,
     },
-    /// Look at a queue's events without receiving them
+    /// List a queue's events without receiving them
     Peek(PeekArgs),
-    /// Bring acknowledged events back, for queues with `rewind_seconds`
+    /// Restore acknowledged events; requires `rewind_seconds` on the queue
     Rewind {
         /// Name of the queue
         name: String,
-        /// Bring back events accepted at this time or later (RFC 3339), as in 2030-01-31T08:00:00Z
+        /// Restore events accepted at or after this time (RFC 3339), such as 2030-01-31T08:00:00Z
         #[arg(long, value_name = "TIME", required_unless_present = "sequence")]
         to: Option<String>,
-        /// Bring back events with this sequence or a larger one
+        /// Restore events from this sequence number on
         #[arg(long, value_name = "N", conflicts_with = "to")]
         sequence: Option<u64>,
     },
-    /// Keep an event until you commit it: a transaction
+    /// Begin a transaction: hold an event until it is committed
     Prepare(transaction::PrepareArgs),
-    /// Deliver the events of a transaction
+    /// Commit a transaction and deliver its events
     Commit(transaction::EndArgs),
-    /// Drop the events of a transaction
+    /// Roll back a transaction and discard its events
     Rollback(transaction::EndArgs),
-    /// Move dead letters back to the queues that they came from
+    /// Move dead letters back to their source queues
     Redrive(redrive::RedriveArgs),
-    /// Who may do what with a queue, beside what the policies of users say
+    /// Manage a queue's resource policy, which applies in addition to user policies
     #[command(subcommand)]
     Policy(ResourcePolicyVerb),
 }
@@ -134,81 +134,81 @@ enum QueueVerb {
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Overflow {
-    /// Refuse the event: its sender gets an error
+    /// Reject the event with an error to the sender
     Refuse,
-    /// Delete the oldest events to make room
+    /// Delete the oldest events to free space
     DropOldest,
 }
 
 #[derive(Debug, Args)]
 struct QueueConfig {
-    /// Time that a received event stays leased (visibility timeout), 0 to 43200 s [default: 30]
+    /// Lease duration of a received event (visibility timeout), 0 to 43200 s [default: 30]
     #[arg(long, value_name = "S")]
     visibility_seconds: Option<u64>,
-    /// Time that an event is kept, at least 60 s, or `unlimited` [default: 345600, four days]
+    /// Retention period, at least 60 s, or `unlimited` [default: 345600, four days]
     #[arg(long, value_name = "S")]
     retention_seconds: Option<SecondsOrUnlimited>,
-    /// Time before a new event can be received, in seconds [default: 0]
+    /// Delay before a new event can be received, in seconds [default: 0]
     #[arg(long, value_name = "S")]
     delay_seconds: Option<u64>,
-    /// Time that a receive waits for an event (long poll), 0 to 30 s [default: 0]
+    /// Time that a receive waits for an event (long polling), 0 to 30 s [default: 0]
     #[arg(long, value_name = "S")]
     wait_seconds: Option<u64>,
-    /// Largest event, in bytes
+    /// Maximum event size, in bytes
     #[arg(long, value_name = "N")]
     max_message_bytes: Option<u64>,
     /// Maximum number of events in the queue
     #[arg(long, value_name = "N")]
     max_entries: Option<u64>,
-    /// Most bytes of events in the queue
+    /// Maximum total size of the events in the queue, in bytes
     #[arg(long, value_name = "N")]
     max_bytes: Option<u64>,
-    /// What a full queue does with a new event [default: refuse]
+    /// Behavior when the queue is full [default: refuse]
     #[arg(long, value_enum, value_name = "POLICY")]
     overflow: Option<Overflow>,
-    /// Most events a second that the queue takes from senders, for each node
+    /// Maximum events sent to the queue per second, per node
     #[arg(long, value_name = "N")]
     max_sent_per_second: Option<u32>,
-    /// Most events a second that are received, for each node
+    /// Maximum events received per second, per node
     #[arg(long, value_name = "N")]
     max_received_per_second: Option<u32>,
-    /// Delete the queue when nobody has received from it for so long, at least 60 s
+    /// Delete the queue after this long without a receive, at least 60 s
     #[arg(long, value_name = "S")]
     idle_seconds: Option<u64>,
-    /// Time that an event can be received, in seconds, unless it has an `expirytime` (TTL)
+    /// Time to live of events without an `expirytime`, in seconds
     #[arg(long, value_name = "S")]
     ttl_seconds: Option<u64>,
-    /// Take an event whose data was seen before for the same event
+    /// Treat events with identical data as duplicates
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     content_deduplication: Option<bool>,
-    /// Know an event again only among those of its `partitionkey`
+    /// Deduplicate only among events with the same `partitionkey`
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     deduplication_by_key: Option<bool>,
-    /// Time that idempotency keys are remembered, in seconds [default: 300]
+    /// Deduplication window for idempotency keys, in seconds [default: 300]
     #[arg(long, value_name = "S")]
     deduplication_seconds: Option<u64>,
-    /// Time that an event rests after its first receive without an ack, its second, …: 0,10,60
+    /// Retry delays after the first, second, … unacknowledged receive, such as 0,10,60
     #[arg(long, value_name = "S,…", value_delimiter = ',')]
     retry_seconds: Option<Vec<u64>>,
-    /// Queue for dead letters: events that were received too often or rejected (DLQ)
+    /// Dead-letter queue (DLQ) for events that are rejected or received too often
     #[arg(long, value_name = "QUEUE")]
     dead_letter_queue: Option<String>,
-    /// Receives of an event before it becomes a dead letter, 1 to 1000
+    /// Number of receives before an event is dead-lettered, 1 to 1000
     #[arg(long, value_name = "N")]
     max_receives: Option<u32>,
-    /// Make dead letters of events whose time is over (`expirytime`, --ttl-seconds), too
+    /// Also dead-letter expired events (`expirytime`, --ttl-seconds)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     dead_letter_expired: Option<bool>,
-    /// The only queues whose dead letters may come here
+    /// Queues that may use this one as their dead-letter queue [default: all]
     #[arg(long, value_name = "QUEUE,…", value_delimiter = ',')]
     dead_letter_sources: Option<Vec<String>>,
-    /// Time that acknowledged events can come back (`queue rewind`), in seconds [default: 0]
+    /// Time to retain acknowledged events for `queue rewind`, in seconds [default: 0]
     #[arg(long, value_name = "S")]
     rewind_seconds: Option<u64>,
-    /// Keep transactions: the time until their producer is asked, in seconds, as in 30
+    /// Enable transactions, and query the producer about an open one after this many seconds
     #[arg(long, value_name = "S")]
     transactions: Option<u32>,
-    /// Note on the queue, as team=billing; repeat it. The broker keeps labels, and follows none
+    /// Label, such as team=billing; repeatable. Labels do not affect behavior
     #[arg(long, value_name = "KEY=TEXT")]
     label: Vec<Pair>,
     #[command(flatten)]
@@ -279,10 +279,10 @@ impl QueueConfig {
                 Ok(Some(Value::Object(setting)))
             }
             (None, _) => Err(Usage::new(
-                "give --dead-letter-queue QUEUE as well: the queue has no dead-letter queue",
+                "--dead-letter-queue QUEUE is required: the queue has no dead-letter queue",
             )),
             (_, None) => Err(Usage::new(
-                "--dead-letter-queue needs --max-receives N, as in --max-receives 5",
+                "--dead-letter-queue requires --max-receives N, such as --max-receives 5",
             )),
         }
     }
@@ -298,7 +298,7 @@ struct PeekArgs {
     /// Maximum number of events
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
-    /// Only events after this sequence; a list that goes on ends with it
+    /// Start after this sequence number, as printed at the end of the previous page
     #[arg(long, value_name = "SEQUENCE")]
     after: Option<String>,
 }
@@ -390,7 +390,7 @@ async fn rewind(
     let body = Value::Object(body.0);
     let answer = client.post(endpoint(name).then("rewind"), &body).await?;
     let back = output::count(answer["rewound"].as_u64().unwrap_or(0), "event");
-    out.done(&format!("back in {name}: {back}"), &answer)
+    out.done(&format!("{back} restored to {name}"), &answer)
 }
 
 impl PeekArgs {
@@ -404,7 +404,7 @@ impl PeekArgs {
         let answer = client.get_events(endpoint).await?;
         let empty = match (&self.after, self.state.as_slice()) {
             (None, []) => format!("{} is empty", self.name),
-            _ => format!("{} has no such events", self.name),
+            _ => format!("{} has no matching events", self.name),
         };
         out.event_rows(&answer, "items", &PEEK_COLUMNS, &empty)
     }
@@ -412,12 +412,12 @@ impl PeekArgs {
 
 /// What can be done about the users of a queue.
 const USERS: &str = "\
-`millrace subscription delete TOPIC NAME` deletes a subscription that leads to the queue;
+`millrace subscription delete TOPIC NAME` deletes a subscription that delivers to the queue;
   `millrace schedule delete NAME` deletes a schedule that sends to it;
-  `millrace queue update NAME --unset dead_letter` ends its use as the dead-letter queue of another.";
+  `millrace queue update NAME --unset dead_letter` stops another queue from dead-lettering to it.";
 
 /// Said of a broker without queues.
-const NO_QUEUES: &str = "there are no queues; `millrace queue create NAME` makes one";
+const NO_QUEUES: &str = "there are no queues; create one with `millrace queue create NAME`";
 
 const LIST_COLUMNS: [&str; 6] = [
     "name",
@@ -467,8 +467,8 @@ mod tests {
             Ok(json!({"queue": "e", "max_receives": 3}))
         );
         for (line, missing) in [
-            (["--max-receives", "5"], "give --dead-letter-queue"),
-            (["--dead-letter-queue", "e"], "needs --max-receives"),
+            (["--max-receives", "5"], "--dead-letter-queue QUEUE is"),
+            (["--dead-letter-queue", "e"], "requires --max-receives"),
         ] {
             let error = dead_letter(&line, &Value::Null).expect_err("the other half is missing");
             assert!(error.to_string().contains(missing), "{error}");

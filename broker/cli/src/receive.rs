@@ -21,29 +21,29 @@ Examples:
 Without --ack, acknowledge each event with its receipt before its lease ends:
   millrace ack work RECEIPT
 
-To look at events without consuming them:
+To view events without consuming them:
   millrace queue peek work")]
 pub struct ReceiveArgs {
     #[command(flatten)]
     client: ClientArgs,
     /// Name of the queue
     queue: String,
-    /// Maximum number of events, 1 to 1000 [default: 1, with --follow 100 at once]
+    /// Maximum number of events, 1 to 1000 [default: 1, or 100 per request with --follow]
     #[arg(long, value_name = "N")]
     max: Option<u32>,
-    /// Time to wait for an event, 0 to 30 s [default: as the queue says]
+    /// Time to wait for an event, 0 to 30 s [default: the queue's setting]
     #[arg(long, value_name = "S", alias = "wait-seconds")]
     wait: Option<u64>,
-    /// Time that the events stay leased, in seconds [default: as the queue says]
+    /// Lease duration, in seconds [default: the queue's setting]
     #[arg(long, value_name = "S", alias = "visibility-seconds")]
     visibility: Option<u64>,
-    /// A name for this attempt: with the same name, a repeated command gets the same events
+    /// Attempt ID: repeating the command with the same ID returns the same events
     #[arg(long, value_name = "NAME", conflicts_with = "follow")]
     attempt: Option<String>,
     /// Acknowledge the events once they are printed
     #[arg(long)]
     ack: bool,
-    /// Consume events until Ctrl+C: print each on one line, then acknowledge it, which deletes it
+    /// Consume events until Ctrl-C: print each on one line, then acknowledge it, which deletes it
     #[arg(long, conflicts_with = "wait")]
     follow: bool,
 }
@@ -93,8 +93,8 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// Receives until the user stops it, also while the broker is away for some time.
 async fn follow(client: &mut Client, out: Output, args: &ReceiveArgs) -> Result<()> {
     failure::note(&format!(
-        "--follow acknowledges each event that it prints, which deletes it from the queue. To look \
-         without deleting: `{}`",
+        "--follow acknowledges each event that it prints, which deletes it from the queue. To \
+         view events without deleting them: `{}`",
         client.hints.command("queue peek", &[&args.queue])
     ));
     let (mut has_worked, mut is_away) = (false, false);
@@ -103,7 +103,7 @@ async fn follow(client: &mut Client, out: Output, args: &ReceiveArgs) -> Result<
             Ok(()) => (has_worked, is_away) = (true, false),
             Err(error) if has_worked && failure::may_pass(&error) => {
                 if !is_away {
-                    failure::note(&format!("{error:#}. Trying again until it works"));
+                    failure::note(&format!("{error:#}. Retrying"));
                 }
                 is_away = true;
                 tokio::time::sleep(TRY_AGAIN_AFTER).await;

@@ -19,9 +19,9 @@ pub(crate) enum ResourcePolicyVerb {
         /// Name of the queue or topic
         name: String,
     },
-    /// Say who may do what, in place of what the policy said before
+    /// Set the policy, replacing the previous one
     ///
-    /// In a cluster this takes a few seconds: what was taken away counts on no node any more then.
+    /// In a cluster this takes a few seconds, and returns once every node enforces the change.
     #[command(after_help = EXAMPLES)]
     Set {
         /// Name of the queue or topic
@@ -29,7 +29,7 @@ pub(crate) enum ResourcePolicyVerb {
         #[command(flatten)]
         config: ResourcePolicyConfig,
     },
-    /// Delete the policy: what users may do is said by their own policies again
+    /// Delete the policy, so that only user policies apply
     Delete {
         /// Name of the queue or topic
         name: String,
@@ -43,15 +43,15 @@ Examples:
   millrace queue policy set archive --allow queue:send --to topic/orders
   millrace topic policy set orders --statements statements.json
 
-What a policy denies, no user may do. A topic that is allowed to send to a queue may be
-subscribed by whoever may change its subscriptions.";
+A deny in this policy overrides user policies. If a topic is allowed to send to a queue,
+anyone who can change that topic's subscriptions can subscribe the queue to it.";
 
 #[derive(Debug, Args)]
 pub(crate) struct ResourcePolicyConfig {
-    /// Actions that are allowed, with commas between, as in queue:receive,queue:ack
+    /// Actions to allow, comma-separated, such as queue:receive,queue:ack
     #[arg(long, value_name = "ACTIONS", value_delimiter = ',', requires = "to")]
     allow: Vec<String>,
-    /// Actions that are denied, whatever allows them
+    /// Actions to deny, overriding any allow
     #[arg(
         long,
         value_name = "ACTIONS",
@@ -60,13 +60,13 @@ pub(crate) struct ResourcePolicyConfig {
         conflicts_with = "allow"
     )]
     deny: Vec<String>,
-    /// Whom this is about, with commas between: user/NAME, team/NAME, topic/NAME, or * for all
+    /// Principals, comma-separated: user/NAME, team/NAME, topic/NAME, or * for all
     #[arg(long, value_name = "PRINCIPALS", value_delimiter = ',')]
     to: Vec<String>,
-    /// Networks, with commas between, as in 10.0.0.0/8: this counts for requests from there alone
+    /// Apply only to requests from these networks, comma-separated, such as 10.0.0.0/8
     #[arg(long, value_name = "NETWORKS", value_delimiter = ',', requires = "to")]
     from: Vec<String>,
-    /// All statements, as a JSON array or a file of it
+    /// All statements, as a JSON array or a JSON file
     #[arg(long, value_name = "JSON|FILE", conflicts_with_all = ["allow", "deny", "to", "from"])]
     statements: Option<JsonArg>,
 }
@@ -78,7 +78,7 @@ impl ResourcePolicyConfig {
         }
         let (effect, actions) = match (&*self.allow, &*self.deny) {
             ([], []) => {
-                let what = "say what is allowed, as in --allow queue:send --to user/ann";
+                let what = "a statement is required, such as --allow queue:send --to user/ann";
                 return Err(Usage::new(what));
             }
             (allow, []) => ("allow", allow),

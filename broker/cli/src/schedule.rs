@@ -48,12 +48,12 @@ Examples:
     },
     /// List schedules
     List(ListArgs),
-    /// Show a schedule, and when its next event is published
+    /// Show a schedule and the time of its next event
     Show {
         /// Name of the schedule
         name: String,
     },
-    /// Change parts of a schedule
+    /// Update a schedule
     Update {
         /// Name of the schedule
         name: String,
@@ -69,31 +69,31 @@ Examples:
 
 #[derive(Debug, Args)]
 struct ScheduleConfig {
-    /// Minute, hour, day of the month, month, day of the week, as in "0 9 * * MON-FRI"
+    /// Cron expression (minute, hour, day of month, month, day of week), such as "0 9 * * MON-FRI"
     #[arg(long, value_name = "CRON", conflicts_with = "every_seconds")]
     cron: Option<String>,
-    /// Time between two events, in seconds
+    /// Interval between events, in seconds
     #[arg(long, value_name = "S")]
     every_seconds: Option<u64>,
-    /// Time zone of the cron expression, as in Europe/Berlin [default: UTC]
+    /// Time zone of the cron expression, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// Where the events go: a queue, or topic:TOPIC
+    /// Destination of the events: QUEUE or topic:TOPIC
     #[arg(long, value_name = "DESTINATION")]
     to: Option<Destination>,
-    /// Type of the events
+    /// Event type
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
-    /// Data of the events, as JSON or text
+    /// Event data, as JSON or text
     #[arg(long, value_parser = exact_data)]
     data: Option<String>,
-    /// Another attribute, as in partitionkey=reports
+    /// Additional attribute, such as partitionkey=reports
     #[arg(long, value_name = "NAME=VALUE")]
     attribute: Vec<Pair>,
-    /// Which events are published late, after nobody could publish them in time [default: one]
+    /// Which missed events to publish after downtime [default: one]
     #[arg(long, value_enum, value_name = "WHICH")]
     missed: Option<Missed>,
-    /// Whether events are published [default: true]
+    /// Whether the schedule publishes events [default: true]
     #[arg(long, value_name = "BOOL")]
     enabled: Option<bool>,
 }
@@ -103,9 +103,9 @@ struct ScheduleConfig {
 enum Missed {
     /// None
     Skip,
-    /// The last one
+    /// Only the most recent
     One,
-    /// Those of the last day
+    /// All from the last 24 hours
     All,
 }
 
@@ -157,16 +157,18 @@ impl ScheduleConfig {
     /// [`Usage`] when something is missing.
     fn whole(&self) -> Result<Fields, Usage> {
         if self.cron.is_none() && self.every_seconds.is_none() {
-            let when =
-                "say when, as in --cron \"0 9 * * *\" (each day at nine) or --every-seconds 60";
+            let when = "a time is required, such as --cron \"0 9 * * *\" (daily at 09:00) or \
+                 --every-seconds 60";
             return Err(Usage::new(when));
         }
         if self.to.is_none() {
-            return Err(Usage::new("say where the events go, as in --to reports"));
+            return Err(Usage::new(
+                "a destination is required, such as --to reports",
+            ));
         }
         if self.kind.is_none() {
             return Err(Usage::new(
-                "say what the events are, as in --type report.due",
+                "an event type is required, such as --type report.due",
             ));
         }
         Ok(self.fields(&Value::Null))
@@ -203,8 +205,7 @@ pub(crate) async fn run(args: ScheduleArgs) -> Result<()> {
 }
 
 /// Said of a broker without schedules.
-const NO_SCHEDULES: &str =
-    "there are no schedules; `millrace schedule create --help` shows examples";
+const NO_SCHEDULES: &str = "there are no schedules; see `millrace schedule create --help`";
 
 const LIST_COLUMNS: [&str; 6] = [
     "name",

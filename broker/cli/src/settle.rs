@@ -18,7 +18,7 @@ pub struct AckArgs {
     client: ClientArgs,
     #[command(flatten)]
     what: What,
-    /// Acknowledge events whose leases have ended, too, if nobody has done so since
+    /// Also acknowledge events whose leases have expired, unless already acknowledged
     #[arg(long)]
     late: bool,
 }
@@ -29,8 +29,8 @@ pub struct NackArgs {
     client: ClientArgs,
     #[command(flatten)]
     what: What,
-    /// Time before the events can be received again, in seconds [default: retry_seconds of the
-    /// queue]
+    /// Delay before the events can be received again, in seconds [default: the queue's
+    /// retry_seconds]
     #[arg(long, value_name = "S")]
     delay_seconds: Option<u64>,
 }
@@ -41,7 +41,7 @@ pub struct RejectArgs {
     client: ClientArgs,
     #[command(flatten)]
     what: What,
-    /// Why, for whoever looks at the dead letters
+    /// Reason to record on the dead letters
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
 }
@@ -52,10 +52,10 @@ pub struct ExtendArgs {
     client: ClientArgs,
     #[command(flatten)]
     what: What,
-    /// Time that the events stay leased from now on, in seconds
+    /// New lease duration from now, in seconds
     #[arg(long, value_name = "S")]
     visibility_seconds: u64,
-    /// Extend newer leases of the events, too
+    /// Also extend newer leases of the same events
     #[arg(long)]
     late: bool,
 }
@@ -64,7 +64,7 @@ pub struct ExtendArgs {
 struct What {
     /// Name of the queue
     queue: String,
-    /// Receipts, as `receive` printed them; `-` reads them from standard input, one a line
+    /// Receipts from `receive`; `-` reads them from standard input, one per line
     #[arg(required = true)]
     receipts: Vec<String>,
 }
@@ -96,7 +96,7 @@ impl What {
         }
         if receipts.len() > RECEIPTS_MAX {
             return Err(Usage::new(format!(
-                "{} receipts; at most {RECEIPTS_MAX} at a time",
+                "{} receipts given; the maximum is {RECEIPTS_MAX}",
                 receipts.len()
             ))
             .into());
@@ -137,8 +137,8 @@ pub(crate) fn check(answer: &Value) -> Result<()> {
         some => format!("{some} receipts are"),
     };
     let sentence = format!(
-        "{receipts} not valid: the event was acknowledged before, or its lease ended, and it comes \
-         again with another receipt{}",
+        "{receipts} not valid: the event was already acknowledged, or its lease expired and it \
+         will be redelivered with a new receipt{}",
         lines.concat()
     );
     Err(Judged::new(1, sentence).into())

@@ -40,14 +40,14 @@ Examples:
         /// Name of the silence
         name: String,
     },
-    /// Change parts of a silence
+    /// Update a silence
     Update {
         /// Name of the silence
         name: String,
         #[command(flatten)]
         config: SilenceConfig,
     },
-    /// End a silence
+    /// Delete a silence
     Delete {
         /// Name of the silence
         name: String,
@@ -56,23 +56,23 @@ Examples:
 
 #[derive(Debug, Args)]
 struct SilenceConfig {
-    /// Names of the alarms, where * stands for anything [default: *]
+    /// Pattern for the alarm names to silence; * is a wildcard [default: *]
     #[arg(long, value_name = "NAMES")]
     alarm: Option<String>,
-    /// Names of the objects, in the same way [default: *]
+    /// Pattern for the object names to silence; * is a wildcard [default: *]
     #[arg(long, value_name = "NAMES")]
     object: Option<String>,
-    /// Length of the silence from now on
+    /// Duration from now, in minutes
     #[arg(long, value_name = "N", conflicts_with_all = ["from", "to"],
           value_parser = clap::value_parser!(u32).range(1..))]
     minutes: Option<u32>,
-    /// Time when it begins, as in 2026-12-31T22:00:00Z [default: now]
+    /// Start time, such as 2026-12-31T22:00:00Z [default: now]
     #[arg(long, value_name = "TIME")]
     from: Option<Timestamp>,
-    /// Time when it ends
+    /// End time
     #[arg(long, value_name = "TIME")]
     to: Option<Timestamp>,
-    /// Reason, for whoever wonders
+    /// Reason for the silence
     #[arg(long)]
     reason: Option<String>,
 }
@@ -85,7 +85,7 @@ impl SilenceConfig {
     /// somebody would be told in the night.
     fn fields(&self) -> Result<Fields, Usage> {
         if let Some(to) = self.to.filter(|to| *to <= Timestamp::now()) {
-            return Err(Usage::new(format!("--to {to}: this time is over")));
+            return Err(Usage::new(format!("--to {to}: this time is in the past")));
         }
         let minutes = self.minutes.map(i64::from);
         let length = minutes.map(SignedDuration::from_mins);
@@ -112,7 +112,7 @@ pub(crate) async fn run(args: SilenceArgs) -> Result<()> {
     match args.verb {
         SilenceVerb::Create { name, config } => {
             if config.minutes.is_none() && config.to.is_none() {
-                let when = "say when the silence ends, as in --minutes 30";
+                let when = "an end time is required, such as --minutes 30";
                 return Err(Usage::new(when).into());
             }
             let fields = config.fields()?;
@@ -146,7 +146,7 @@ async fn make_room(client: &mut Client, endpoint: Endpoint) {
 }
 
 /// Said of a broker without silences.
-const NO_SILENCES: &str = "there are no silences; `millrace silence create --help` shows examples";
+const NO_SILENCES: &str = "there are no silences; see `millrace silence create --help`";
 
 const LIST_COLUMNS: [&str; 6] = ["name", "alarm", "object", "from", "to", "reason"];
 

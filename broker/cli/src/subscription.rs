@@ -43,7 +43,7 @@ pub struct SubscriptionArgs {
 
 #[derive(Debug, Subcommand)]
 enum SubscriptionVerb {
-    /// Subscribe a queue, another topic or the destinations of a router to a topic
+    /// Subscribe a queue, another topic or a router's destinations to a topic
     #[command(after_help = "\
 Examples:
   millrace subscription create orders all --to archive
@@ -57,7 +57,7 @@ Examples:
         #[command(flatten)]
         config: SubscriptionConfig,
     },
-    /// List the subscriptions of a topic, or of all
+    /// List the subscriptions of one topic or all topics
     List {
         /// Name of the topic [default: all topics]
         topic: Option<String>,
@@ -69,22 +69,22 @@ Examples:
         #[command(flatten)]
         name: Name,
     },
-    /// Change parts of a subscription
+    /// Update a subscription
     Update {
         #[command(flatten)]
         name: Name,
         #[command(flatten)]
         config: SubscriptionConfig,
-        /// Part to remove, as in filter or plugin
+        /// Setting to remove, such as filter or plugin
         #[arg(long, value_name = "FIELD")]
         unset: Vec<String>,
     },
-    /// Show how far a subscription is that runs from events
+    /// Show the position and lag of a from-events subscription
     Cursor {
         #[command(flatten)]
         name: Name,
     },
-    /// Have a subscription that runs from events go through a part of the past again
+    /// Replay retained events through a from-events subscription
     Replay(cursor::ReplayArgs),
     /// Delete a subscription
     Delete {
@@ -105,7 +105,9 @@ struct Name {
 /// The name of a topic alone: other commands take `TOPIC/SUBSCRIPTION`.
 fn topic(text: &str) -> Result<String, String> {
     match text.split_once('/') {
-        Some((topic, name)) => Err(format!("write them apart: {topic} {name}")),
+        Some((topic, name)) => Err(format!(
+            "pass the topic and name as separate arguments: {topic} {name}"
+        )),
         None => Ok(text.to_owned()),
     }
 }
@@ -118,7 +120,7 @@ impl Name {
 
 #[derive(Debug, Args)]
 struct SubscriptionConfig {
-    /// Deliver to this queue, or publish to a topic: topic:TOPIC
+    /// Destination: QUEUE or topic:TOPIC
     #[arg(long, value_name = "QUEUE", group = "target")]
     to: Option<Destination>,
     /// Deprecated: use --to QUEUE
@@ -127,46 +129,46 @@ struct SubscriptionConfig {
     /// Deprecated: use --to topic:TOPIC
     #[arg(long, value_name = "TOPIC", group = "target", hide = true)]
     to_topic: Option<String>,
-    /// Destination that a router plugin may choose, as eu=orders-eu or log=topic:audit; repeat it
+    /// Named destination for a router plugin, such as eu=orders-eu or log=topic:audit; repeatable
     #[arg(long, value_name = "NAME=QUEUE", group = "target", value_parser = destination)]
     destination: Vec<(String, Destination)>,
     /// Only events with one of these tags
     #[arg(long, value_name = "TAG", value_delimiter = ',', group = "filters", help_heading = FILTER)]
     tags: Vec<String>,
-    /// Only events whose routingkey fits a pattern (binding key): `*` is one word, `#` any number
+    /// Only events whose routingkey matches a pattern (binding key): `*` matches one word, `#` zero
+    /// or more
     #[arg(long, value_name = "PATTERN", value_delimiter = ',', group = "filters", help_heading = FILTER)]
     keys: Vec<String>,
-    /// Only events that match this filter policy (as in SNS): JSON, or a file of it
+    /// Only events that match this SNS-style filter policy, as JSON or a JSON file
     #[arg(long = "match", value_name = "JSON|FILE", group = "filters", help_heading = FILTER)]
     policy: Option<JsonArg>,
-    /// What the filter policy looks at [default: attributes]
+    /// Part of the event that the filter policy applies to [default: attributes]
     #[arg(long, value_enum, conflicts_with_all = ["tags", "keys"], help_heading = FILTER)]
     scope: Option<Scope>,
-    /// Only events that the filters of all other subscriptions of the topic leave
+    /// Only events that match no other subscription of the topic
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL", help_heading = FILTER)]
     unmatched: Option<bool>,
-    /// Plugin that every event goes through after the filter
+    /// Plugin to run on each event that passes the filter
     #[arg(long, value_name = "NAME@VERSION", help_heading = PLUGIN)]
     plugin: Option<PluginVersion>,
-    /// Configuration of the plugin: JSON, or a file of it
+    /// Plugin configuration, as JSON or a JSON file
     #[arg(long, value_name = "JSON|FILE", help_heading = PLUGIN)]
     plugin_config: Option<JsonArg>,
     #[command(flatten)]
     run: cursor::RunArgs,
-    /// What happens to an event that the plugin fails on [default: park]
+    /// Action when the plugin fails on an event [default: park]
     #[arg(long, value_name = "POLICY", value_enum, help_heading = PLUGIN)]
     on_failure: Option<OnFailure>,
-    /// Instructions that the plugin may use in a second, on each node
+    /// Maximum plugin instructions per second, per node
     #[arg(long, value_name = "N", help_heading = PLUGIN)]
     fuel_per_second: Option<u64>,
-    /// Deliver as SNS does, for consumers that know SNS and the topic by this name
+    /// Deliver events as SNS notifications with this topic ARN
     #[arg(long, value_name = "ARN")]
     notification: Option<String>,
-    /// Deliver nothing until the subscription is updated with --paused false
+    /// Pause deliveries until the subscription is updated with --paused false
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     paused: Option<bool>,
-    /// Note on the subscription, as team=billing; repeat it. The broker keeps labels, and follows
-    /// none
+    /// Label, such as team=billing; repeatable. Labels do not affect behavior
     #[arg(long, value_name = "KEY=TEXT")]
     label: Vec<Pair>,
 }
@@ -189,7 +191,8 @@ impl FromStr for Destination {
         let (kind, name) = text.split_once(':').unwrap_or(("queue", text));
         match kind {
             _ if name.is_empty() || name.contains('=') => Err(
-                "give QUEUE or topic:TOPIC; named destinations have --destination NAME=QUEUE"
+                "expected QUEUE or topic:TOPIC; for named destinations use --destination \
+                 NAME=QUEUE"
                     .to_owned(),
             ),
             "queue" => Ok(Self::Queue(name.to_owned())),
@@ -216,22 +219,22 @@ enum Scope {
     Attributes,
     /// The JSON data of the event
     Data,
-    /// The attributes as SQS and SNS have them, with any names
+    /// SQS and SNS message attributes, which can have any name
     Message,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum OnFailure {
-    /// Keep the event, with the reason, until it is redriven
+    /// Park the event with its error until it is redriven
     Park,
     /// Drop the event for this subscription
     Skip,
-    /// Refuse the publish: the publisher gets an error
+    /// Reject the publish with an error to the publisher
     Reject,
-    /// Try again within a minute, then park; only with --run from-events
+    /// Retry for up to a minute, then park; requires --run from-events
     Retry,
-    /// Stay before the event until the plugin takes it; only with --run from-events
+    /// Stop at the event until the plugin succeeds; requires --run from-events
     Stop,
 }
 
@@ -275,7 +278,7 @@ impl SubscriptionConfig {
         }
         let policy = self.policy.as_ref().map(|policy| &policy.0);
         let Some(policy) = policy.or_else(|| present.get("match")) else {
-            let sentence = "--scope needs --match: the subscription has no filter policy";
+            let sentence = "--scope requires --match: the subscription has no filter policy";
             return Err(Usage::new(sentence));
         };
         let scope = self.scope.map(|scope| json!(scope));
@@ -291,7 +294,7 @@ impl SubscriptionConfig {
             return Ok(None);
         }
         let binding = binding(self.plugin.as_ref(), self.plugin_config.as_ref(), present);
-        let sentence = "--plugin-config needs --plugin: the subscription has no plugin";
+        let sentence = "--plugin-config requires --plugin: the subscription has no plugin";
         binding.map(Some).ok_or_else(|| Usage::new(sentence))
     }
 
@@ -324,7 +327,8 @@ pub(crate) async fn run(args: SubscriptionArgs) -> Result<()> {
             let fields = config.fields(&Value::Null)?;
             if !fields.0.contains_key("to") {
                 return Err(Usage::new(
-                    "say where events go: --to QUEUE, or --destination NAME=QUEUE for a router plugin",
+                    "a destination is required: --to QUEUE, or --destination NAME=QUEUE for a \
+                     router plugin",
                 )
                 .into());
             }
@@ -342,7 +346,8 @@ pub(crate) async fn run(args: SubscriptionArgs) -> Result<()> {
         } => {
             let endpoint = Endpoint::of(["v1", "topics", &topic, "subscriptions"]);
             let empty = format!(
-                "{topic} has no subscriptions; `millrace subscription create {topic} NAME --to QUEUE` makes one"
+                "{topic} has no subscriptions; create one with `millrace subscription create \
+                 {topic} NAME --to QUEUE`"
             );
             list.run(client, out, endpoint, &LIST_COLUMNS, &empty).await
         }
@@ -363,7 +368,7 @@ pub(crate) async fn run(args: SubscriptionArgs) -> Result<()> {
     }
 }
 
-const NO_SUBSCRIPTIONS: &str =
-    "there are no subscriptions; `millrace subscription create TOPIC NAME --to QUEUE` makes one";
+const NO_SUBSCRIPTIONS: &str = "there are no subscriptions; create one with `millrace subscription create TOPIC NAME --to \
+     QUEUE`";
 
 const LIST_COLUMNS: [&str; 6] = ["name", "to", "filter", "plugin", "on_failure", "paused"];

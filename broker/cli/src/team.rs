@@ -36,16 +36,16 @@ Examples:
         /// Name of the team
         name: String,
     },
-    /// Change the policies of a team
+    /// Update the policies of a team
     ///
-    /// In a cluster this takes a few seconds: what was taken away counts on no node any more then.
+    /// In a cluster this takes a few seconds, and returns once every node enforces the change.
     Update {
         /// Name of the team
         name: String,
         #[command(flatten)]
         config: TeamConfig,
     },
-    /// Delete a team without users
+    /// Delete a team that has no users
     Delete {
         /// Name of the team
         name: String,
@@ -54,7 +54,7 @@ Examples:
 
 #[derive(Debug, Args)]
 struct TeamConfig {
-    /// Policy of the team, in place of all that the team has; give it again for each
+    /// Policy to attach, replacing the current ones; repeatable
     #[arg(long = "policy", value_name = "NAME")]
     policies: Option<Vec<String>>,
 }
@@ -92,7 +92,7 @@ pub(crate) async fn run(args: TeamArgs) -> Result<()> {
 }
 
 /// Said of a broker without teams.
-const NO_TEAMS: &str = "there are no teams; `millrace team create --help` shows examples";
+const NO_TEAMS: &str = "there are no teams; see `millrace team create --help`";
 
 /// What can be done about the users of a team.
-const USERS: &str = "`millrace user update NAME --team OTHER` gives the user another team.";
+const USERS: &str = "`millrace user update NAME --team OTHER` assigns a different team.";

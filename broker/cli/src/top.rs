@@ -43,7 +43,7 @@ const CLEAR: &[u8] = b"\x1b[H\x1b[2J";
 pub struct TopArgs {
     #[command(flatten)]
     client: ClientArgs,
-    /// What comes first
+    /// Column to sort by, descending
     #[arg(long, value_enum, default_value = "ready")]
     sort: Sort,
     /// Only queues with this prefix
@@ -52,23 +52,23 @@ pub struct TopArgs {
     /// Maximum number of queues
     #[arg(long, value_name = "N", default_value_t = 20)]
     limit: usize,
-    /// Seconds between two looks, 1 to 3600
+    /// Refresh interval in seconds, 1 to 3600
     #[arg(long, value_name = "S", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     every: u64,
-    /// Look twice, print once, and end
+    /// Print once after one interval, then exit
     #[arg(long)]
     once: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Sort {
-    /// Events that wait for a consumer
+    /// Events waiting for a consumer
     Ready,
-    /// Age of the event that waits longest
+    /// Age of the oldest waiting event
     Oldest,
-    /// Events that come in a second
+    /// Incoming events per second
     In,
-    /// Events that leave in a second
+    /// Outgoing events per second
     Out,
 }
 
@@ -222,7 +222,7 @@ impl TopArgs {
         let all = rows.get("queues").cloned().unwrap_or_default();
         let published = change(now, before, "topics", "published") / seconds;
         let sentence = format!(
-            "{published:.1} published, {} in, {} out a second; {} ready, {} leased, {} delayed",
+            "{published:.1} published, {} in, {} out per second; {} ready, {} leased, {} delayed",
             all["in_per_second"],
             all["out_per_second"],
             all["ready"],

@@ -54,70 +54,70 @@ enum TopicVerb {
         /// Name of the topic
         name: String,
     },
-    /// Change parts of a topic's configuration
+    /// Update a topic
     Update {
         /// Name of the topic
         name: String,
         #[command(flatten)]
         config: TopicConfig,
-        /// Setting that goes back to its default, as in schema or admission
+        /// Reset a setting to its default, such as schema or admission
         #[arg(long, value_name = "FIELD")]
         unset: Vec<String>,
     },
-    /// List the events that a topic keeps, oldest first
+    /// List a topic's retained events, oldest first
     Events(events::EventsArgs),
     /// Delete a topic
     Delete {
         /// Name of the topic
         name: String,
-        /// Delete its subscriptions too
+        /// Also delete its subscriptions
         #[arg(long)]
         cascade: bool,
     },
-    /// Who may do what with a topic, beside what the policies of users say
+    /// Manage a topic's resource policy, which applies in addition to user policies
     #[command(subcommand)]
     Policy(ResourcePolicyVerb),
 }
 
 #[derive(Debug, Args)]
 struct TopicConfig {
-    /// Time that events stay readable, at least 60 s, or `unlimited` [default: 86400, a day]
+    /// Retention period, at least 60 s, or `unlimited` [default: 86400, one day]
     #[arg(long, value_name = "S")]
     retention_seconds: Option<SecondsOrUnlimited>,
-    /// Most bytes of events that stay readable; 0 keeps none [default: 1073741824, 1 GiB]
+    /// Maximum bytes of retained events; 0 disables retention [default: 1073741824, 1 GiB]
     #[arg(long, value_name = "N")]
     retention_bytes: Option<u64>,
-    /// Largest event, in bytes
+    /// Maximum event size, in bytes
     #[arg(long, value_name = "N")]
     max_message_bytes: Option<u64>,
-    /// Take an event whose data was seen before for the same event
+    /// Treat events with identical data as duplicates
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     content_deduplication: Option<bool>,
-    /// Know an event again only among those of its `partitionkey`
+    /// Deduplicate only among events with the same `partitionkey`
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     deduplication_by_key: Option<bool>,
-    /// Time that idempotency keys and known events are remembered, in seconds [default: 300]
+    /// Deduplication window for idempotency keys and events, in seconds [default: 300]
     #[arg(long, value_name = "S")]
     deduplication_seconds: Option<u64>,
-    /// Refuse events without a `partitionkey`, for topics whose queues keep the order
+    /// Reject events without a `partitionkey`, for topics that feed FIFO queues
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     key_required: Option<bool>,
-    /// Most events a second that the topic takes, for each node
+    /// Maximum events published per second, per node
     #[arg(long, value_name = "N")]
     max_published_per_second: Option<u32>,
-    /// JSON Schema for the data of every event: JSON, or a file of it
+    /// JSON Schema for event data, as JSON or a JSON file
     #[arg(long, value_name = "JSON|FILE")]
     schema: Option<JsonArg>,
-    /// What happens to events that do not satisfy the schema [default: reject]
+    /// Action for events that violate the schema [default: reject]
     #[arg(long, value_name = "MODE", value_enum)]
     schema_mode: Option<SchemaMode>,
-    /// Plugin that checks, completes or refuses each event before the topic takes it in
+    /// Admission plugin that validates, modifies or rejects each event before the topic accepts it
     #[arg(long, value_name = "NAME@VERSION")]
     admission: Option<PluginVersion>,
-    /// Configuration of this plugin: JSON, or a file of it
+    /// Configuration of the admission plugin, as JSON or a JSON file
     #[arg(long, value_name = "JSON|FILE")]
     admission_config: Option<JsonArg>,
-    /// Note on the topic, as team=billing; repeat it. The broker keeps labels, and follows none
+    /// Label, such as team=billing; repeatable. Labels do not affect behavior
     #[arg(long, value_name = "KEY=TEXT")]
     label: Vec<Pair>,
 }
@@ -125,9 +125,9 @@ struct TopicConfig {
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum SchemaMode {
-    /// The publisher gets an error
+    /// Reject the event with an error to the publisher
     Reject,
-    /// The event is taken, and counted
+    /// Accept the event and count the violation
     Warn,
 }
 
@@ -157,7 +157,7 @@ impl TopicConfig {
         if plugin.is_none() && config.is_none() {
             return Ok(None);
         }
-        let sentence = "--admission-config needs --admission: the topic has no such plugin";
+        let sentence = "--admission-config requires --admission: the topic has no admission plugin";
         let binding = binding(plugin, config, present).ok_or_else(|| Usage::new(sentence))?;
         Ok(Some(json!({ "plugin": binding })))
     }
@@ -199,12 +199,12 @@ pub(crate) async fn run(args: TopicArgs) -> Result<()> {
 
 /// What can be done about the users of a topic.
 const USERS: &str = "\
-`millrace topic delete NAME --cascade` deletes the subscriptions of the topic with it;
-  `millrace subscription delete TOPIC NAME` deletes a subscription that leads to it;
+`millrace topic delete NAME --cascade` also deletes the topic's subscriptions;
+  `millrace subscription delete TOPIC NAME` deletes a subscription that publishes to it;
   `millrace schedule delete NAME` deletes a schedule that publishes to it.";
 
 /// Said of a broker without topics.
-const NO_TOPICS: &str = "there are no topics; `millrace topic create NAME` makes one";
+const NO_TOPICS: &str = "there are no topics; create one with `millrace topic create NAME`";
 
 const LIST_COLUMNS: [&str; 4] = [
     "name",

@@ -32,8 +32,8 @@ Examples:
   millrace user create ann --policy developer
   millrace key create ann
 
-Every broker has the policies administrator, developer, operator, publisher,
-consumer and viewer; `millrace policy create --help` shows how to make others.")]
+The built-in policies are administrator, developer, operator, publisher, consumer
+and viewer. To add others, see `millrace policy create --help`.")]
     Create {
         /// Name of the user: a person or a program
         name: String,
@@ -42,38 +42,38 @@ consumer and viewer; `millrace policy create --help` shows how to make others.")
     },
     /// List users
     List(ListArgs),
-    /// Show a user, or without a name the one whose token you send
+    /// Show a user, by default the current one
     Show {
         /// Name of the user
         name: Option<String>,
     },
-    /// Change the policies or limits of a user, or disable the user
+    /// Update a user's policies or limits, or disable the user
     ///
-    /// In a cluster this takes a few seconds: what was taken away counts on no node any more then.
+    /// In a cluster this takes a few seconds, and returns once every node enforces the change.
     Update {
         /// Name of the user
         name: String,
         #[command(flatten)]
         config: UserConfig,
-        /// Give a setting its default: policies, teams, disabled or limits; give it again for each
+        /// Reset a setting to its default: policies, teams, disabled or limits; repeatable
         #[arg(long, value_name = "SETTING")]
         unset: Vec<String>,
     },
-    /// Tell whether a user may do something, as in `user can ann queue:receive queue/orders`
+    /// Check whether a user has a permission, such as `user can ann queue:receive queue/orders`
     ///
-    /// The exit code is 3 if the user may not.
+    /// The exit code is 3 if the action is denied.
     Can {
         /// Name of the user
         name: String,
-        /// The action, as in queue:receive
+        /// Action, such as queue:receive
         action: String,
-        /// The thing, as in queue/orders
+        /// Resource, such as queue/orders
         resource: String,
-        /// Address that the request would come from, for policies with networks
+        /// Source address of the request, for policies that restrict networks
         #[arg(long, value_name = "ADDRESS")]
         from: Option<IpAddr>,
     },
-    /// Delete a user with all keys
+    /// Delete a user and their keys
     Delete {
         /// Name of the user
         name: String,
@@ -82,13 +82,13 @@ consumer and viewer; `millrace policy create --help` shows how to make others.")
 
 #[derive(Debug, Args)]
 pub(crate) struct UserConfig {
-    /// Policy of the user, in place of all that the user has; give it again for each
+    /// Policy to attach, replacing the current ones; repeatable
     #[arg(long = "policy", value_name = "NAME")]
     policies: Option<Vec<String>>,
-    /// Team of the user, in place of all that the user has; give it again for each
+    /// Team to join, replacing the current ones; repeatable
     #[arg(long = "team", value_name = "NAME")]
     teams: Option<Vec<String>>,
-    /// Refuse the keys of the user
+    /// Reject requests with the user's keys
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     disabled: Option<bool>,
     #[command(flatten)]
@@ -158,13 +158,15 @@ pub(crate) async fn run(args: UserArgs) -> Result<()> {
 async fn show_own(client: &mut Client, out: Output) -> Result<()> {
     let me = client.get(Endpoint::of(["v1", "me"])).await?;
     match (&me["user"], &me["subject"]) {
-        (Value::Null, Value::Null) => out.done("you may do everything here, and are no user", &me),
+        (Value::Null, Value::Null) => {
+            out.done("you have full access and are not signed in as a user", &me)
+        }
         (Value::Null, subject) => out.object(subject),
         (user, _) => out.object(user),
     }
 }
 
 /// Said of a broker without users.
-const NO_USERS: &str = "there are no users; `millrace user create --help` shows examples";
+const NO_USERS: &str = "there are no users; see `millrace user create --help`";
 
 pub(crate) const LIST_COLUMNS: [&str; 4] = ["name", "policies", "teams", "disabled"];

@@ -20,7 +20,7 @@ use crate::permissions;
 pub(crate) struct BackupArgs {
     #[command(flatten)]
     client: ClientArgs,
-    /// Directory for the backup: a new one, or an empty one
+    /// Directory to write the backup to; must be new or empty
     #[arg(long, value_name = "DIR", required = true)]
     to: Option<PathBuf>,
     #[command(subcommand)]
@@ -29,21 +29,21 @@ pub(crate) struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 enum BackupVerb {
-    /// Read all of a backup, and say whether it is whole
+    /// Verify the integrity of a backup
     Verify {
-        /// The directory of the backup
+        /// Backup directory
         dir: PathBuf,
     },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// The directory of the backup
+    /// Backup directory
     dir: PathBuf,
-    /// Data directory to make: a new one, or an empty one
+    /// Data directory to create; must be new or empty
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// Number of the node that gets it
+    /// Number of the restored node
     #[arg(long, value_name = "N", default_value_t = 1,
           value_parser = clap::value_parser!(u64).range(1..=NODE_MAX))]
     node: u64,
@@ -58,12 +58,12 @@ pub(crate) fn run(args: BackupArgs) -> Result<()> {
     let (sentence, manifest) = match (args.verb, args.to) {
         (Some(BackupVerb::Verify { dir }), _) => {
             let manifest = millrace_cluster::verify(&dir).map_err(told)?;
-            (format!("{} is whole", dir.display()), manifest)
+            (format!("{} is intact", dir.display()), manifest)
         }
         (None, to) => {
             let to = to.unwrap_or_default();
             let manifest = millrace_cli::start(take(client, &to))?;
-            (format!("the backup is in {}", to.display()), manifest)
+            (format!("backup written to {}", to.display()), manifest)
         }
     };
     show(out, &sentence, &manifest)
@@ -78,11 +78,14 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<()> {
     let options = ClusterOptions::new(&args.data, args.node);
     let manifest = millrace_cluster::restore(&args.dir, &options).map_err(told)?;
     let (data, node) = (args.data.display(), args.node);
-    let sentence = format!("{data} has what the cluster held at {}", manifest.taken_at);
+    let sentence = format!(
+        "{data} now has the cluster's state from {}",
+        manifest.taken_at
+    );
     show(Output::new(OutputForm::Table), &sentence, &manifest)?;
     output::tell(&format!(
-        "Start it with `millrace serve --data {data} --node {node}`, and with the tokens, \
-         certificates and shared secrets of before: they are not part of a backup."
+        "Start it with `millrace serve --data {data} --node {node}` and the original tokens, \
+         certificates and shared secrets, which a backup does not include."
     ));
     Ok(())
 }

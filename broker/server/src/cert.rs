@@ -34,17 +34,17 @@ const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// What can be done with certificates.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertCommand {
-    /// Make what the nodes of a cluster need to trust each other: certificates, and a token
+    /// Create the certificates and secrets that the nodes of a cluster need
     ///
-    /// Run it again for a new node, for another name of a node, or in the last 30 days of a year:
-    /// it makes what is missing, and never replaces a key.
+    /// Run it again to add a node or a host name, or to renew certificates in the last 30 days of
+    /// their one-year validity. It creates only what is missing and never replaces a key.
     Cluster {
-        /// Directory for the files; created if it is missing
+        /// Output directory; created if missing
         dir: PathBuf,
-        /// A node, and the name or address at which clients find it; repeat for more of either
+        /// Node number and the host name or address that clients connect to; repeatable
         #[arg(long = "node", value_name = "N=HOST", required = true, value_parser = node)]
         nodes: Vec<(u64, String)>,
-        /// Form of the output
+        /// Output format
         #[arg(
             long,
             value_name = "FORM",
@@ -54,19 +54,20 @@ pub(crate) enum CertCommand {
         )]
         output: OutputForm,
     },
-    /// Make a certificate for a user, who needs no token then
+    /// Create a client certificate that a user can use instead of a token
     ///
-    /// The broker takes it with --client-ca. What the user may do is said by policies, as for
-    /// tokens: `millrace user create`. Run it again in the last tenth of its time.
+    /// The broker accepts it when started with --client-ca. As with tokens, the user's policies
+    /// determine the permissions: see `millrace user create`. Run it again in the last tenth of the
+    /// validity period to renew.
     User {
-        /// Directory for the files; created if it is missing
+        /// Output directory; created if missing
         dir: PathBuf,
-        /// The name of the user
+        /// Name of the user
         name: Name,
-        /// How many days the certificate is good, 1 to 3650
+        /// Validity in days, 1 to 3650
         #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3_650))]
         days: u32,
-        /// Form of the output
+        /// Output format
         #[arg(
             long,
             value_name = "FORM",
@@ -76,16 +77,16 @@ pub(crate) enum CertCommand {
         )]
         output: OutputForm,
     },
-    /// Revoke the certificate of a user: it lets nobody in any more
+    /// Revoke a user's client certificate
     ///
-    /// Brokers that were started with --client-crl notice within 10 s when the list changes. Copy
-    /// it to all nodes. `millrace cert user` makes another certificate for the user.
+    /// Copy the revocation list to all nodes. Brokers started with --client-crl reload it within 10
+    /// s. `millrace cert user` issues a new certificate.
     Revoke {
-        /// Directory that `cert user` has made
+        /// Directory created by `cert user`
         dir: PathBuf,
-        /// The name of the user
+        /// Name of the user
         name: Name,
-        /// Form of the output
+        /// Output format
         #[arg(
             long,
             value_name = "FORM",
@@ -97,9 +98,9 @@ pub(crate) enum CertCommand {
     },
     /// Show names, issuer and validity of the certificates in a file
     Show {
-        /// The file (PEM)
+        /// Certificate file (PEM)
         file: PathBuf,
-        /// Form of the output
+        /// Output format
         #[arg(
             long,
             value_name = "FORM",
@@ -141,7 +142,7 @@ impl CertCommand {
 fn node(text: &str) -> Result<(u64, String), String> {
     let (node, host) = text
         .split_once('=')
-        .ok_or("write the number of the node and `=` first, as in 1=localhost")?;
+        .ok_or("start with the node number and `=`, such as 1=localhost")?;
     let node = node.trim().parse().unwrap_or(0);
     if node == 0 {
         return Err("nodes are numbered from 1".to_owned());
@@ -149,13 +150,11 @@ fn node(text: &str) -> Result<(u64, String), String> {
     let host = host.trim().trim_matches(['[', ']']);
     let is_address = host.parse::<IpAddr>().is_ok();
     if !is_address && host.contains(':') {
-        return Err("write the host without a port, as in 1=localhost".to_owned());
+        return Err("give the host without a port, such as 1=localhost".to_owned());
     }
     let is_letter = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
     if !is_address && (host.is_empty() || !host.chars().all(is_letter)) {
-        return Err(format!(
-            "`{host}` is neither the name of a host nor an address"
-        ));
+        return Err(format!("`{host}` is not a valid host name or IP address"));
     }
     Ok((node, host.to_owned()))
 }
@@ -227,17 +226,17 @@ fn next_steps(dir: &Path, made: &[Value], first: u64) -> String {
     let (new, kept) = (named(true), named(false));
     let new = match new.as_str() {
         "" => String::new(),
-        nodes => format!("Made a certificate for node {nodes}. "),
+        nodes => format!("Created a certificate for node {nodes}. "),
     };
     let kept = match kept.as_str() {
         "" => String::new(),
-        nodes => format!("Kept that of node {nodes}. "),
+        nodes => format!("Kept the certificate of node {nodes}. "),
     };
     let [certificate, key] = files(dir, first);
     format!(
         "{new}{kept}Node N needs ca.pem, node-N.pem, node-N-key.pem, operator-token and shared-secrets.\n\
-         Keep ca-key.pem elsewhere: whoever has it can make nodes.\n\
-         Start node {first} like this, with its other flags:\n  \
+         Store ca-key.pem separately: anyone who has it can issue node certificates.\n\
+         Start node {first} with these flags, in addition to its others:\n  \
          millrace serve --node {first} --peer-cert {} --peer-key {} --peer-ca {} \
          --operator-tokens {} --shared-secrets {}",
         certificate.display(),
@@ -261,7 +260,7 @@ fn authority(dir: &Path) -> Result<Authority> {
         let made = Authority::certificate(&key_of(&key)?, until).map_err(|why| anyhow!(why))?;
         write(&certificate, &made)?;
     }
-    let key = pem::read_key(&key).map_err(|why| anyhow!("the key of the authority: {why}"))?;
+    let key = pem::read_key(&key).map_err(|why| anyhow!("cannot read the CA key: {why}"))?;
     Authority::load(&certificate, &key).map_err(|why| anyhow!(why))
 }
 

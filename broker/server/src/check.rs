@@ -23,13 +23,13 @@ pub(crate) fn run(dir: &Path, form: OutputForm) -> anyhow::Result<()> {
         return trail::run(dir, form);
     }
     if !dir.join("log").is_dir() {
-        bail!("{} is no data directory of a broker", dir.display());
+        bail!("{} is not a broker's data directory", dir.display());
     }
     let mut options = ClusterOptions::new(dir, 1);
     // Tests of upgrades leave data of that version; its formats are those of the newest.
     options.format_version_max = FormatVersion::REHEARSAL;
     let reports = millrace_cluster::check(&options)
-        .with_context(|| format!("{} does not pass", dir.display()))?;
+        .with_context(|| format!("{} failed the check", dir.display()))?;
     let text = match form {
         OutputForm::Json => {
             json!({ "groups": reports.iter().map(object).collect::<Vec<_>>() }).to_string()
@@ -40,11 +40,17 @@ pub(crate) fn run(dir: &Path, form: OutputForm) -> anyhow::Result<()> {
     let bad = reports.iter().filter(|report| !passes(report)).count();
     if bad > 0 {
         let violation = reports.iter().find_map(|report| report.violations.first());
-        let violation = violation.map_or("a replay of the log gives other tables", String::as_str);
-        bail!("{bad} of {} groups do not pass: {violation}", reports.len());
+        let violation = violation.map_or(
+            "replaying the log produces different tables",
+            String::as_str,
+        );
+        bail!(
+            "{bad} of {} groups failed the check: {violation}",
+            reports.len()
+        );
     }
     if form == OutputForm::Table {
-        let sentence = format!("All is well: {} has no damage.\n", dir.display());
+        let sentence = format!("No damage found in {}.\n", dir.display());
         output::write(sentence.as_bytes())?;
     }
     Ok(())

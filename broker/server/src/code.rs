@@ -9,14 +9,14 @@ use millrace_gateway::{CODES, Code, REASONS};
 /// Codes of what commands find out by themselves, without asking a broker.
 #[rustfmt::skip]
 pub(crate) const FOUND: &[Code] = &[
-    found("backup_damaged", "A backup is not what was written.")
-        .fix("Use an older backup: `millrace backup verify DIR` tells which are whole. Then look at the disk that has them."),
-    found("backup_incomplete", "A backup was broken off, or a file of it is missing.")
-        .fix("Copy all files of the backup, or take another one."),
-    found("disk_failed", "A command could not read or write its files.")
-        .fix("`detail` names the file: look at its rights, and at the room on the disk."),
-    found("not_empty", "The directory that is to be made has something in it.")
-        .fix("Name a new directory. Commands write over nothing."),
+    found("backup_damaged", "The backup is corrupt.")
+        .fix("Use an older backup; `millrace backup verify DIR` checks one. Then check the disk that stores them."),
+    found("backup_incomplete", "The backup was interrupted, or one of its files is missing.")
+        .fix("Copy all files of the backup, or take a new one."),
+    found("disk_failed", "The command could not read or write its files.")
+        .fix("Check the permissions of the file named in the error, and the free disk space."),
+    found("not_empty", "The target directory is not empty.")
+        .fix("Choose a new or empty directory. Existing files are never overwritten."),
 ];
 
 const fn found(name: &'static str, about: &'static str) -> Code {
@@ -30,8 +30,8 @@ const fn found(name: &'static str, about: &'static str) -> Code {
 pub(crate) fn explain(name: &str) -> Result<()> {
     let code = find(name).ok_or_else(|| {
         Usage::new(format!(
-            "the broker has no code {name:?}; plugins have codes of their own.\n  \
-             All codes are at /docs/errors of a broker."
+            "unknown error code {name:?}; plugins can define their own codes.\n  \
+             The broker lists all codes at /docs/errors."
         ))
     })?;
     let lines = [code.about, code.fix].map(|text| output::wrapped(text, "  "));
@@ -54,7 +54,7 @@ pub(crate) fn place(code: &Code) -> String {
     let is_found = FOUND.iter().any(|found| found.name == code.name);
     match StatusCode::from_u16(code.status) {
         Ok(status) => format!("status {status}"),
-        Err(_) if is_found => "told by a command".to_owned(),
-        Err(_) => "a reason why an event is parked".to_owned(),
+        Err(_) if is_found => "reported by the CLI".to_owned(),
+        Err(_) => "reason for parking an event".to_owned(),
     }
 }

@@ -38,19 +38,19 @@ enum Command {
     Serve(ServeArgs),
     #[command(flatten)]
     Client(millrace_cli::Command),
-    /// Measure what a broker does a second
+    /// Benchmark a broker's throughput and latency
     Bench(BenchArgs),
-    /// A bare HTTP echo, which `bench` measures as the floor
+    /// Run the HTTP echo server that `bench` uses as its baseline
     #[command(hide = true, name = FLOOR_SERVER)]
     BenchFloorServer,
-    /// Compiles one plugin for `serve`, within limits of its own
+    /// Compile one plugin for `serve` in a resource-limited process
     #[command(hide = true, name = COMPILE_PLUGIN)]
     CompilePlugin,
-    /// Audit a data directory while no broker uses it
+    /// Check the integrity of a stopped broker's data directory
     Check {
-        /// The data directory, or a file that `millrace audit --save` has written
+        /// Data directory, or a file written by `millrace audit --save`
         dir: PathBuf,
-        /// Form of the output
+        /// Output format
         #[arg(
             long,
             value_name = "FORM",
@@ -60,30 +60,31 @@ enum Command {
         )]
         output: OutputForm,
     },
-    /// Print all settings as one file, or make them as a file says
+    /// Export or apply the configuration, or show server settings
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Save all that a running cluster holds
+    /// Back up a running cluster
     ///
-    /// The cluster goes on meanwhile. The backup has everything that was acknowledged before.
+    /// The cluster keeps serving requests. The backup contains everything that was acknowledged
+    /// before it started.
     Backup(BackupArgs),
-    /// Make a new cluster of one node from a backup
+    /// Restore a backup as a new single-node cluster
     Restore(RestoreArgs),
-    /// Make and show the certificates with which nodes encrypt
+    /// Create and inspect TLS certificates
     #[command(subcommand)]
     Cert(CertCommand),
-    /// Explain an error code: what it means, and what to do
+    /// Explain an error code and its remedy
     Error {
-        /// The code, as in `queue_full`
+        /// Error code, such as `queue_full`
         code: String,
     },
-    /// Show in a browser what `doctor bundle` has written
+    /// Open a file from `doctor bundle` in the web console
     ///
-    /// The console works as beside the broker, but that nothing can be changed.
+    /// The console works as it does with a live broker, but is read-only.
     Console(ConsoleArgs),
     /// Print a completion script for a shell
     Completions {
-        /// The shell
+        /// Shell to generate completions for
         shell: Shell,
     },
 }
@@ -92,7 +93,7 @@ enum Command {
 enum ConfigCommand {
     #[command(flatten)]
     Client(millrace_cli::ConfigVerb),
-    /// Show the settings with which `serve` would run, given the same flags
+    /// Show the effective settings of `serve` for the given flags
     Show(ShowArgs),
 }
 

@@ -152,9 +152,9 @@ pub(crate) struct Config {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum CeHeaders {
-    /// Percent-encoded, as CloudEvents has it.
+    /// Percent-encoded, as CloudEvents specifies
     Percent,
-    /// As they are, in UTF-8.
+    /// Unencoded UTF-8
     Literal,
 }
 
@@ -171,9 +171,9 @@ impl From<CeHeaders> for HeaderEncoding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum LogFormat {
-    /// A line for people.
+    /// Human-readable lines
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line
     Json,
 }
 
@@ -258,8 +258,7 @@ impl Config {
         }
         if !self.cluster.is_empty() && !self.cluster.contains(self.node) {
             return Err(Usage::new(format!(
-                "cluster: node {0} is not among its members: add {0}=HOST:PORT, or give the right \
-                 --node",
+                "cluster: node {0} is not among its members: add {0}=HOST:PORT, or correct --node",
                 self.node
             )));
         }
@@ -277,7 +276,7 @@ impl Config {
             return Err(Usage::new(format!("threads: must be 1 to {THREADS_MAX}")));
         }
         if self.data.as_os_str().is_empty() {
-            return Err(Usage::new("data: a directory must be named"));
+            return Err(Usage::new("data: must not be empty"));
         }
         if !(1..=IDLE_TIMEOUT_SECONDS_MAX).contains(&self.idle_timeout_seconds) {
             return Err(Usage::new(format!(
@@ -291,7 +290,8 @@ impl Config {
         let is_wrong = |it: &&String| *it != "*" && !is_origin(it);
         if let Some(wrong) = self.cors_origins.iter().find(is_wrong) {
             return Err(Usage::new(format!(
-                "cors_origins: {wrong:?} is no origin; give https://HOST, http://HOST:PORT, or *"
+                "cors_origins: {wrong:?} is not an origin; expected https://HOST, \
+                 http://HOST:PORT, or *"
             )));
         }
         self.validate_other_apis()?;
@@ -312,7 +312,7 @@ impl Config {
         }
         if self.listen == self.peer_listen && !self.listen.is_any_port() {
             return Err(Usage::new(format!(
-                "listen and peer_listen are both {}; give each its own",
+                "listen and peer_listen are both {}; they must differ",
                 self.listen
             )));
         }
@@ -323,18 +323,18 @@ impl Config {
         match (&self.tls_cert, &self.tls_key, self.tls_self_signed) {
             (None, None, _) | (Some(_), Some(_), false) => {}
             (Some(_), Some(_), true) => {
-                let why = "tls_self_signed: tls_cert names a certificate already";
+                let why = "tls_self_signed: cannot be combined with tls_cert";
                 return Err(Usage::new(why));
             }
-            _ => return Err(Usage::new("tls_cert and tls_key: give both, or none")),
+            _ => return Err(Usage::new("tls_cert and tls_key: set both or neither")),
         }
         if self.client_ca.is_some() && self.tls_cert.is_none() && !self.tls_self_signed {
-            let why = "client_ca: clients show certificates with TLS alone; give tls_cert and \
-                       tls_key, or tls_self_signed";
+            let why = "client_ca: client certificates require TLS; set tls_cert and tls_key, or \
+                 tls_self_signed";
             return Err(Usage::new(why));
         }
         if self.client_crl.is_some() && self.client_ca.is_none() {
-            let why = "client_crl: give client_ca, too, the authority of these certificates";
+            let why = "client_crl: requires client_ca";
             return Err(Usage::new(why));
         }
         Ok(())
@@ -343,15 +343,15 @@ impl Config {
     fn validate_other_apis(&self) -> Result<(), Usage> {
         let account = &self.aws_account;
         if account.len() != 12 || !account.bytes().all(|it| it.is_ascii_digit()) {
-            return Err(Usage::new("aws_account: an account has 12 digits"));
+            return Err(Usage::new("aws_account: must have 12 digits"));
         }
         if self.other_apis_listen.is_some() && !self.other_apis {
-            let why = "other_apis_listen: there is nothing to listen for without other_apis";
+            let why = "other_apis_listen: requires other_apis";
             return Err(Usage::new(why));
         }
         if let Some(url) = self.public_url.as_ref().filter(|url| !is_origin(url)) {
             return Err(Usage::new(format!(
-                "public_url: {url:?} must be https://HOST or http://HOST:PORT, and nothing behind"
+                "public_url: {url:?} must be https://HOST or http://HOST:PORT, without a path"
             )));
         }
         Ok(())
@@ -377,7 +377,7 @@ fn describe(error: figment::Error) -> Usage {
     Usage::new(match error.kind {
         Kind::UnknownField(key, known) => {
             format!(
-                "{file}there is no setting {key:?}; there are {}",
+                "{file}unknown setting {key:?}; expected one of {}",
                 known.join(", ")
             )
         }

@@ -11,10 +11,10 @@ use tokio::net::TcpListener;
 
 #[derive(Debug, Args)]
 pub(crate) struct ConsoleArgs {
-    /// File that `millrace doctor bundle` has written
+    /// File written by `millrace doctor bundle`
     #[arg(long, value_name = "FILE")]
     bundle: PathBuf,
-    /// Where the browser finds it [default: a free port of this machine]
+    /// Address to serve the console on [default: a free port on localhost]
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -32,13 +32,13 @@ pub(crate) fn run(args: &ConsoleArgs) -> Result<()> {
     let file = args.bundle.display();
     let text = millrace_trust::text::read(&args.bundle)?;
     let bundle = serde_json::from_str(&text).ok().and_then(Picture::read);
-    let no_bundle = || anyhow!("{file} is no file that `millrace doctor bundle` has written");
+    let no_bundle = || anyhow!("{file} is not a bundle from `millrace doctor bundle`");
     let picture = bundle.ok_or_else(no_bundle)?;
     millrace_cli::start(async {
         let listener = TcpListener::bind(args.listen).await;
         let listener = listener.with_context(|| format!("cannot listen on {}", args.listen))?;
         let address = listener.local_addr()?;
-        let sentence = format!("listening on http://{address}/console/; Ctrl-C ends\n");
+        let sentence = format!("listening on http://{address}/console/; press Ctrl-C to stop\n");
         output::write(sentence.as_bytes())?;
         Ok(picture.serve(listener).await?)
     })

@@ -57,7 +57,7 @@ fn a_dry_run_reports_the_same_refusals_as_the_real_run() {
     let real = apply(&broker, &text, &[]);
     assert_eq!((dry.code, real.code), (Some(1), Some(1)), "{}", dry.stderr);
     // Only the summaries differ.
-    let summary = ["nothing was changed", "all else is as the file says"];
+    let summary = ["nothing was changed", "all other changes were applied"];
     assert_eq!(dry.stderr.replace(summary[0], summary[1]), real.stderr);
     let names = "12 field range no/name cycle-a cycle-b secret schema t/missing t/refused \
                  t/plugin u/t cron slack alarm user nowhere homeless";

@@ -142,7 +142,7 @@ fn assert_cases_are_exact(broker: &Broker, config: &str) {
     assert_eq!(compact.matches(kept).count(), 2, "{updated}");
     said(broker, &command);
     fs::write(&file, updated.replacen("678901,", "678902,", 1)).expect("written");
-    assert!(refused(broker, &command).contains("not what is expected"));
+    assert!(refused(broker, &command).contains("differ from the expected ones"));
 }
 
 fn assert_backtests_are_exact(broker: &Broker, config: &str) {

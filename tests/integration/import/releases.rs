@@ -159,7 +159,7 @@ fn an_event_that_only_the_first_release_takes_is_named_in_every_run() {
         "{report}"
     );
     let report = import(&source, &target, 1);
-    assert!(report.contains("has refused 1 event"), "{report}");
+    assert!(report.contains("rejected 1 event"), "{report}");
     assert_eq!(drain(&target.client(), "q"), [1]);
 }
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::output::Verbatim;
 
-const NOT_JSON: &str = "the server's answer is not JSON; is this a millrace broker?";
+const NOT_JSON: &str = "the response is not JSON; is the server a Millrace broker?";
 
 /// An answer: its status, its version tag and its whole body.
 #[derive(Debug)]

@@ -31,8 +31,7 @@ impl Client {
         let url: Uri = self.url().parse()?;
         if self.proxy.is_used_for(&url) {
             let stream = timeout(CONNECT_MAX, self.proxy.connect(&url)).await;
-            let stream =
-                stream.map_err(|_| anyhow!("the proxy did not connect to {url} in time"))?;
+            let stream = stream.map_err(|_| anyhow!("the proxy timed out connecting to {url}"))?;
             return stream.map_err(|error| anyhow!("{}: {error}; see MILLRACE_PROXY", self.url()));
         }
         match timeout(CONNECT_MAX, TcpStream::connect(&self.authority)).await {
@@ -70,14 +69,14 @@ impl Client {
         let (url, cause) = (self.url(), cause.to_string());
         if cause.contains("certificate expired") {
             return anyhow!(
-                "no encrypted connection to {url}: its certificate has expired
-  Give the broker a new one, in the same files: it needs no restart"
+                "TLS connection to {url} failed: its certificate has expired
+  Replace the broker's certificate files; no restart is needed"
             );
         }
         anyhow!(
-            "no encrypted connection to {url}: {cause}
-  If the broker made its certificate itself: --ca DATA/tls/certificate.pem, or MILLRACE_CA
-  If it speaks plain http: --server http://{}",
+            "TLS connection to {url} failed: {cause}
+  If the certificate is self-signed: --ca DATA/tls/certificate.pem, or set MILLRACE_CA
+  If the broker does not use TLS: --server http://{}",
             self.authority
         )
     }
@@ -91,9 +90,9 @@ impl Client {
             ""
         };
         anyhow!(
-            "no broker answers at {url}: {cause}
+            "cannot connect to a broker at {url}: {cause}
   Start one in another terminal: millrace serve
-  If it runs elsewhere: --server http://HOST:PORT, or MILLRACE_SERVER in the environment{proxy}"
+  If it runs elsewhere: --server http://HOST:PORT, or set MILLRACE_SERVER{proxy}"
         )
     }
 }

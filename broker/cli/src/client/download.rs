@@ -37,11 +37,11 @@ impl Download {
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         loop {
             let frame = timeout(PIECE_MAX, self.body.frame()).await;
-            let frame = frame.context("the broker sends nothing any more")?;
+            let frame = frame.context("the download timed out")?;
             let Some(frame) = frame else {
                 return Ok(None);
             };
-            let frame = frame.context("the connection to the broker broke")?;
+            let frame = frame.context("the connection to the broker was lost")?;
             if let Ok(bytes) = frame.into_data() {
                 return Ok(Some(bytes));
             }

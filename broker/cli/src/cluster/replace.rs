@@ -29,13 +29,13 @@ pub(super) struct ReplaceArgs {
     /// Number and peer address of the node
     #[arg(value_name = "N=HOST:PORT", value_parser = member)]
     member: (u64, String),
-    /// Data directory of the node, if it is on this machine and not empty yet
+    /// Data directory of the node, if it is on this machine and not yet empty
     ///
-    /// What the broker keeps there is deleted, once the node is no member any more. The broker must
-    /// not run.
+    /// The broker's files in it are deleted after the node is removed from the cluster. The broker
+    /// must be stopped.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Longest time to wait until the node runs and has caught up, in seconds
+    /// Maximum time to wait for the node to start and catch up, in seconds
     #[arg(long, value_name = "S", default_value_t = 3_600)]
     wait: u64,
 }
@@ -47,14 +47,14 @@ pub(super) async fn run(client: &mut Client, args: ReplaceArgs) -> Result<()> {
     let deadline = Instant::now() + Duration::from_secs(wait);
     let held = data.as_deref().map(|data| lock(data, node)).transpose()?;
     remove(client, node).await?;
-    failure::note(&format!("node {node} is no member any more"));
+    failure::note(&format!("node {node} was removed from the cluster"));
     if let Some(data) = data {
         empty(&data)?;
         failure::note(&format!("{} is empty", data.display()));
     }
     drop(held);
     add(client, &member, deadline).await?;
-    failure::note(&format!("node {node} gets everything from the others"));
+    failure::note(&format!("node {node} is catching up"));
     join(client, node, deadline).await
 }
 
@@ -109,7 +109,7 @@ fn lock(data: &Path, node: u64) -> Result<Option<File>> {
     // only.
     let is_brokers = ["identity", "log/lock"].map(|it| data.join(it).exists());
     if !is_brokers.contains(&true) && OWN.iter().any(|it| data.join(it).exists()) {
-        let reason = format!("{name} holds no data of a broker: name its data directory");
+        let reason = format!("{name} is not a broker's data directory");
         return Err(Usage::new(reason).into());
     }
     let identity = fs::read_to_string(data.join("identity")).unwrap_or_default();
@@ -125,7 +125,7 @@ fn lock(data: &Path, node: u64) -> Result<Option<File>> {
         opened => opened.with_context(|| format!("cannot use {name}"))?,
     };
     if file.try_lock().is_err() {
-        bail!("a broker runs on {name}: stop it first");
+        bail!("a broker is running on {name}: stop it first");
     }
     Ok(Some(file))
 }
@@ -176,7 +176,9 @@ mod tests {
         fs::create_dir_all(data.path().join("log/nginx")).expect("made");
         let foreign = lock(data.path(), 3).expect_err("it is not ours");
         assert!(
-            foreign.to_string().contains("no data of a broker"),
+            foreign
+                .to_string()
+                .contains("not a broker's data directory"),
             "{foreign}"
         );
     }

@@ -42,14 +42,14 @@ impl Document {
 
     fn parse(text: &str) -> Result<Self, String> {
         let malformed =
-            |error: serde_json::Error| format!("this is not what `config export` prints: {error}");
+            |error: serde_json::Error| format!("not in the format of `config export`: {error}");
         serde_json::from_str::<UniqueNames>(text).map_err(malformed)?;
         let mut own: Things = serde_json::from_str(text).map_err(malformed)?;
         // Parsing has rounded such a number, so the broker could not refuse it any more.
         if let Some(number) = output::inexact_number(text) {
             return Err(format!(
-                "the number {number} would be rounded: a configuration holds 64-bit integers and \
-                 doubles; write more exact numbers as strings"
+                "the number {number} would be rounded: configuration stores 64-bit integers and \
+                 doubles; use a string for higher precision"
             ));
         }
         let mut accounts = BTreeMap::new();
@@ -65,7 +65,7 @@ impl Document {
 
 fn read_section(account: &str, section: serde_json::Value) -> Result<Things, String> {
     if account.len() != DEFAULT_ACCOUNT.len() || !account.bytes().all(|it| it.is_ascii_digit()) {
-        return Err("an account has 12 digits".to_owned());
+        return Err("an account number must have 12 digits".to_owned());
     }
     if account == DEFAULT_ACCOUNT {
         return Err("the resources of the default account belong at the top level".to_owned());
@@ -82,14 +82,14 @@ fn check(things: &Things) -> Result<(), String> {
     for (kind, configs) in things {
         if !kinds.contains(&kind.as_str()) {
             return Err(format!(
-                "there are no {kind:?}; there are {}",
+                "unknown resource kind {kind:?}; expected one of {}",
                 kinds.join(", ")
             ));
         }
         for (name, config) in configs {
             if kind == SUBSCRIPTIONS && !name.contains('/') {
                 return Err(format!(
-                    "subscription {name:?}: write its name as TOPIC/NAME"
+                    "subscription {name:?}: the name must be TOPIC/NAME"
                 ));
             }
             if !config.is_object() {

@@ -17,7 +17,9 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
     let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
         let is_hidden = kind == ACCOUNTS && failure::is(error, "forbidden");
         if is_hidden {
-            notes.push("other accounts are not exported: you may not list them".to_owned());
+            notes.push(
+                "other accounts are not exported: you lack permission to list them".to_owned(),
+            );
         }
         is_hidden
     };
@@ -101,7 +103,7 @@ impl Omissions {
         let parts = self.0.into_iter();
         parts.map(|(part, names)| {
             let names = Vec::from_iter(names).join(", ");
-            format!("not exported are {part}: {names}")
+            format!("the export omits {part}: {names}")
         })
     }
 }

@@ -59,7 +59,7 @@ fn found(alarm: &str, states: &[&Value], note: String) -> Finding {
         "info" => Severity::Info,
         _ => Severity::Warn,
     };
-    let sentence = format!("the alarm {alarm} fires for {}{more}", names.join(", "));
+    let sentence = format!("alarm {alarm} is firing for {}{more}", names.join(", "));
     Finding::new(severity, "alarm_fires", sentence, note)
 }
 
@@ -92,10 +92,10 @@ mod tests {
         let answers = answers.map(|answer| reply(200, &answer.to_string()));
         let server = Scripted::start(answers.into()).await;
         let mut client = Client::new(&server.url).expect("an address");
-        let known = ["orders: The queue is full.", "node 3 does not answer"];
+        let known = ["orders: The queue is full.", "node 3 is unreachable"];
         let known = known.map(|text| Finding::new(Severity::Bad, "x", text, ""));
         let found = look(&mut client, &known).await;
-        let text = "the alarm parked fires for t/a, t/b, t/c and 1 more";
+        let text = "alarm parked is firing for t/a, t/b, t/c and 1 more";
         let expected = Finding::new(Severity::Bad, "alarm_fires", text, "Look at the reasons.");
         assert_eq!(found, [expected]);
     }

@@ -29,9 +29,9 @@ const TOKEN: &str = "mrt_";
 pub(super) struct BundleArgs {
     /// File to write
     file: PathBuf,
-    /// File with the log of a broker, as often as there are more
+    /// Broker log file to include; repeatable
     ///
-    /// With systemd, `journalctl --unit millrace > FILE` makes one.
+    /// With systemd, create one with `journalctl --unit millrace > FILE`.
     #[arg(long, value_name = "FILE")]
     log: Vec<PathBuf>,
 }
@@ -80,7 +80,7 @@ impl BundleArgs {
         });
         let file = self.file.display();
         save(&self.file, &bundle).with_context(|| format!("cannot write {file}"))?;
-        let sentence = format!("{file} is written; look into it before you give it away");
+        let sentence = format!("wrote {file}; review it before you share it");
         out.done(&sentence, &json!({ "file": self.file }))
     }
 }

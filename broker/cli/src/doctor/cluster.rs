@@ -33,8 +33,8 @@ fn judge(cluster: &Value) -> Vec<Finding> {
 fn judge_group(group: &Value) -> Vec<Finding> {
     let id = &group["id"];
     let headless = group["leader"].is_null().then(|| {
-        let text = format!("group {id} has no leader: its topics and queues take nothing");
-        let fix = "Start the nodes that are missing: `millrace cluster status` names them.";
+        let text = format!("group {id} has no leader: its topics and queues are unavailable");
+        let fix = "Start the missing nodes; `millrace cluster status` lists them.";
         Finding::new(Severity::Bad, "no_leader", text, fix)
     });
     let members = || group["members"].as_array().into_iter().flatten();
@@ -50,15 +50,15 @@ fn judge_group(group: &Value) -> Vec<Finding> {
 fn judge_member(group: &Value, member: &Value, lag: u64) -> Option<Finding> {
     let node = &member["node"];
     if member["reachable"] == false {
-        let text = format!("node {node} does not answer the others");
+        let text = format!("node {node} is unreachable from the other nodes");
         let fix = format!(
-            "Start it again. If its disk is lost: `millrace cluster replace {node}=HOST:PORT`."
+            "Restart it. If its disk is lost: `millrace cluster replace {node}=HOST:PORT`."
         );
         return Some(Finding::new(Severity::Bad, "node_away", text, fix));
     }
-    let text = format!("node {node} lacks {lag} entries of group {group}");
-    let fix = "Wait until it has caught up; if it never does, look at its disk and its load. \
-               Until then the cluster may not survive the loss of another node.";
+    let text = format!("node {node} is {lag} entries behind in group {group}");
+    let fix = "Wait for it to catch up; if it does not, check its disk and load. Until then the cluster \
+         may not survive the loss of another node.";
     (lag > LAG_MAX).then(|| Finding::new(Severity::Warn, "member_behind", text, fix))
 }
 
@@ -70,9 +70,9 @@ fn formats(cluster: &Value) -> Option<Finding> {
         nodes.iter().filter_map(newest).min()?,
         nodes.iter().filter_map(newest).max()?,
     );
-    let text = format!("some nodes know formats up to {least}, others up to {most}");
-    let fix = "Restart the older ones with the new program: the cluster uses new formats when all \
-               nodes know them.";
+    let text = format!("some nodes support formats up to {least}, others up to {most}");
+    let fix =
+        "Upgrade the older nodes: the cluster uses a new format only when all nodes support it.";
     (least < most).then(|| Finding::new(Severity::Warn, "versions_differ", text, fix))
 }
 

@@ -42,16 +42,21 @@ fn judge(name: &str, figures: &Value, is_asked: bool) -> Vec<Finding> {
     });
     let offset = figure("clock_offset_seconds").filter(|it| it.abs() > CLOCK_OFFSET_MAX);
     let clock = offset.map(|offset| {
-        let text = format!("the clock of {name} differs by {offset:.0} s from the one asked");
-        Finding::new(Severity::Warn, "clock_offset", text, "Set both by NTP.")
+        let text = format!("the clock of {name} differs from the queried node's by {offset:.0} s");
+        Finding::new(
+            Severity::Warn,
+            "clock_offset",
+            text,
+            "Synchronize both clocks with NTP.",
+        )
     });
     let left = figure("certificate_seconds").filter(|left| *left < CERTIFICATE_LEFT_MIN);
     let certificate = left.map(|left| {
         let text = format!(
-            "a certificate of {name} ends in {:.0} days",
+            "a certificate of {name} expires in {:.0} days",
             left / 86_400.0
         );
-        let fix = "Replace it: the broker takes the new file without a restart.";
+        let fix = "Replace it; the broker reloads the file without a restart.";
         Finding::new(Severity::Warn, "certificate_ends", text, fix)
     });
     let others = [clock, certificate].into_iter().filter(|_| !is_asked);

@@ -45,7 +45,7 @@ pub(super) struct View {
 /// Asks a node for its readiness, clock, version and metrics.
 pub(super) async fn look(client: &mut Client) -> Result<View> {
     let ready = ask(client, "readyz").await?;
-    let clock = ready.date.context("the answer has no date")?;
+    let clock = ready.date.context("the response has no Date header")?;
     let offset = clock.duration_since(Timestamp::now()).as_secs();
     let reasons = match ready.status.is_success() {
         true => Vec::new(),
@@ -83,9 +83,9 @@ fn text(value: &Value) -> String {
 
 /// A node that does not answer.
 pub(super) fn silent(client: &Client, error: &anyhow::Error) -> Finding {
-    let text = format!("{} does not answer: {error:#}", client.authority());
+    let text = format!("{} is not responding: {error:#}", client.authority());
     let text = text.lines().next().unwrap_or_default().to_owned();
-    let fix = "Is the broker running, and does the address belong to its clients?";
+    let fix = "Check that the broker is running and that this is its client address.";
     Finding::new(Severity::Bad, "node_silent", text, fix)
 }
 
@@ -99,7 +99,7 @@ pub(super) fn judge(nodes: &[View]) -> Vec<Finding> {
             "{} runs version {}, others {first}",
             other.name, other.version
         );
-        let fix = "Restart all nodes with the same program.";
+        let fix = "Run the same version on all nodes.";
         findings.push(Finding::new(Severity::Warn, "versions_differ", text, fix));
     }
     findings
@@ -108,15 +108,15 @@ pub(super) fn judge(nodes: &[View]) -> Vec<Finding> {
 fn judge_one(node: &View) -> Vec<Finding> {
     let name = &node.name;
     let not_ready = node.reasons.iter().map(|reason| {
-        let fix = "`millrace cluster status` shows how the groups stand.";
+        let fix = "`millrace cluster status` shows the state of each group.";
         Finding::new(Severity::Bad, "not_ready", format!("{name}: {reason}"), fix)
     });
     let clock = (node.offset.abs() as f64 > CLOCK_OFFSET_MAX).then(|| {
         let text = format!(
-            "the clock of {name} differs by {} s from the one here",
+            "the clock of {name} differs from this machine's by {} s",
             node.offset
         );
-        let fix = "Set both by NTP: signed requests and delays follow them.";
+        let fix = "Synchronize both clocks with NTP: signed requests and delays depend on them.";
         Finding::new(Severity::Warn, "clock_offset", text, fix)
     });
     let findings = not_ready.chain(clock).chain(measured(node));
@@ -133,16 +133,17 @@ fn storage(node: &View) -> Vec<Finding> {
             "millrace_data_ephemeral{{filesystem=\"{filesystem}\"}}"
         )) > 0.0
         {
-            let text = format!("{name} has its data on {filesystem}, and loses all of it {when}");
-            let fix = "Unless this broker is for tests, put `--data` on a disk or a volume.";
+            let text = format!("{name} stores its data on {filesystem} and loses all of it {when}");
+            let fix = "Unless this is a test broker, put `--data` on a disk or a volume.";
             // Often intended, so the command does not fail.
             findings.push(Finding::new(Severity::Info, "data_ephemeral", text, fix));
         }
     }
     let journals = metric("millrace_tables_journals");
     if journals > JOURNALS_MAX {
-        let text = format!("{name} keeps {journals} journals of its tables, each of 64 MB or more");
-        let fix = "They take disk space and slow down a start. Is the disk slow, or nearly full?";
+        let text = format!("{name} has {journals} table journals of 64 MB or more each");
+        let fix = "They use disk space and slow down startup. Check whether the disk is slow or nearly \
+             full.";
         findings.push(Finding::new(Severity::Warn, "journals_pile_up", text, fix));
     }
     findings
@@ -163,8 +164,8 @@ fn measured(node: &View) -> Vec<Finding> {
     let left = ends.fold(f64::MAX, f64::min) - Timestamp::now().as_second() as f64;
     let days = left / 86_400.0;
     let certificate = match left > 0.0 {
-        true => format!("has a certificate that ends in {days:.0} days"),
-        false => "has a certificate that has expired: clients trust the node no more".to_owned(),
+        true => format!("has a certificate that expires in {days:.0} days"),
+        false => "has an expired certificate, which clients reject".to_owned(),
     };
     let found = |is_so: bool, severity, code, text: String, fix: &str| {
         is_so.then(|| Finding::new(severity, code, format!("{name} {text}"), fix))
@@ -174,8 +175,8 @@ fn measured(node: &View) -> Vec<Finding> {
             metric("millrace_log_full") > 0.0,
             Severity::Bad,
             "disk_full",
-            "refuses events, since its disk is full".to_owned(),
-            "Consume, purge queues, let topics keep less, or give the node more room.",
+            "is rejecting events because its disk is full".to_owned(),
+            "Consume or purge queues, reduce topic retention, or add disk space.",
         ),
         found(
             sync > SYNC_MAX,
@@ -185,7 +186,7 @@ fn measured(node: &View) -> Vec<Finding> {
                 "waits {:.0} ms for its disk at each publish",
                 sync * 1_000.0
             ),
-            "Does something else use the disk? Network disks are often this slow.",
+            "Check for other load on the disk. Network disks are often this slow.",
         ),
         found(
             left < CERTIFICATE_LEFT_MIN,
@@ -196,7 +197,7 @@ fn measured(node: &View) -> Vec<Finding> {
             },
             "certificate_ends",
             certificate,
-            "Replace it: the broker takes the new file without a restart.",
+            "Replace it; the broker reloads the file without a restart.",
         ),
         found(
             failing > 0.0,
@@ -207,14 +208,14 @@ fn measured(node: &View) -> Vec<Finding> {
             } else {
                 format!("cannot push the messages of {failing} queues to their endpoints")
             },
-            "Its log names each queue, and says what the endpoint answers.",
+            "Its log shows each queue and the endpoint's response.",
         ),
         found(
             problems("internal") > 0.0,
             Severity::Warn,
             "bug",
-            "has met bugs since its start".to_owned(),
-            "Its log has them. Please report them, with what `millrace doctor bundle` writes.",
+            "has had internal errors since it started".to_owned(),
+            "See its log. Please report them, and attach the file from `millrace doctor bundle`.",
         ),
     ];
     findings.into_iter().flatten().collect()

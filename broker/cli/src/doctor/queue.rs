@@ -57,7 +57,7 @@ pub(super) async fn worst(client: &mut Client) -> Result<Vec<Finding>> {
 pub(super) fn unseen(error: &anyhow::Error) -> Finding {
     let reason = format!("{error:#}");
     let reason = reason.lines().next().unwrap_or_default();
-    let text = format!("the queues cannot be looked at: {reason}");
+    let text = format!("cannot check the queues: {reason}");
     Finding::new(Severity::Bad, "queues_unseen", text, "")
 }
 

@@ -48,7 +48,7 @@ impl Data {
         };
         if self.source.is_some() && (self.has_suffix(".json") || self.begins_like_json()) {
             bail!(
-                "{error}\nTo send it as it is, give --content-type; to send several CloudEvents, \
+                "{error}\nTo send it unchanged, set --content-type; to send several CloudEvents, \
                  use --batch-file"
             );
         }

@@ -114,8 +114,8 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
             config["push"]["paused"] = json!(true);
             gap(
                 "queues",
-                "its push is paused in the target and has no secrets or headers: stop the push in \
-                 the source, set them, then resume it with `millrace queue update`",
+                "push is paused in the target and has no secrets or headers: stop the push in the \
+                 source, set them, then resume it with `millrace queue update`",
             );
         }
         "schedules" if config["enabled"] == true => {
@@ -143,7 +143,7 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
             if config["notification"]["unsubscribe_url"].is_string() {
                 gap(
                     "subscriptions",
-                    "the URLs in its SNS notifications lead to the source: subscribe again",
+                    "the URLs in its SNS notifications point to the source: subscribe again",
                 );
             }
         }

@@ -90,7 +90,7 @@ impl Report {
     pub(super) fn print(mut self, out: Output) -> Result<()> {
         let events: u64 = self.copied.iter().map(|it| it.copied).sum();
         if events > 0 {
-            let detail = "sequence numbers, receive counts and the retention time start anew";
+            let detail = "sequence numbers, receive counts and retention periods restart";
             self.omit("all messages".to_owned(), detail);
         }
         let created = count(self.created.len() as u64, "resource");

@@ -85,7 +85,7 @@ impl Source {
         } = listed.map_err(of_source)?;
         // Only the default account may list accounts, and only it has any.
         for kind in forbidden.into_iter().filter(|kind| *kind != "accounts") {
-            let why = "the credentials of the source may not list them";
+            let why = "the source credentials lack permission to list them";
             inventory.gaps.push(Gap::new(kind, "*", why));
         }
         for topic in inventory.configs.entry("topics".to_owned()).or_default() {
@@ -135,7 +135,7 @@ impl Source {
                 .await?;
             if let Some(keys @ 1..) = keys["items"].as_array().map(Vec::len) {
                 let noun = if keys == 1 { "key" } else { "keys" };
-                let detail = format!("{keys} {noun}: make new ones with `millrace key create`");
+                let detail = format!("{keys} {noun}: create new ones with `millrace key create`");
                 gaps.push(Gap::new("users", name, detail));
             }
         }
@@ -337,7 +337,8 @@ fn entries(queue: &Value) -> u64 {
 
 async fn read<T: DeserializeOwned>(client: &mut Client, endpoint: &Endpoint) -> Result<T> {
     let response = request::get(client, endpoint).await.map_err(of_source)?;
-    serde_json::from_slice(&response.body).context("the source does not respond as Millrace does")
+    serde_json::from_slice(&response.body)
+        .context("unexpected response from the source; is it a Millrace broker?")
 }
 
 /// Marks an error as the source's, and replaces the client's advice, which names the target's
@@ -346,7 +347,7 @@ fn of_source(error: anyhow::Error) -> anyhow::Error {
     match error.downcast::<Problem>() {
         Ok(mut problem) => {
             problem.advice = matches!(problem.status, 401 | 403).then_some(
-                "Give credentials that may list, get and peek: --from-token-file, \
+                "Provide credentials with list, get and peek permissions: --from-token-file, \
                  MILLRACE_FROM_TOKEN, --from-cert or --from-profile.",
             );
             anyhow::Error::new(problem).context("cannot read the source")

@@ -104,11 +104,11 @@ impl Target {
         let response = match request::retried(&mut self.client, Method::POST, &endpoint, body).await
         {
             Err(error) if lacks_import(&error) => {
-                bail!("the target takes no imports yet; upgrade all of its nodes: {error}")
+                bail!("the target does not support imports; upgrade all of its nodes: {error}")
             }
             response => response?,
         };
-        serde_json::from_slice(&response.body).context("the target's response cannot be read")
+        serde_json::from_slice(&response.body).context("unexpected response from the target")
     }
 }
 

@@ -87,7 +87,7 @@ impl Transfer<'_> {
                 return Ok(());
             }
             if total.is_some_and(|total| read > total) {
-                let detail = "the source still receives messages: stop its publishers";
+                let detail = "the source is still receiving messages: stop its publishers";
                 return Err(Problem::found("in_use", detail).into());
             }
         }
@@ -135,7 +135,7 @@ impl Progress<'_> {
         self.bar.finish_and_clear();
         if self.refused > self.named {
             let events = count(self.refused - self.named, "event");
-            let detail = format!("the target has refused {events}, which only the source has");
+            let detail = format!("the target rejected {events}, which only the source has");
             self.report
                 .add_failure(self.copied.resource.clone(), detail);
         }

@@ -25,7 +25,7 @@ pub(super) fn built(dir: &Path) -> Result<PathBuf> {
     if !child.wait()?.success() {
         bail!("cargo build failed in {}", dir.display());
     }
-    component.context("cargo built no .wasm file; a plugin's crate has `crate-type = [\"cdylib\"]`")
+    component.context("cargo built no .wasm file; a plugin crate needs `crate-type = [\"cdylib\"]`")
 }
 
 /// What keeps a plugin from being compiled.
@@ -33,9 +33,9 @@ pub(super) fn built(dir: &Path) -> Result<PathBuf> {
 pub(super) enum Missing {
     #[error("{}", NO_RUST)]
     Rust,
-    #[error("{0} has no target {target}, which plugins are compiled for", target = TARGET)]
+    #[error("{0} lacks the target {target}, which plugins require", target = TARGET)]
     Target(String),
-    #[error("there is no {linker}, neither in {0} nor in PATH", linker = LINKER)]
+    #[error("{linker} was not found in {0} or in PATH", linker = LINKER)]
     Linker(String),
 }
 
@@ -142,7 +142,7 @@ mod tests {
         assert!(
             missing
                 .to_string()
-                .contains("/toolchain has no target wasm32-unknown-unknown")
+                .contains("/toolchain lacks the target wasm32-unknown-unknown")
         );
         assert!(missing.remedy().ends_with(TARGET));
         let missing = Missing::Linker("/bin".to_owned());

@@ -28,11 +28,12 @@ const LONG: Duration = Duration::from_secs(5);
 
 /// What the conditions mean, for the help of commands that take them.
 const CONDITIONS: &str = "\
-A condition names events, rerouted, edited, newly_failing, newly_passing, changed (all of these
-four), fuel, or fuel_p99 (of one event), then > or <, then a number or a percentage: of the events
-that the subscription takes, or of the fuel that its present version uses.
-Exit code 3: a condition holds. Exit code 4: the backtest was cancelled, or the topic does not keep
-all of the events any more.";
+A condition is a metric, then > or <, then a number or percentage. The metrics are events,
+rerouted, edited, newly_failing, newly_passing, changed (any of those four), fuel, and fuel_p99
+(per event). Percentages are relative to the events that pass the subscription's filter, or to the
+fuel that its current version uses.
+Exit code 3: a condition was met. Exit code 4: the backtest was cancelled, or some of the events
+are no longer retained.";
 
 #[derive(Debug, Args)]
 #[command(after_help = format!("\
@@ -46,16 +47,16 @@ Examples:
 pub(super) struct BacktestArgs {
     #[command(flatten)]
     candidate: Candidate,
-    /// Go on with the events of the next seconds, so many, or until a condition holds
+    /// Keep comparing new events for this many seconds, or until a condition is met
     #[arg(long, value_name = "SECONDS", conflicts_with = "to_sequence")]
     follow: Option<u64>,
-    /// Stop a backtest that goes on in the broker, by the number that its command has told
+    /// Cancel the running backtest with this ID
     #[arg(long, value_name = "ID", conflicts_with = "follow")]
     cancel: Option<u64>,
-    /// Only events with this sequence and larger ones
+    /// Start at this sequence number
     #[arg(long, value_name = "SEQUENCE")]
     from_sequence: Option<u64>,
-    /// Only events with this sequence and smaller ones
+    /// End at this sequence number, inclusive
     #[arg(long, value_name = "SEQUENCE")]
     to_sequence: Option<u64>,
     #[command(flatten)]
@@ -67,9 +68,9 @@ pub(super) struct BacktestArgs {
 Example:
   millrace plugin backtests orders/route
 
-`millrace plugin backtest NAME@VERSION --on TOPIC/SUBSCRIPTION --cancel ID` stops one.")]
+`millrace plugin backtest NAME@VERSION --on TOPIC/SUBSCRIPTION --cancel ID` cancels one.")]
 pub(super) struct BacktestsArgs {
-    /// The subscription, as in orders/route
+    /// Subscription, such as orders/route
     #[arg(value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
 }
@@ -79,10 +80,10 @@ pub(super) struct BacktestsArgs {
 pub(super) struct Candidate {
     /// Name and version
     plugin: PluginVersion,
-    /// The subscription
+    /// Subscription, such as orders/route
     #[arg(long, value_name = "TOPIC/SUBSCRIPTION")]
     pub(super) on: Subscription,
-    /// Configuration of the version, JSON or a file with JSON [default: that of the subscription]
+    /// Plugin configuration, as JSON or a JSON file [default: the subscription's]
     #[arg(long, alias = "plugin-config", value_name = "JSON")]
     config: Option<JsonArg>,
 }
@@ -90,13 +91,13 @@ pub(super) struct Candidate {
 /// On which events versions are compared, and what is too much of a change.
 #[derive(Debug, Args)]
 pub(super) struct Judgement {
-    /// Compare on the newest events, so many [default: 10000]
+    /// Number of recent events to compare [default: 10000]
     #[arg(long, value_name = "N")]
     last: Option<u64>,
-    /// Only a sample of the events, in percent
+    /// Percentage of the events to sample
     #[arg(long, value_name = "PERCENT")]
     sample: Option<f64>,
-    /// Fail when this holds; can be repeated
+    /// Fail if this condition is met; repeatable
     #[arg(long, value_name = "CONDITION")]
     fail_if: Vec<Condition>,
 }
@@ -129,7 +130,7 @@ impl FromStr for Condition {
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "give it as in 'changed>0.1%', with one of {}",
+                "expected a condition such as 'changed>0.1%', with one of {}",
                 FIGURES.join(", ")
             )
         };
@@ -194,8 +195,8 @@ impl Candidate {
             if !is_told && began.elapsed() > LONG {
                 let id = &task["id"];
                 bar.suspend(|| note(&format!(
-                    "backtest {id} goes on without this command; the same command with `--cancel \
-                     {id}` stops it"
+                    "backtest {id} continues if you interrupt this command; add `--cancel {id}` \
+                     to cancel it"
                 )));
                 is_told = true;
             }
@@ -231,10 +232,7 @@ fn ended(mut task: Value) -> Result<Value> {
         }
         _ => {
             let why = task["obstacle"]["detail"].as_str();
-            Err(anyhow!(
-                "the backtest has failed: {}",
-                why.unwrap_or_default()
-            ))
+            Err(anyhow!("the backtest failed: {}", why.unwrap_or_default()))
         }
     }
 }
@@ -247,7 +245,7 @@ impl BacktestArgs {
             let task = Verbatim::parse(&client.delete(endpoint).await?.body)?;
             let stopped = task.view();
             let (processed, total) = (&stopped["processed"], &stopped["total"]);
-            let said = format!("backtest {id} has compared {processed} of {total} events");
+            let said = format!("backtest {id} compared {processed} of {total} events");
             return out.headed_rows(&said, &[], &[], &task);
         }
         let until = self
@@ -294,7 +292,7 @@ impl BacktestsArgs {
             "report/changed",
             "started_at",
         ];
-        let empty = "the broker remembers no backtest of the subscription";
+        let empty = "the subscription has no recent backtests";
         out.event_rows(&backtests, "items", &columns, empty)
     }
 }
@@ -331,12 +329,12 @@ impl Judgement {
     /// Fails when a report tells of too many changes, or of a part of the events alone.
     pub(super) fn judge(&self, report: &Value) -> Result<()> {
         if let Some(broken) = self.broken(report) {
-            return Err(Judged::new(3, format!("{} holds", broken.text)).into());
+            return Err(Judged::new(3, format!("condition {} is met", broken.text)).into());
         }
         match report["gone"].as_u64() {
             Some(gone @ 1..) => {
                 let gone = output::count(gone, "event");
-                let sentence = format!("the topic keeps {gone} of the range no more");
+                let sentence = format!("the topic no longer retains {gone} of the range");
                 Err(Judged::new(4, sentence).into())
             }
             _ => Ok(()),

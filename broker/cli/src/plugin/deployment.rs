@@ -23,34 +23,36 @@ Examples:
   millrace plugin deploy order-router@1.1.0 --on orders/route --mode canary --share 5 \\
     --guard failures=1%,drift=2% --follow
 
-With --fail-if, the version is compared with the present one first, as `millrace plugin backtest`
-does, and is deployed only if no condition holds.
+With --fail-if, the version is first backtested against the current one, and is deployed only if no
+condition is met.
 
-A guard takes the version back by itself. Its parts are failures (how many more events may fail),
-drift (how many may go another way), fuel (how many times the instructions), events (how many are
-compared before it judges; 20), and seconds (how long until the version is promoted by itself).")]
+A guard rolls the version back automatically. Its fields are failures (allowed increase in failed
+events), drift (allowed share of events handled differently), fuel (allowed ratio of instructions),
+events (number of events to compare before deciding; default 20), and seconds (time until automatic
+promotion).")]
 pub(super) struct DeployArgs {
     #[command(flatten)]
     candidate: Candidate,
-    /// How the version takes the place of the present one [default: switch]
+    /// Deployment strategy [default: switch]
     #[arg(long, value_enum)]
     mode: Option<Mode>,
-    /// Share of the events that a canary handles, 1 to 100 [default: 10]
+    /// Percentage of events that a canary handles, 1 to 100 [default: 10]
     #[arg(long, value_name = "PERCENT")]
     share: Option<u8>,
-    /// When to take the version back, as in `failures=1%,drift=2%,fuel=1.5,events=100,seconds=600`
+    /// Limits for automatic rollback, such as
+    /// `failures=1%,drift=2%,fuel=1.5,events=100,seconds=600`
     #[arg(long, value_name = "GUARD")]
     guard: Option<Guard>,
-    /// Show how the version does until the deployment ends; exit code 3: it was rolled back
+    /// Follow the deployment until it ends; the exit code is 3 if it is rolled back
     #[arg(long, short)]
     follow: bool,
-    /// Why, for the history
+    /// Reason to record in the deployment history
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// State that the version begins with, if the plugin remembers [default: keep]
+    /// Initial state of the new version of a stateful plugin [default: keep]
     #[arg(long, value_enum)]
     state: Option<OldState>,
-    /// Permission that the version needs and the present one lacks; can be repeated
+    /// Accept a permission that the new version adds; repeatable
     #[arg(long, value_name = "PERMISSION")]
     accept: Vec<String>,
     #[command(flatten)]
@@ -61,23 +63,23 @@ pub(super) struct DeployArgs {
 #[derive(Debug, Clone, Copy, Serialize, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 enum Mode {
-    /// For all events at once
+    /// Switch all events at once
     Switch,
-    /// Beside the present version, and nothing that it says is followed
+    /// Run alongside the current version and ignore its decisions
     Shadow,
-    /// For a share of the events
+    /// Handle a percentage of the events
     Canary,
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 enum OldState {
-    /// That of the present version
+    /// Keep the current state
     #[default]
     Keep,
-    /// None
+    /// Start with an empty state
     Reset,
-    /// One that the version makes of the present state, before it takes over
+    /// Have the new version migrate the current state before it takes over
     Migrate,
 }
 
@@ -106,7 +108,7 @@ impl FromStr for Guard {
             let (Some((_, member)), Ok(number)) = (known, number) else {
                 let names = GUARD_PARTS.map(|(name, _)| name).join(", ");
                 return Err(format!(
-                    "give it as in failures=1%,drift=2%, with some of {names}"
+                    "expected a guard such as failures=1%,drift=2%, with any of {names}"
                 ));
             };
             guard.insert((*member).to_owned(), Value::Number(number));
@@ -119,7 +121,7 @@ impl FromStr for Guard {
 pub(super) struct PromoteArgs {
     #[command(flatten)]
     which: Which,
-    /// Why, for the history
+    /// Reason to record in the deployment history
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
 }
@@ -128,7 +130,7 @@ pub(super) struct PromoteArgs {
 pub(super) struct RollbackArgs {
     #[command(flatten)]
     which: Which,
-    /// Why, for the history
+    /// Reason to record in the deployment history
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
 }
@@ -136,10 +138,10 @@ pub(super) struct RollbackArgs {
 /// A deployment.
 #[derive(Debug, Args)]
 pub(super) struct Which {
-    /// The subscription, as in orders/route
+    /// Subscription, such as orders/route
     #[arg(value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
-    /// The deployment, as `plugin history` lists it [default: the newest]
+    /// Deployment ID, from `plugin history` [default: the latest]
     #[arg(long, value_name = "ID")]
     deployment: Option<u64>,
 }
@@ -159,7 +161,7 @@ impl Which {
 
 #[derive(Debug, Args)]
 pub(super) struct HistoryArgs {
-    /// The subscription, as in orders/route
+    /// Subscription, such as orders/route
     #[arg(value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
 }
@@ -234,7 +236,7 @@ impl HistoryArgs {
             &history,
             "items",
             &columns,
-            "the subscription never had a plugin",
+            "the subscription has no deployments",
         )
     }
 }
@@ -248,12 +250,12 @@ fn deployed(out: Output, deployment: &Value) -> Result<()> {
     };
     let migrates = deployment["old_state"] == "migrate" && deployment["state"] == "running";
     match (&deployment["mode"], &deployment["share_percent"]) {
-        _ if migrates => said += " as soon as it has migrated the state",
+        _ if migrates => said += " once it has migrated the state",
         (mode, _) if mode == "shadow" => said += " as a shadow",
         (_, share) if *share != 100 => said += &format!(" for {share} % of the events"),
         _ => {}
     }
-    said += &format!(", as deployment number {}", deployment["id"]);
+    said += &format!(" (deployment {})", deployment["id"]);
     sheet::show(out, &said, deployment)
 }
 

@@ -23,19 +23,19 @@ Examples:
 pub(super) struct LogsArgs {
     /// Name and version
     plugin: PluginVersion,
-    /// Only lines for one topic, or for one of its subscriptions
+    /// Only lines for this topic or subscription
     #[arg(long, value_name = "TOPIC[/SUBSCRIPTION]")]
     on: Option<String>,
-    /// Only lines of this level and higher ones
+    /// Minimum log level
     #[arg(long, value_name = "LEVEL", value_parser = ["trace", "debug", "info", "warn", "error"])]
     level: Option<String>,
-    /// Only lines from this time on, as in 2026-01-31T12:00:00Z, or of the last 10m
+    /// Only lines since this time or duration, such as 2026-01-31T12:00:00Z or 10m
     #[arg(long, value_name = "TIME", value_parser = since)]
     since: Option<String>,
     /// Maximum number of lines [default: the newest 100]
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
-    /// Wait for new lines, until Ctrl-C
+    /// Keep printing new lines until Ctrl-C
     #[arg(long, short)]
     follow: bool,
 }
@@ -46,7 +46,7 @@ impl LogsArgs {
         let mut answer = client.get(self.endpoint(false)).await?;
         tell_missing(&answer);
         if !self.follow {
-            return print(out, &answer, "the plugin wrote nothing that is still kept");
+            return print(out, &answer, "the plugin has no retained log lines");
         }
         loop {
             print(out, &answer, "")?;
@@ -82,8 +82,9 @@ fn since(text: &str) -> Result<String, String> {
     }
     let ago = text.parse::<SignedDuration>().ok();
     let time = ago.and_then(|ago| Timestamp::now().checked_sub(ago).ok());
-    time.map(|time| time.to_string())
-        .ok_or_else(|| "give a time like 2026-01-31T12:00:00Z, or how long ago: 10m, 2h".to_owned())
+    time.map(|time| time.to_string()).ok_or_else(|| {
+        "expected a time such as 2026-01-31T12:00:00Z, or a duration such as 10m or 2h".to_owned()
+    })
 }
 
 /// Says on standard error whose lines are missing.
@@ -92,7 +93,7 @@ fn tell_missing(answer: &Value) {
         let nodes: Vec<_> = nodes.iter().map(Value::to_string).collect();
         let nodes = nodes.join(", ");
         output::tell(&format!(
-            "no answer from node {nodes}: its lines are missing"
+            "no response from node {nodes}: its lines are missing"
         ));
     }
 }

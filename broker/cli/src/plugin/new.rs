@@ -14,9 +14,9 @@ use crate::output;
 
 #[derive(Debug, Args)]
 pub(super) struct NewArgs {
-    /// Name of the plugin, and of the directory that is made for it
+    /// Name of the plugin and of its new directory
     name: String,
-    /// What the plugin does
+    /// Kind of plugin
     #[arg(
         long = "kind",
         alias = "world",
@@ -25,7 +25,7 @@ pub(super) struct NewArgs {
         default_value = "router"
     )]
     world: World,
-    /// The language that it is written in
+    /// Programming language
     #[arg(
         long = "lang",
         value_name = "LANGUAGE",
@@ -33,7 +33,7 @@ pub(super) struct NewArgs {
         default_value = "rust"
     )]
     language: Language,
-    /// Deprecated: use the Rust SDK in this directory, and write no copy of it
+    /// Deprecated: use the Rust SDK in this directory instead of a copy
     #[arg(long, value_name = "DIR", hide = true)]
     sdk: Option<PathBuf>,
 }
@@ -52,9 +52,9 @@ const PYTHON_TOOLS: &str =
 pub(super) fn run(args: &NewArgs) -> Result<()> {
     write(Path::new("."), args)?;
     let (name, source) = (&args.name, args.language.source());
-    let mut next = format!("{name}/ is written: {name}/{source} is the plugin");
+    let mut next = format!("Created {name}/. The plugin is {name}/{source}");
     if args.sdk.is_none() {
-        next.push_str(&format!(", {name}/{SDK}/README.md the guide"));
+        next.push_str(&format!(", and the guide is {name}/{SDK}/README.md"));
     }
     next.push_str(".\n\nNext:\n");
     next.push_str(&format!("  cd {name}\n"));
@@ -84,7 +84,7 @@ fn write(parent: &Path, args: &NewArgs) -> Result<()> {
     check_name(&args.name)?;
     let root = parent.join(&args.name);
     if root.exists() {
-        bail!("{} exists already", root.display());
+        bail!("{} already exists", root.display());
     }
     let own_sdk = args
         .sdk
@@ -130,7 +130,8 @@ fn check_name(name: &str) -> Result<(), Usage> {
         return Ok(());
     }
     Err(Usage::new(format!(
-        "`{name}` cannot name a plugin: use letters, digits, `-` and `_`, a letter first, at most 64 in all"
+        "`{name}` is not a valid plugin name: use up to 64 letters, digits, `-` and `_`, starting \
+         with a letter"
     )))
 }
 

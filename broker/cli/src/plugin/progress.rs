@@ -16,11 +16,11 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints a line whenever something has changed. Exit code 3: the deployment was rolled back.")]
+Prints a line on every change. The exit code is 3 if the deployment is rolled back.")]
 pub(super) struct ProgressArgs {
     #[command(flatten)]
     which: Which,
-    /// Only once
+    /// Print the current state and exit
     #[arg(long)]
     once: bool,
 }
@@ -52,7 +52,9 @@ pub(super) async fn follow(client: &mut Client, out: Output, endpoint: Endpoint)
                 let reason = deployment["ended"]["reason"]
                     .as_str()
                     .unwrap_or("no reason");
-                return Err(Judged::new(3, format!("it was rolled back: {reason}")).into());
+                return Err(
+                    Judged::new(3, format!("the deployment was rolled back: {reason}")).into(),
+                );
             }
             _ => return Ok(()),
         }
@@ -71,8 +73,8 @@ fn told(deployment: &Value) -> String {
     let count = |pointer: &str| score.pointer(pointer).and_then(Value::as_u64);
     let count = |pointer| count(pointer).unwrap_or_default();
     format!(
-        "{state}: {} events compared, {} went another way, {} failed ({} before), {} instructions \
-         each ({} before)",
+        "{state}: {} events compared, {} differed, {} failed (was {}), p99 {} instructions (was \
+         {})",
         count("/events"),
         count("/drifted"),
         count("/failed/to"),
@@ -93,7 +95,7 @@ mod tests {
         assert_eq!(told(&json!({"state": "rolled_back"})), "rolled back");
         let score = json!({"events": 9, "drifted": 1, "failed": {"from": 0, "to": 2}});
         let line = told(&json!({"state": "running", "score": score}));
-        let begin = "running: 9 events compared, 1 went another way, 2 failed (0 before)";
+        let begin = "running: 9 events compared, 1 differed, 2 failed (was 0)";
         assert!(line.starts_with(begin), "{line}");
     }
 }

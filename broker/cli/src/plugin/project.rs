@@ -58,7 +58,7 @@ pub(super) fn built(dir: &Path) -> Result<PathBuf> {
     let component = dir.join(COMPONENT);
     if !component.is_file() {
         let line = line.join(" ");
-        bail!("`{line}` made no {COMPONENT} in {}", dir.display());
+        bail!("`{line}` did not produce {COMPONENT} in {}", dir.display());
     }
     Ok(component)
 }
@@ -82,13 +82,13 @@ fn tools(dir: &Path) -> Result<Tools> {
     let Some((_, tools)) = found else {
         let marks = MARKS.map(|(mark, _)| mark).join(", ");
         bail!(
-            "{} has none of {marks}; `millrace plugin new NAME` writes a plugin",
+            "{} has none of {marks}; create a plugin with `millrace plugin new NAME`",
             dir.display()
         );
     };
     if *tools == Tools::Npm && !dir.join("node_modules").is_dir() {
         let dir = dir.display();
-        bail!("the packages of the plugin in {dir} are not installed\n  npm install");
+        bail!("the plugin's dependencies in {dir} are not installed\n  npm install");
     }
     Ok(*tools)
 }

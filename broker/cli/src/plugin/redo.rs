@@ -20,19 +20,20 @@ const LOOKS: u32 = 20;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Runs events that the topic keeps once more. Messages that the version would not have sent are taken
-back if they still wait, and those that it would have sent in their place are sent. What is right
-stays, so the same redo changes nothing the second time.
+Runs retained events through the plugin again. Messages that the version would not have sent are
+retracted if they are still waiting, and missing messages are sent. Correct messages are left
+alone, so repeating a redo changes nothing.
+
 Examples:
   millrace plugin redo order-router@1.2.0 --on orders/route --from 8001 --dry-run
   millrace plugin redo order-router@1.2.0 --on orders/route --from 8001 --to 8420")]
 pub(super) struct RedoArgs {
-    /// Version that decides [default: the one that the subscription has]
+    /// Plugin version to run [default: the subscription's]
     plugin: Option<PluginVersion>,
-    /// The subscription
+    /// Subscription, such as orders/route
     #[arg(long, value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
-    /// Configuration of the version, JSON or a file with JSON [default: that of the subscription]
+    /// Plugin configuration, as JSON or a JSON file [default: the subscription's]
     #[arg(
         long,
         alias = "plugin-config",
@@ -40,16 +41,16 @@ pub(super) struct RedoArgs {
         requires = "plugin"
     )]
     config: Option<JsonArg>,
-    /// First event, by its sequence or time; needed unless you cancel a redo
+    /// Sequence number or time of the first event; required unless --cancel is given
     #[arg(long, value_name = "SEQUENCE|TIME", required_unless_present = "cancel")]
     from: Option<Start>,
-    /// Last event [default: the last one of the topic]
+    /// Sequence number of the last event [default: the topic's latest]
     #[arg(long, value_name = "SEQUENCE")]
     to: Option<u64>,
-    /// Only tell what would change
+    /// Show what would change without changing it
     #[arg(long)]
     dry_run: bool,
-    /// Stop the redo that goes on
+    /// Cancel the running redo
     #[arg(long, conflicts_with_all = ["plugin", "from", "to", "dry_run"])]
     cancel: bool,
 }
@@ -70,7 +71,7 @@ impl RedoArgs {
             tokio::time::sleep(LOOK_EVERY).await;
             looks += 1;
             if looks == LOOKS {
-                note("the redo goes on without this command; --cancel stops it");
+                note("the redo continues if you interrupt this command; --cancel stops it");
             }
             redo = client.get(endpoint.clone()).await?;
             bar.set_position(count(&redo, "processed"));
@@ -99,17 +100,17 @@ fn show(out: Output, redo: &Value) -> Result<()> {
     let queues = queues.map(|queue| {
         json!({
             "queue": queue["queue"].as_str().unwrap_or("(deleted)"),
-            "taken back": queue["recalled"],
-            "too late": queue["consumed"],
+            "retracted": queue["recalled"],
+            "consumed": queue["consumed"],
             "sent": queue["sent"],
         })
     });
-    let columns = ["queue", "taken back", "too late", "sent"];
+    let columns = ["queue", "retracted", "consumed", "sent"];
     out.headed_rows(&summary(redo), &queues.collect::<Vec<_>>(), &columns, redo)?;
     match redo["state"].as_str() {
         Some("failed") => {
             let why = redo["obstacle"]["detail"].as_str().unwrap_or_default();
-            Err(anyhow!("the redo cannot go on: {why}"))
+            Err(anyhow!("the redo failed: {why}"))
         }
         _ => Ok(()),
     }
@@ -128,18 +129,18 @@ fn summary(redo: &Value) -> String {
         said += "; cancelled";
     }
     if count("unparked") > 0 {
-        said += &format!("; {} have left the parked list", count("unparked"));
+        said += &format!("; {} removed from the parked list", count("unparked"));
     }
     if count("failed") > 0 {
         let why = redo["failure"]["detail"].as_str().unwrap_or_default();
-        said += &format!("; it fails on {}, which stay: {why}", count("failed"));
+        said += &format!("; {} failed and left unchanged: {why}", count("failed"));
     }
     if count("passed_over") > 0 {
         let left = count("passed_over");
-        said += &format!("; {left} go on to a topic and stay");
+        said += &format!("; {left} skipped because they go to a topic");
     }
     if count("gone") > 0 {
-        said += &format!("; {} are not kept any more", count("gone"));
+        said += &format!("; {} no longer retained", count("gone"));
     }
     said
 }
@@ -152,8 +153,8 @@ mod tests {
     fn a_redo_is_told_in_a_line() {
         let redo = json!({"plugin": "r@2", "state": "cancelled", "processed": 9, "changed": 4,
             "failed": 1, "failure": {"detail": "no total"}, "unparked": 2});
-        let told = "r@2 changed 4 of 9 events; cancelled; 2 have left the parked list; it fails on \
-                    1, which stay: no total";
+        let told = "r@2 changed 4 of 9 events; cancelled; 2 removed from the parked list; 1 failed \
+                    and left unchanged: no total";
         assert_eq!(summary(&redo), told);
         let dry = json!({"plugin": "r@2", "state": "done", "processed": 9, "dry_run": true});
         assert_eq!(summary(&dry), "r@2 would change 0 of 9 events");

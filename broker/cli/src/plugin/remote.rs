@@ -19,8 +19,8 @@ const VERSION_COLUMNS: [&str; 5] = ["version", "world", "uploaded_at", "bytes", 
 
 /// What can be done about the users of a version.
 const USERS: &str = "\
-`millrace subscription update TOPIC NAME --plugin NAME@VERSION` takes another version;
-  `millrace subscription update TOPIC NAME --unset plugin` does without a plugin.";
+`millrace subscription update TOPIC NAME --plugin NAME@VERSION` switches to another version;
+  `millrace subscription update TOPIC NAME --unset plugin` removes the plugin.";
 
 pub(super) fn endpoint(plugin: &PluginVersion) -> Endpoint {
     Endpoint::of(["v1", "plugins", &plugin.name, "versions", &plugin.version])
@@ -86,7 +86,7 @@ async fn send(
     let body = Payload::bytes(bytes).with_progress(bar.clone());
     let headers = [&[("content-type", "application/wasm")][..], more].concat();
     let answer = client.send(method, endpoint, &headers, body);
-    output::answered(&bar, "the nodes compile it", answer).await
+    output::answered(&bar, "compiling on the nodes", answer).await
 }
 
 /// What `plugin show` shows.
@@ -106,7 +106,7 @@ impl Shown {
         let version = match self.plugin.parse::<PluginVersion>() {
             Ok(version) => version,
             Err(how) if self.wasm.is_some() || self.on.is_some() => {
-                return Err(Usage::new(format!("a version is needed: {how}")).into());
+                return Err(Usage::new(format!("a version is required: {how}")).into());
             }
             Err(_) => {
                 let answer = client

@@ -10,7 +10,7 @@ use crate::output::Output;
 /// The table, row by row.
 #[derive(Debug, Serialize)]
 struct Sheet {
-    world: Value,
+    kind: Value,
     imports: Value,
     reads: Value,
     sends_to: Value,
@@ -18,8 +18,8 @@ struct Sheet {
     migrates: Option<&'static str>,
     limits: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    in_place_of: Option<String>,
-    more_than_before: Value,
+    replaces: Option<String>,
+    new_permissions: Value,
 }
 
 /// Prints what was done, and what the version may do if the broker's answer tells it. Programs get
@@ -44,14 +44,14 @@ impl Sheet {
             )
         });
         Self {
-            world: may["world"].clone(),
+            kind: may["world"].clone(),
             imports: may["imports"].clone(),
             reads: reads(may),
             sends_to: configured(may["destinations"].clone()),
             migrates: (may["migrates"] == true).then_some("the state of another version"),
             limits: limits(&may["limits"]),
-            in_place_of: present,
-            more_than_before: may["added"].clone(),
+            replaces: present,
+            new_permissions: may["added"].clone(),
         }
     }
 }
@@ -79,7 +79,7 @@ fn limits(limits: &Value) -> String {
     let limit = |name: &str| limits[name].as_u64().unwrap_or_default();
     let mebibytes = |name: &str| limit(name) >> 20;
     format!(
-        "component {} MiB, memory {} MiB; a call {} ms, {} instructions, {} MiB of output",
+        "component {} MiB, memory {} MiB; per call {} ms, {} instructions, {} MiB of output",
         mebibytes("component_bytes"),
         mebibytes("memory_bytes"),
         limit("call_ms"),
@@ -105,22 +105,18 @@ mod tests {
         let present = json!({"topic": "orders", "subscription": "route", "version": "1.0.0"});
         let sheet = |may: &Value, answer: &Value| json!(Sheet::new(may, answer));
         let shown = sheet(&may, &json!({"present": present}));
-        let limits = "component 64 MiB, memory 64 MiB; a call 100 ms, 1,000,000,000 instructions, \
+        let limits = "component 64 MiB, memory 64 MiB; per call 100 ms, 1,000,000,000 instructions, \
                       8 MiB of output";
         let expected = json!({
-            "world": "router", "imports": [], "reads": ["type", "data"],
+            "kind": "router", "imports": [], "reads": ["type", "data"],
             "sends_to": "as configured", "limits": limits,
-            "in_place_of": "version 1.0.0 in orders/route", "more_than_before": ["data"],
+            "replaces": "version 1.0.0 in orders/route", "new_permissions": ["data"],
         });
         assert_eq!(shown, expected);
 
         let first = sheet(&json!({"destinations": ["eu"]}), &json!({}));
         assert_eq!(
-            (
-                &first["reads"],
-                &first["sends_to"],
-                first.get("in_place_of")
-            ),
+            (&first["reads"], &first["sends_to"], first.get("replaces")),
             (&json!("as configured"), &json!(["eu"]), None)
         );
     }

@@ -23,9 +23,9 @@ const REQUEST_BYTES_MAX: usize = 384 * 1024;
 /// What can be done with the state of a subscription.
 #[derive(Debug, Subcommand)]
 pub(super) enum StateVerb {
-    /// List keys with their values
+    /// List keys and their values
     List {
-        /// The subscription, as in orders/count
+        /// Subscription, such as orders/count
         #[arg(value_name = "TOPIC/SUBSCRIPTION")]
         on: Subscription,
         #[command(flatten)]
@@ -33,36 +33,36 @@ pub(super) enum StateVerb {
     },
     /// Show the value of a key
     Get {
-        /// The subscription, as in orders/count
+        /// Subscription, such as orders/count
         #[arg(value_name = "TOPIC/SUBSCRIPTION")]
         on: Subscription,
-        /// The key
+        /// Key to look up
         key: String,
     },
-    /// Write all keys to standard output, one a line, as `import` reads them
+    /// Print all keys as JSON Lines, in the format that `import` reads
     ///
-    /// Pause the subscription meanwhile, so that all values are of the same event.
+    /// Pause the subscription first to get a consistent snapshot.
     Export {
-        /// The subscription, as in orders/count
+        /// Subscription, such as orders/count
         #[arg(value_name = "TOPIC/SUBSCRIPTION")]
         on: Subscription,
     },
-    /// Set the keys that a file names
+    /// Set keys from a file
     ///
-    /// Pause the subscription meanwhile: the plugin would see a part of the keys.
+    /// Pause the subscription first, or the plugin may see a partial import.
     Import {
-        /// The subscription, as in orders/count
+        /// Subscription, such as orders/count
         #[arg(value_name = "TOPIC/SUBSCRIPTION")]
         on: Subscription,
-        /// File of keys, as `export` writes them
+        /// File in the format of `export`
         file: PathBuf,
-        /// Forget all other keys
+        /// Delete all other keys
         #[arg(long)]
         reset: bool,
     },
-    /// Forget everything
+    /// Delete all keys
     Reset {
-        /// The subscription, as in orders/count
+        /// Subscription, such as orders/count
         #[arg(value_name = "TOPIC/SUBSCRIPTION")]
         on: Subscription,
     },
@@ -74,14 +74,14 @@ impl StateVerb {
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         match self {
             Self::List { on, list } => {
-                let empty = "the plugin remembers nothing";
+                let empty = "the plugin's state is empty";
                 list.run(client, out, endpoint(&on), &COLUMNS, empty).await
             }
             Self::Get { on, key } => {
                 let answer = client.get(endpoint(&on).query("key", Some(&key))).await?;
                 match answer["items"].get(0) {
                     Some(item) => out.object(item),
-                    None => bail!("the plugin remembers nothing under {key}"),
+                    None => bail!("the plugin's state has no key {key}"),
                 }
             }
             Self::Export { on } => export(client, &endpoint(&on)).await,
@@ -90,7 +90,7 @@ impl StateVerb {
             }
             Self::Reset { on } => {
                 let answer = client.post(endpoint(&on), &json!({"reset": true})).await?;
-                out.done("the plugin has forgotten everything", &answer)
+                out.done("the plugin's state was reset", &answer)
             }
         }
     }
@@ -148,10 +148,7 @@ async fn import(
 }
 
 fn imported(out: Output, count: usize, answer: &Value) -> Result<()> {
-    let sentence = format!(
-        "keys set: {count}; the plugin remembers {} now",
-        answer["keys"]
-    );
+    let sentence = format!("keys imported: {count}; keys in total: {}", answer["keys"]);
     out.done(&sentence, answer)
 }
 

@@ -5,29 +5,29 @@ use clap::ValueEnum;
 /// What a plugin does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum World {
-    /// Says yes or no to each event
+    /// Keeps or drops each event
     Filter,
     /// Chooses the destinations of each event
     Router,
     /// Changes, splits or drops each event
     Transform,
-    /// Changes, splits or drops each event, and remembers those before
+    /// Like transform, with state that persists between events
     Stateful,
-    /// Checks, completes or refuses each event before a topic takes it in
+    /// Validates, modifies or rejects each event before a topic accepts it
     Admission,
 }
 
 /// The language that a plugin is written in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Language {
-    /// Needs cargo
+    /// Requires cargo
     Rust,
-    /// Needs clang, and the linker that comes with Rust
+    /// Requires clang and the linker that ships with Rust
     C,
-    /// Needs Node.js
+    /// Requires Node.js
     #[value(alias = "js")]
     Javascript,
-    /// Needs Python, and componentize-py
+    /// Requires Python and componentize-py
     #[value(alias = "py")]
     Python,
 }

@@ -23,8 +23,8 @@ const FOLDER: &str = "tests";
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Cases are events with the expected answers, in JSON files. They run in the sandbox of the broker,
-once all together and once each alone. No broker needs to be running.
+Test cases are JSON files of events and expected results. They run in the broker's sandbox, first
+as one batch and then one at a time. No running broker is needed.
 
   {\"config\": {}, \"destinations\": [\"eu\", \"us\"], \"cases\": [
     {\"name\": \"France\", \"event\": {\"data\": {\"country\": \"fr\"}}, \"expect\": {\"to\": [\"eu\"]}}]}
@@ -33,16 +33,16 @@ Examples:
   millrace plugin test
   millrace plugin test country.wasm --cases tests/country.json")]
 pub(super) struct TestArgs {
-    /// Directory of the plugin, or a component
+    /// Plugin directory or component file
     #[arg(default_value = ".")]
     plugin: PathBuf,
-    /// File with cases; can be repeated [default: tests/*.json of the plugin]
+    /// File of test cases; repeatable [default: the plugin's tests/*.json]
     #[arg(long, value_name = "FILE")]
     cases: Vec<PathBuf>,
-    /// Write the answers into the files, as what is expected from now on
+    /// Overwrite the expected results in the files with the actual ones
     #[arg(long)]
     update: bool,
-    /// What follows `--` goes to `cargo test`, `npm test` or `python3 -m unittest`
+    /// Arguments after `--` are passed to `cargo test`, `npm test` or `python3 -m unittest`
     #[arg(last = true)]
     arguments: Vec<String>,
 }
@@ -58,7 +58,7 @@ impl TestArgs {
         }
         let files = match self.cases.as_slice() {
             [] if is_directory => found(&self.plugin.join(FOLDER))?,
-            [] => return Err(Usage::new("name the events for the component: --cases FILE").into()),
+            [] => return Err(Usage::new("testing a component file requires --cases FILE").into()),
             files => files.to_vec(),
         };
         if files.is_empty() {
@@ -109,7 +109,8 @@ fn found(folder: &Path) -> Result<Vec<PathBuf>> {
 async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Vec<Verbatim>> {
     let trials = files.iter().map(|file| trial::read(file));
     let trials = trials.collect::<Result<Vec<_>>>()?;
-    let data = TempDir::with_prefix("millrace-test-").context("a directory for the broker")?;
+    let data = TempDir::with_prefix("millrace-test-")
+        .context("cannot create a temporary data directory")?;
     let broker = Process::broker(data.path()).await?;
     let mut client = Client::new(broker.url())?;
     process::wait_until_ready(&mut client).await?;
@@ -124,7 +125,7 @@ async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Ve
     let mut decided = Vec::new();
     for (file, cases) in files.iter().zip(trials) {
         let answer = trial::run(&mut client, &plugin, &cases).await;
-        let answer = answer.with_context(|| format!("{} cannot be run", file.display()))?;
+        let answer = answer.with_context(|| format!("cannot run {}", file.display()))?;
         let results = answer.into_items("results");
         if updates {
             trial::update(file, &cases, &results)?;
@@ -146,7 +147,7 @@ fn summary(component: &Path, bytes: u64, results: &[Value]) -> String {
     let fuel = results.iter().filter_map(|result| result["fuel"].as_u64());
     let most = fuel.max().unwrap_or_default();
     format!(
-        "{name}: {} KiB, {} cases, at most {most} instructions for an event",
+        "{name}: {} KiB, {} cases, at most {most} instructions per event",
         bytes.div_ceil(1024),
         results.len()
     )

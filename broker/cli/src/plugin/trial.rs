@@ -22,31 +22,31 @@ Examples:
   millrace plugin try order-router@1.1.0 tests/orders.json
   millrace plugin try order-router@1.1.0 --topic orders --destination eu --destination us
 
-A file of tests:
+Format of a test file:
   {\"config\": {}, \"destinations\": [\"eu\", \"us\"], \"cases\": [
     {\"name\": \"France\", \"event\": {\"data\": {\"country\": \"fr\"}}, \"expect\": {\"to\": [\"eu\"]}}]}")]
 pub(super) struct TryArgs {
     /// Name and version
     plugin: PluginVersion,
-    /// File with events, and what is expected of the plugin
+    /// File of events and expected results
     #[arg(required_unless_present = "topic", conflicts_with_all = ["topic", "config", "destination"])]
     file: Option<PathBuf>,
-    /// Write the answers into the file, as what is expected from now on
+    /// Overwrite the expected results in the file with the actual ones
     #[arg(long, requires = "file")]
     update: bool,
-    /// Take the events that this topic keeps
+    /// Use the retained events of this topic
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
-    /// Only events with this sequence and larger ones
+    /// Start at this sequence number
     #[arg(long, value_name = "SEQUENCE", requires = "topic", default_value_t = 0)]
     from_sequence: u64,
     /// Maximum number of events, 1 to 1000
     #[arg(long, value_name = "N", requires = "topic", default_value_t = 100)]
     limit: u32,
-    /// Configuration of the plugin, JSON or a file with JSON
+    /// Plugin configuration, as JSON or a JSON file
     #[arg(long, alias = "plugin-config", value_name = "JSON")]
     config: Option<JsonArg>,
-    /// A destination that the plugin may name [default: all]
+    /// Destination that the plugin may choose; repeatable [default: any]
     #[arg(long, value_name = "NAME")]
     destination: Vec<String>,
 }
@@ -54,8 +54,7 @@ pub(super) struct TryArgs {
 const COLUMNS: [&str; 5] = ["name", "event", "answer", "fuel", "is_expected"];
 
 /// Advice to the author of a plugin whose answers depend on the other events of a call.
-const IMPURE: &str = "when the plugin is called with one at a time: the plugin must not remember \
-                      anything between events";
+const IMPURE: &str = "when run one at a time: the plugin must not keep state between events";
 
 impl TryArgs {
     /// Prints the answers of the plugin. Fails if one of them is not the expected one.
@@ -111,7 +110,7 @@ pub(super) fn update(file: &Path, trial: &str, results: &[Verbatim]) -> Result<(
     let cases = trial.get("cases").map_or("[]", |cases| cases.get());
     let mut cases: Vec<Members> = serde_json::from_str(cases)?;
     if cases.len() < results.len() || cases.is_empty() {
-        let why = format!("--update writes answers into `cases`, and {name} has none");
+        let why = format!("--update writes results into `cases`, but {name} has none");
         return Err(Usage::new(why).into());
     }
     for (case, result) in cases.iter_mut().zip(results) {
@@ -128,12 +127,12 @@ pub(super) fn judge(results: &[Value]) -> Result<()> {
     let impure = count(|result| !result["alone"].is_null());
     if impure > 0 {
         let events = output::count(impure as u64, "event");
-        bail!("another answer to {events} {IMPURE}");
+        bail!("different results for {events} {IMPURE}");
     }
     let failed = count(|result| result["is_expected"] == json!(false));
     if failed > 0 {
         bail!(
-            "{failed} of {} answers are not what is expected",
+            "{failed} of {} results differ from the expected ones",
             results.len()
         );
     }
@@ -154,9 +153,9 @@ mod tests {
         let said = |results: &[Value]| judge(results).expect_err("wrong").to_string();
         assert_eq!(
             said(&[fine.clone(), wrong.clone()]),
-            "1 of 2 answers are not what is expected"
+            "1 of 2 results differ from the expected ones"
         );
-        assert!(said(&[wrong, impure]).starts_with("another answer to 1 event when"));
+        assert!(said(&[wrong, impure]).starts_with("different results for 1 event when"));
     }
 
     #[test]

@@ -151,7 +151,7 @@ impl Tally {
         if self.failed == 0 {
             return Ok(());
         }
-        let mut text = format!("refused: {}", output::count(self.failed, "event"));
+        let mut text = format!("rejected: {}", output::count(self.failed, "event"));
         for error in &self.errors {
             let word = |name: &str| error[name].as_str().unwrap_or("").to_owned();
             let (detail, code) = (word("detail"), word("code"));
@@ -204,7 +204,7 @@ mod tests {
         .await;
         let error = result.expect_err("one was refused").to_string();
         assert!(
-            error.contains("refused: 1 event\n") && error.contains("event 2 of"),
+            error.contains("rejected: 1 event\n") && error.contains("event 2 of"),
             "{error}"
         );
         let asked = &server.requests()[0];

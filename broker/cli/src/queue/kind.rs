@@ -8,19 +8,19 @@ use crate::failure;
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Kind {
-    /// Roughly in the order of arrival
+    /// Approximately in arrival order
     Standard,
-    /// Events with one `partitionkey` in order: the next one waits until the one before is acked
+    /// In order per `partitionkey`: each event waits until the previous one is acknowledged
     Fifo,
-    /// Keys take turns, so that one with many events does not delay the others
+    /// Round-robin across keys, so that a busy key does not delay the others
     Fair,
-    /// Events with a higher `priority` first, 0 to 31
+    /// Highest `priority` (0 to 31) first
     Priority,
 }
 
 /// SQS knows FIFO queues by their names. Here the name changes nothing, which is worth a note.
 pub(super) fn look_at_name(name: &str, kind: Option<Kind>) {
     if name.ends_with(".fifo") && !matches!(kind, Some(Kind::Fifo)) {
-        failure::note("the name alone keeps no order: a FIFO queue has --kind fifo");
+        failure::note("the .fifo suffix does not enable ordering: use --kind fifo");
     }
 }

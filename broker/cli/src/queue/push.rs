@@ -13,31 +13,31 @@ use crate::failure::Usage;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Push")]
 pub(super) struct PushConfig {
-    /// Endpoint to which the queue posts its events by itself (webhook)
+    /// Webhook URL that the queue pushes its events to
     #[arg(long, value_name = "URL")]
     push_url: Option<String>,
-    /// Form of the requests [default: binary]
+    /// Request format [default: binary]
     #[arg(long, value_enum, value_name = "FORMAT")]
     push_format: Option<Format>,
-    /// File with the secret that signs the requests, as `whsec_…`; two lines while you change it
+    /// File containing the signing secret (`whsec_…`); use two lines during rotation
     #[arg(long, value_name = "FILE")]
     push_secret_file: Option<PathBuf>,
-    /// File with headers for each request, one `Name: value` a line; an empty file removes them
+    /// File of request headers, one `Name: value` per line; an empty file removes them
     #[arg(long, value_name = "FILE")]
     push_header_file: Option<PathBuf>,
-    /// Certificates that the endpoint is trusted by (PEM); an empty file means those of the system
+    /// CA certificates for verifying the endpoint (PEM); an empty file selects the system roots
     #[arg(long, value_name = "FILE")]
     push_ca: Option<PathBuf>,
-    /// Maximum number of requests at one time [default: 10]
+    /// Maximum number of concurrent requests [default: 10]
     #[arg(long, value_name = "N")]
     push_max_in_flight: Option<u32>,
-    /// Maximum number of events a second [default: no limit]
+    /// Maximum events per second [default: no limit]
     #[arg(long, value_name = "N")]
     push_max_per_second: Option<u32>,
-    /// Time that the endpoint may take to answer, 1 to 300 s [default: 15]
+    /// Request timeout, 1 to 300 s [default: 15]
     #[arg(long, value_name = "S")]
     push_timeout_seconds: Option<u32>,
-    /// Stop posting: events stay in the queue until you set this to false
+    /// Pause pushing; events stay in the queue until this is set to false
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     push_paused: Option<bool>,
 }
@@ -45,13 +45,13 @@ pub(super) struct PushConfig {
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Format {
-    /// The data as the body, the attributes as `ce-` headers
+    /// Data in the body, attributes in `ce-` headers
     Binary,
     /// The whole event as JSON
     Structured,
     /// Up to 100 events as a JSON array
     Batch,
-    /// The data alone, with the headers of SNS
+    /// Only the data, with SNS headers
     Sns,
 }
 
@@ -81,7 +81,7 @@ impl PushConfig {
         }
         if !setting.contains_key("url") {
             return Err(Usage::new(
-                "the queue has no endpoint yet: give one, as in --push-url https://example.com/hook",
+                "the queue has no endpoint: set one, such as --push-url https://example.com/hook",
             ));
         }
         Ok(Some(Value::Object(setting)))
@@ -113,7 +113,7 @@ impl PushConfig {
                 Usage::new(format!("--push-header-file: {file}, line {number}: {why}"))
             };
             let header = line.split_once(':');
-            let (name, value) = header.ok_or_else(|| wrong("write a header as `Name: value`"))?;
+            let (name, value) = header.ok_or_else(|| wrong("expected `Name: value`"))?;
             let earlier = headers.insert(name.trim().to_owned(), value.trim().into());
             if earlier.is_some() {
                 return Err(wrong("this header is given twice"));

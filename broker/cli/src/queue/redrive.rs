@@ -19,18 +19,18 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub(super) struct RedriveArgs {
-    /// Name of the queue that holds the dead letters
+    /// Name of the dead-letter queue
     name: String,
-    /// Move them to this queue instead
+    /// Move the events to this queue instead of their source queues
     #[arg(long, value_name = "QUEUE")]
     to: Option<String>,
     /// Maximum number of events [default: all]
     #[arg(long, value_name = "N")]
     max: Option<u64>,
-    /// Maximum number of events a second: the broker goes on if you stop this command
+    /// Maximum events per second; the redrive continues if you interrupt this command
     #[arg(long, value_name = "N")]
     per_second: Option<u32>,
-    /// Stop a redrive that goes on, by its number
+    /// Cancel the running redrive with this ID
     #[arg(long, value_name = "ID", conflicts_with_all = ["to", "max", "per_second"])]
     cancel: Option<u64>,
 }
@@ -92,7 +92,7 @@ impl RedriveArgs {
         let id = &redrive["id"];
         let cancel = format!("queue redrive --cancel {id}");
         failure::note(&format!(
-            "redrive {id} goes on without this command; `{}` stops it",
+            "redrive {id} continues if you interrupt this command; `{}` stops it",
             client.hints.command(&cancel, &[&self.name])
         ));
         let bar = output::progress(number(&redrive["total"]), "events", "moved");
@@ -122,7 +122,7 @@ fn tell(out: Output, queue: &str, redrive: &Value) -> Result<()> {
 /// Says that events could not be moved.
 fn stays(left: u64) -> anyhow::Error {
     anyhow::anyhow!(
-        "{left} events stay: they came from no other queue, or from one that is gone or full. `--to \
-         QUEUE` moves them to another one"
+        "{left} events were not moved: they have no source queue, or it is deleted or full. Use \
+         `--to QUEUE` to move them to another queue"
     )
 }

@@ -16,26 +16,26 @@ use crate::subscription::Destination;
 
 #[derive(Debug, Args)]
 pub(super) struct PrepareArgs {
-    /// Name of the queue in which the transaction waits
+    /// Name of the queue that holds the transaction
     name: String,
-    /// Data of the event, as JSON or text
+    /// Event data, as JSON or text
     data: String,
-    /// Where the event goes when you commit: a queue, or topic:TOPIC
+    /// Destination on commit: QUEUE or topic:TOPIC
     #[arg(long, value_name = "DESTINATION")]
     to: Destination,
-    /// Type of the event
+    /// Event type
     #[arg(long = "type", value_name = "TYPE", default_value = "millrace.message")]
     kind: String,
-    /// Another attribute, as in partitionkey=customer-7
+    /// Additional attribute, such as partitionkey=customer-7
     #[arg(long, value_name = "NAME=VALUE")]
     attribute: Vec<Pair>,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct EndArgs {
-    /// Name of the queue in which the transaction waits
+    /// Name of the queue that holds the transaction
     name: String,
-    /// Number of the transaction, as `prepare` gave it
+    /// Transaction ID, from `queue prepare`
     id: u64,
 }
 
@@ -67,7 +67,7 @@ impl PrepareArgs {
         let commit = client
             .hints
             .command("queue commit", &[name, &id.to_string()]);
-        let text = format!("transaction {id} waits in {name}: {commit}, or rollback");
+        let text = format!("transaction {id} is open in {name}: {commit}, or rollback");
         out.done(&text, &answer)
     }
 }

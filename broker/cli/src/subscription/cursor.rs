@@ -14,10 +14,10 @@ use crate::output::Output;
 /// When a subscription runs.
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
-    /// Run while events are published, or behind that over the events that the topic keeps
+    /// When the subscription processes events
     #[arg(long, value_name = "WHEN", value_enum)]
     run: Option<Run>,
-    /// First event of a subscription that runs from events, by its sequence or time [default: next]
+    /// Sequence number or time at which a from-events subscription starts [default: the next event]
     #[arg(long, value_name = "SEQUENCE|TIME")]
     start: Option<Start>,
 }
@@ -25,9 +25,9 @@ pub(super) struct RunArgs {
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Run {
-    /// The publisher waits for the plugin
+    /// During the publish; the publisher waits for the plugin
     AtPublish,
-    /// The subscription can begin in the past, and go back there
+    /// Asynchronously from retained events; can start in the past and replay
     FromEvents,
 }
 
@@ -43,14 +43,13 @@ impl RunArgs {
 pub(super) struct ReplayArgs {
     #[command(flatten)]
     name: Name,
-    /// Event to go on with, by its sequence or time; a later one than the next passes over events
+    /// Sequence number or time to resume from; a position ahead of the cursor skips events
     #[arg(long, value_name = "SEQUENCE|TIME")]
     from: Start,
-    /// Last event that comes again [default: all that were done]
+    /// Last event to replay [default: the last one processed]
     #[arg(long, value_name = "SEQUENCE")]
     to: Option<u64>,
-    /// Give other ids to what comes of the events, so that consumers do not take them for known
-    /// ones
+    /// Give replayed events new IDs, so that consumers do not treat them as duplicates
     #[arg(long)]
     new_ids: bool,
 }
@@ -65,7 +64,7 @@ impl ReplayArgs {
         let answer = client.post(endpoint(&self.name, "replay"), &body).await?;
         let Name { topic, name } = &self.name;
         let sentence = format!(
-            "{topic}/{name} goes on with event {}; events to do: {}",
+            "{topic}/{name} resumes at event {}; events remaining: {}",
             answer["next"], answer["lag"]
         );
         out.done(&sentence, &answer)

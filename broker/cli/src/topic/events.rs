@@ -10,19 +10,19 @@ use crate::output::Output;
 pub(super) struct EventsArgs {
     /// Name of the topic
     name: String,
-    /// Only events with this sequence and larger ones
+    /// Start at this sequence number
     #[arg(long, value_name = "SEQUENCE", group = "beginning")]
     from_sequence: Option<u64>,
-    /// Only events accepted at this time or later, as in 2026-01-31T12:00:00Z
+    /// Only events accepted at or after this time, such as 2026-01-31T12:00:00Z
     #[arg(long, value_name = "TIME", group = "beginning")]
     from_time: Option<String>,
-    /// Only events with this id, newest first
+    /// Only events with this ID, newest first
     #[arg(long, value_name = "ID", group = "beginning")]
     id: Option<String>,
     /// Maximum number of events
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
-    /// Only events behind this sequence in the list; a list that goes on ends with it
+    /// Start after this sequence number, as printed at the end of the previous page
     #[arg(long, value_name = "SEQUENCE")]
     after: Option<String>,
 }
@@ -38,8 +38,8 @@ const COLUMNS: [&str; 5] = [
 impl EventsArgs {
     pub(super) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
         let empty = match &self.id {
-            Some(id) => format!("{} keeps no event with the id {id}", self.name),
-            None => format!("{} keeps no such events", self.name),
+            Some(id) => format!("{} has no retained event with ID {id}", self.name),
+            None => format!("{} has no matching retained events", self.name),
         };
         loop {
             let response = client.get_events(self.endpoint()).await?;

@@ -46,11 +46,11 @@ pub(super) fn make(dir: &Path, user: &Name, days: u32, output: Output) -> Result
     let until = own.first().and_then(|own| time(own.expires));
     let (shown, ca) = (file.display(), dir.join("ca.pem"));
     let text = format!(
-        "{} {shown}, the certificate of user {user} with its key, good until {}.\n\
+        "{} {shown}, the certificate and key of user {user}, valid until {}.\n\
          Start the brokers with --client-ca {} --client-crl {}.\n\
-         Commands take it as --cert {shown}, and curl does, too.",
-        if is_new { "Made" } else { "Kept" },
-        until.as_deref().unwrap_or("its end"),
+         Pass it to millrace or curl with --cert {shown}.",
+        if is_new { "Created" } else { "Kept" },
+        until.as_deref().unwrap_or("it expires"),
         ca.display(),
         list.display(),
     );
@@ -70,8 +70,7 @@ pub(super) fn revoke(dir: &Path, user: &Name, output: Output) -> Result<()> {
     let (file, list) = (file_of(dir, user), dir.join(REVOKED));
     let (shown, list_shown) = (file.display(), list.display());
     if !file.exists() {
-        let why = "what is revoked is the certificate in this file";
-        return Err(anyhow!("there is no {shown}: {why}"));
+        return Err(anyhow!("cannot revoke {shown}: the file does not exist"));
     }
     let renewed = renewed_of(dir, user);
     let kept = kept_in(&renewed)?;

@@ -41,7 +41,8 @@ pub(super) fn run(file: &Path, form: OutputForm) -> anyhow::Result<()> {
     for line in text.lines() {
         count += 1;
         let linked = serde_json::from_str(line).ok().and_then(Saved::linked);
-        let linked = linked.with_context(|| format!("{name}: line {count} is no record"))?;
+        let linked =
+            linked.with_context(|| format!("{name}: line {count} is not an audit record"))?;
         let sequence = linked.record.sequence;
         // The broker may have dropped what came before the first one.
         let is_first = count == 1 && sequence > 1;
@@ -51,7 +52,7 @@ pub(super) fn run(file: &Path, form: OutputForm) -> anyhow::Result<()> {
         );
         before = Some(linked.hash);
     }
-    let sentence = format!("All is well: {name} has {count} changes, as the broker recorded them.");
+    let sentence = format!("{name} is intact: {count} changes, as the broker recorded them.");
     Output::new(form).done(&sentence, &json!({ "changes": count }))
 }
 

@@ -9,7 +9,7 @@ use clap::builder::StyledStr;
 /// that are explained, and the rarer ones, which are only named.
 const GROUPS: [(&str, &str, &str); 4] = [
     (
-        "Run a broker and set it up",
+        "Run and configure a broker",
         "serve cluster queue topic subscription plugin schedule alarm",
         "notifier silence",
     ),
@@ -41,7 +41,7 @@ Start with `millrace serve`; then, in another terminal:
 pub(super) fn grouped(command: Command) -> Command {
     let styles = command.get_styles().clone();
     let (header, literal) = (*styles.get_header(), *styles.get_literal());
-    let mut template = "{about-with-newline}{usage-heading} {usage}, explained by \
+    let mut template = "{about-with-newline}{usage-heading} {usage}; for details, run \
                         `millrace help COMMAND`\n"
         .to_owned();
     for (group, explained, named) in GROUPS {

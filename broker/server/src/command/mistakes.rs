@@ -275,10 +275,10 @@ const COMMANDS: &[(&[&str], &str)] = &[
 
 /// Words for which there is no command, and what there is in its place.
 const NO_COMMANDS: &[(&str, &str)] = &[
-    ("version", "'millrace --version' tells the version"),
+    ("version", "'millrace --version' prints the version"),
     (
         "init setup install",
-        "'millrace serve' makes its data directory by itself",
+        "'millrace serve' creates its data directory automatically",
     ),
 ];
 
@@ -305,7 +305,7 @@ pub(super) fn advise(mut error: clap::Error, root: &Command, words: &[OsString])
             }
             let turned = turned(root, words, &word).filter(|_| is_first);
             if let Some(meant) = turned.or_else(|| meant(root, &path, &word)) {
-                tell(&mut error, format!("this is '{meant}' here"));
+                tell(&mut error, format!("use '{meant}' instead"));
             }
         }
         _ => {}
@@ -367,10 +367,10 @@ fn flag(command: &Command, word: &str) -> Option<String> {
             Some(option) => arguments
                 .filter(|one| !one.is_hide_set())
                 .any(|one| one.get_long() == option.split(' ').next())
-                .then(|| format!("this is '{meant}' here")),
+                .then(|| format!("use '{meant}' instead")),
             None => arguments
                 .find(|one| one.is_positional() && one.get_id() == meant)
-                .map(|one| format!("write {one} without a flag")),
+                .map(|one| format!("pass {one} without a flag")),
         }
     })
 }
@@ -423,7 +423,7 @@ fn exists(within: &Command, words: &str) -> bool {
 /// The tip for an extra argument: the shell probably split the data at a space.
 fn stray(command: &Command) -> Option<&'static str> {
     let takes_data = command.get_positionals().any(|one| one.get_id() == "data");
-    takes_data.then_some("put data with spaces between single quotes, as in '{\"a\": 1}'")
+    takes_data.then_some("put data that contains spaces in single quotes, such as '{\"a\": 1}'")
 }
 
 #[cfg(test)]

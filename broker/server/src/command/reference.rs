@@ -74,12 +74,12 @@ fn every_error_code_is_on_its_page() {
         made += &code_entry(code);
     }
     made += "## Reasons of parked events\n\n";
-    made += "When a plugin fails on an event, the event is parked with one of these reasons, or \
-             with a\nreason of the plugin itself. Some are also reasons why an event was dropped, \
-             or why a plugin could\nnot migrate its state.\n\n";
+    made += "When a plugin fails on an event, the event is parked with one of these codes or with \
+             a code\ndefined by the plugin. Some of them also explain why an event was dropped or \
+             a state migration\nfailed.\n\n";
     REASONS.iter().for_each(|code| made += &code_entry(code));
     made += "## Codes of commands\n\n";
-    made += "Commands find these out by themselves, without asking a broker.\n\n";
+    made += "The CLI reports these errors itself, without contacting a broker.\n\n";
     FOUND.iter().for_each(|code| made += &code_entry(code));
     compare("errors.md", &made);
 }

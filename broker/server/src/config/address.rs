@@ -44,7 +44,8 @@ impl ListenAddress {
         }
         let addresses = (self.host.as_str(), self.port).to_socket_addrs()?;
         let first = addresses.min_by_key(SocketAddr::is_ipv6);
-        first.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address"))
+        first
+            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the host name did not resolve"))
     }
 }
 

@@ -13,18 +13,18 @@ use super::{CeHeaders, ListenAddress, LogFormat, Members, SecretUrl};
 #[derive(Debug, Default, Args, Serialize)]
 #[command(after_help = "\
 Each flag is also an environment variable (--peer-listen: MILLRACE_PEER_LISTEN) and
-a setting of the file (peer_listen). A flag wins over the environment, the
-environment over the file. MILLRACE_LOG=debug makes the log say more.")]
+a key in the configuration file (peer_listen). Flags override the environment, which
+overrides the file. Set MILLRACE_LOG=debug for more detailed logs.")]
 pub(crate) struct ServeArgs {
-    /// Directory for everything that the broker keeps [default: ./millrace-data]
+    /// Data directory [default: ./millrace-data]
     #[arg(long, value_name = "DIR", env = "MILLRACE_DATA", hide_env = true)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) data: Option<PathBuf>,
 
-    /// Address for clients [default: 127.0.0.1:7440]
+    /// Address to listen on for clients [default: 127.0.0.1:7440]
     ///
-    /// `localhost:7440` works too; `:7440` listens on every IPv4 address of the machine; port 0
-    /// takes a free port. An address that other machines reach needs --operator-tokens.
+    /// Host names such as `localhost:7440` are allowed. `:7440` listens on all IPv4 interfaces, and
+    /// port 0 picks a free port. A non-loopback address requires --operator-tokens.
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -39,11 +39,12 @@ pub(crate) struct ServeArgs {
     #[serde(skip)]
     pub(crate) config: Option<PathBuf>,
 
-    /// Queues, topics and other resources to start with, as `config export` prints them
+    /// File of queues, topics and other resources to apply at startup, in the format of `config
+    /// export`
     ///
-    /// The node applies the file at each start, before it reports ready. It creates and changes
-    /// resources, and never deletes one. If any part of the file is refused, the node changes
-    /// nothing and exits. All nodes of a cluster may have the same file.
+    /// The node applies the file at every start, before it reports ready. It creates and updates
+    /// resources but never deletes any. If any part of the file is rejected, the node changes
+    /// nothing and exits. All nodes of a cluster can use the same file.
     #[arg(long, value_name = "FILE", env = "MILLRACE_APPLY", hide_env = true)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) apply: Option<PathBuf>,
@@ -61,7 +62,7 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) drain_seconds: Option<u64>,
 
-    /// Form of the log on standard error [default: text]
+    /// Format of the log on standard error [default: text]
     #[arg(
         long,
         value_name = "FORMAT",
@@ -72,17 +73,17 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) log_format: Option<LogFormat>,
 
-    /// Threads that serve requests, 1 to 256 [default: one for each core but one]
+    /// Number of request threads, 1 to 256 [default: the number of cores minus one]
     ///
     /// The default leaves one core for the log, the tables and the network. It is at least 1.
     #[arg(long, value_name = "N", env = "MILLRACE_THREADS", hide_env = true)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) threads: Option<usize>,
 
-    /// How senders write the values of `ce-` headers [default: percent]
+    /// Encoding of `ce-` header values [default: percent]
     ///
-    /// CloudEvents has them percent-encoded; `literal` is for senders that do not encode, and mean
-    /// every % and every quote as it stands.
+    /// CloudEvents specifies percent-encoding. Use `literal` for senders that do not encode, so
+    /// that % and quotes are kept unchanged.
     #[arg(
         long,
         value_name = "ENCODING",
@@ -93,9 +94,9 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ce_headers: Option<CeHeaders>,
 
-    /// Time that an idle connection of a client stays open, in seconds [default: 75]
+    /// Idle timeout of client connections, in seconds [default: 75]
     ///
-    /// More than the load balancer before the broker keeps connections open.
+    /// Set it higher than the idle timeout of any load balancer in front of the broker.
     #[arg(
         long,
         value_name = "S",
@@ -105,9 +106,9 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) idle_timeout_seconds: Option<u64>,
 
-    /// Origins of web pages that may use the broker (CORS), or * for all [default: none]
+    /// Allowed CORS origins, or * for all [default: none]
     ///
-    /// With commas between, as in `https://example.com,http://localhost:3000`.
+    /// Comma-separated, such as `https://example.com,http://localhost:3000`.
     #[arg(
         long,
         value_name = "ORIGINS",
@@ -118,26 +119,26 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cors_origins: Option<Vec<String>>,
 
-    /// Serve no web console
+    /// Disable the web console
     ///
-    /// Without this flag the console is at /console/, where a browser is led.
+    /// By default the console is served at /console/, and browsers are redirected to it.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_NO_CONSOLE", hide_env = true)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) no_console: Option<bool>,
 
-    /// Serve no documentation
+    /// Disable the built-in documentation
     ///
-    /// Without this flag the documentation is at /docs/, for browsers.
+    /// By default the documentation is served at /docs/.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_NO_DOCS", hide_env = true)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) no_docs: Option<bool>,
 
-    /// Memory for the history of queues and topics, in bytes or as in 128MiB; 0 remembers nothing
+    /// Memory limit for the metric history, in bytes or with a unit such as 128MiB; 0 disables it
     /// [default: 134217728]
     ///
-    /// The console, `GET /v1/history` and `millrace queue diagnose` show the history, and alarms
-    /// follow from it: without one, none fires. Past this limit the node forgets the details of
-    /// what nobody looks at.
+    /// The console, `GET /v1/history`, `millrace queue diagnose` and alarms use the history;
+    /// without it, no alarm fires. At the limit, the node drops the details of objects that are not
+    /// being viewed.
     #[arg(
         long,
         value_name = "BYTES",
@@ -148,9 +149,9 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) history_bytes_max: Option<usize>,
 
-    /// Networks that queues and notifiers may post to although they are not public [default: none]
+    /// Private networks that queues and notifiers may push to [default: none]
     ///
-    /// With commas between, as in `10.0.0.0/8,127.0.0.1/32`. Whoever may create a queue or a
+    /// Comma-separated, such as `10.0.0.0/8,127.0.0.1/32`. Anyone who can create a queue or a
     /// notifier can send requests into these networks.
     #[arg(
         long,
@@ -164,10 +165,10 @@ pub(crate) struct ServeArgs {
 
     /// HTTP proxy for outgoing requests, as http://HOST:PORT, or `env` [default: none]
     ///
-    /// Pushes, webhook and Slack notifiers, key fetches from identity providers, and traces go
-    /// through it. `env` follows HTTP_PROXY, HTTPS_PROXY, ALL_PROXY and NO_PROXY, which are ignored
-    /// otherwise. Give a URL with a password in MILLRACE_OUTGOING_PROXY or in the configuration
-    /// file. The proxy resolves names itself, so it must refuse private addresses, too.
+    /// Used for pushes, webhook and Slack notifiers, identity provider keys, and traces. `env` uses
+    /// HTTP_PROXY, HTTPS_PROXY, ALL_PROXY and NO_PROXY, which are otherwise ignored. Set a URL that
+    /// contains a password in MILLRACE_OUTGOING_PROXY or the configuration file. The proxy resolves
+    /// host names itself, so it must also block private addresses.
     #[arg(
         long,
         value_name = "URL",
@@ -178,10 +179,10 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outgoing_proxy: Option<SecretUrl>,
 
-    /// Hosts that are reached without the proxy, with commas [default: none]
+    /// Hosts that bypass the proxy, comma-separated [default: none]
     ///
-    /// A domain covers its subdomains. An address or a network, as in 10.0.0.0/8, covers URLs that
-    /// have an address as their host.
+    /// A domain includes its subdomains. An address or network, such as 10.0.0.0/8, matches only
+    /// URLs whose host is an IP address.
     #[arg(
         long,
         value_name = "HOSTS",
@@ -192,12 +193,11 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) no_proxy: Option<Vec<String>>,
 
-    /// Mail server for notifiers, as smtps://HOST [default: none]
+    /// SMTP server for email notifiers, as smtps://HOST [default: none]
     ///
-    /// Give a URL with a password, as in smtps://USER:PASSWORD@HOST, in MILLRACE_SMTP_URL or in the
-    /// configuration file: everybody on the machine sees flags.
-    /// `smtp://USER:PASSWORD@HOST?tls=required` is for a server on port 587, which encrypts after
-    /// the first words. All nodes need the same.
+    /// Flags are visible to all users of the machine, so set a URL that contains a password
+    /// (smtps://USER:PASSWORD@HOST) in MILLRACE_SMTP_URL or the configuration file. For STARTTLS on
+    /// port 587, use `smtp://USER:PASSWORD@HOST?tls=required`. Use the same value on all nodes.
     #[arg(
         long,
         value_name = "URL",
@@ -208,7 +208,7 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) smtp_url: Option<SecretUrl>,
 
-    /// Address in whose name notifiers write e-mails, as in millrace@example.org
+    /// Sender address of email notifications, such as millrace@example.org
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -218,17 +218,17 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) smtp_from: Option<String>,
 
-    /// Serve the APIs of other services as well, for their SDKs [default: true]
+    /// Serve the compatible APIs for the SDKs of other services [default: true]
     ///
-    /// Those of Amazon SQS and SNS, Tencent CMQ and Azure Event Grid. Point an SDK at the address
-    /// of the broker.
+    /// These are Amazon SQS and SNS, Tencent CMQ and Azure Event Grid. Point the SDK at the
+    /// broker's address.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_OTHER_APIS", hide_env = true, help_heading = OTHERS)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) other_apis: Option<bool>,
 
-    /// Address for the APIs of other services, if not that of --listen [default: the same]
+    /// Separate address for the compatible APIs [default: the --listen address]
     ///
-    /// For a firewall that lets clients of one kind in. The broker's own API is at both addresses.
+    /// Lets a firewall treat these clients separately. The native API is served on both addresses.
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -239,27 +239,27 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) other_apis_listen: Option<ListenAddress>,
 
-    /// Account that SDKs of AWS are told of, 12 digits [default: 000000000000]
+    /// Account ID reported to AWS SDKs, 12 digits [default: 000000000000]
     #[arg(long, value_name = "ACCOUNT", env = "MILLRACE_AWS_ACCOUNT", hide_env = true, help_heading = OTHERS)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) aws_account: Option<String>,
 
-    /// Also refuse harmless requests that SQS refuses, such as a second purge within a minute
+    /// Also reject harmless requests that SQS rejects, such as a second purge within a minute
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_AWS_STRICT", hide_env = true, help_heading = OTHERS)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) aws_strict: Option<bool>,
 
-    /// Address for clients behind a proxy, as https://HOST [default: the address that they ask]
+    /// Public URL of a broker behind a proxy, as https://HOST [default: the host of each request]
     #[arg(long, value_name = "URL", env = "MILLRACE_PUBLIC_URL", hide_env = true, help_heading = OTHERS)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) public_url: Option<String>,
 
-    /// File with the tokens of operators, one a line [default: none, everybody may do anything]
+    /// File of operator tokens, one per line [default: none, all clients have full access]
     ///
-    /// With this file, every client needs a token: one of the file, which may do everything, or
-    /// that of a user (`millrace user create`). A node alone makes the file if there is none. The
-    /// broker notices within 10 s when the file changes, so two lines serve while you replace a
-    /// token.
+    /// With this file, every client must authenticate with an operator token, which has full
+    /// access, or as a user (`millrace user create`). A single node creates the file if it is
+    /// missing. Changes are reloaded within 10 s; to rotate a token, list both the old and the new
+    /// one for a while.
     #[arg(
         long,
         value_name = "FILE",
@@ -269,11 +269,11 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) operator_tokens: Option<PathBuf>,
 
-    /// File with a secret that all nodes share [default: none; a node alone makes one]
+    /// File containing a secret shared by all nodes [default: none; a single node generates one]
     ///
-    /// The secrets of access keys follow from it, with which SDKs of AWS sign requests (`millrace
-    /// key create --access-key`). All nodes need the same file. To replace the secret, add a line
-    /// in front, make new access keys, and take the old line away.
+    /// The secrets of access keys for AWS SDKs (`millrace key create --access-key`) are derived
+    /// from it. All nodes need the same file. To rotate the secret, add the new one as the first
+    /// line, create new access keys, then remove the old line.
     #[arg(
         long,
         value_name = "FILE",
@@ -283,9 +283,9 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) shared_secrets: Option<PathBuf>,
 
-    /// File with the identity providers whose tokens are taken, too (JSON) [default: none]
+    /// File of identity providers whose tokens are accepted (JSON) [default: none]
     ///
-    /// docs/operate/security.md shows it. The broker notices within 10 s when the file changes.
+    /// The security guide describes the format. Changes are reloaded within 10 s.
     #[arg(
         long,
         value_name = "FILE",
@@ -295,9 +295,9 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) identity_providers: Option<PathBuf>,
 
-    /// File with the public keys of those whose plugins are taken (PEM) [default: all plugins]
+    /// File of public keys that plugins must be signed with (PEM) [default: no signature required]
     ///
-    /// The keys are for Ed25519. docs/operate/security.md shows how plugins are signed.
+    /// The keys must be Ed25519. The security guide explains how to sign plugins.
     #[arg(
         long,
         value_name = "FILE",
@@ -307,46 +307,46 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) plugin_keys: Option<PathBuf>,
 
-    /// Let everybody do anything who reaches the broker, also from other machines
+    /// Give unauthenticated clients full access, even from other machines
     ///
-    /// Whoever has the token of a user may do what that user may, so you can give out tokens before
-    /// you start with --operator-tokens.
+    /// Requests with a user's token are still limited to that user's permissions, so you can
+    /// distribute tokens before you enable --operator-tokens.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_ALLOW_NO_AUTH", hide_env = true)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) allow_no_auth: Option<bool>,
 
-    /// Certificate for clients (PEM), which makes the broker speak https [default: none]
+    /// Server certificate (PEM); enables HTTPS [default: none]
     ///
-    /// With those of its authorities behind it. The broker notices within 10 s when this file or
-    /// that of the key changes.
+    /// Append any intermediate certificates. The certificate and key are reloaded within 10 s of a
+    /// change.
     #[arg(long, value_name = "FILE", env = "MILLRACE_TLS_CERT", hide_env = true, help_heading = TLS)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) tls_cert: Option<PathBuf>,
 
-    /// Key of the certificate (PEM)
+    /// Private key for --tls-cert (PEM)
     #[arg(long, value_name = "FILE", env = "MILLRACE_TLS_KEY", hide_env = true, help_heading = TLS)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) tls_key: Option<PathBuf>,
 
-    /// Speak https with a certificate that the broker makes for itself
+    /// Serve HTTPS with a generated self-signed certificate
     ///
-    /// Clients trust it by its file: `--ca DATA/tls/certificate.pem`.
+    /// Clients trust it with `--ca DATA/tls/certificate.pem`.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_TLS_SELF_SIGNED", hide_env = true, help_heading = TLS)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) tls_self_signed: Option<bool>,
 
-    /// Authority that signs the certificates of users (PEM) [default: none, users have tokens]
+    /// CA certificate for verifying client certificates (PEM) [default: none]
     ///
-    /// `millrace cert user` makes it, and certificates. The broker notices within 10 s when the
-    /// file changes.
+    /// `millrace cert user` creates the CA and the client certificates. Changes are reloaded within
+    /// 10 s.
     #[arg(long, value_name = "FILE", env = "MILLRACE_CLIENT_CA", hide_env = true, help_heading = TLS)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_ca: Option<PathBuf>,
 
-    /// List of the certificates of users that were revoked (PEM) [default: none]
+    /// Revocation list for client certificates (PEM) [default: none]
     ///
-    /// `millrace cert revoke` writes it. The broker notices within 10 s when the file changes, and
-    /// ends what clients with these certificates do.
+    /// `millrace cert revoke` writes it. Changes are reloaded within 10 s, and requests in progress
+    /// with a revoked certificate are terminated.
     #[arg(long, value_name = "FILE", env = "MILLRACE_CLIENT_CRL", hide_env = true, help_heading = TLS)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_crl: Option<PathBuf>,
@@ -356,69 +356,68 @@ pub(crate) struct ServeArgs {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) node: Option<u64>,
 
-    /// Address for the other nodes [default: 127.0.0.1:7441]
+    /// Address to listen on for other nodes [default: 127.0.0.1:7441]
     ///
-    /// Written as for --listen. A node alone does not listen here.
+    /// Same format as --listen. A single node does not open this port.
     #[arg(long, value_name = "HOST:PORT", env = "MILLRACE_PEER_LISTEN", hide_env = true, help_heading = CLUSTER)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peer_listen: Option<ListenAddress>,
 
-    /// First members of the cluster, as 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT
+    /// Initial members of the cluster, as 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT
     ///
-    /// The addresses are those for the other nodes. All members get the same list, and start in any
-    /// order. The list counts at the first start only. A node that joins later lists some members
-    /// and itself, and waits for `millrace cluster add`.
+    /// Use the peer addresses, and give all members the same list; they can start in any order. The
+    /// list is used only at the first start. A node that joins later lists itself and some members,
+    /// and waits for `millrace cluster add`.
     #[arg(long, value_name = "MEMBERS", env = "MILLRACE_CLUSTER", hide_env = true, help_heading = CLUSTER)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cluster: Option<Members>,
 
-    /// Certificate of this node for the others (PEM), which encrypts what the nodes say [default:
-    /// none]
+    /// Certificate of this node (PEM); enables TLS between nodes [default: none]
     ///
-    /// `millrace cert cluster` makes the certificates of all nodes. The broker notices within 10 s
-    /// when this file, that of the key or that of the authority changes.
+    /// `millrace cert cluster` creates the certificates of all nodes. The certificate, key and CA
+    /// are reloaded within 10 s of a change.
     #[arg(long, value_name = "FILE", env = "MILLRACE_PEER_CERT", hide_env = true, help_heading = CLUSTER)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peer_cert: Option<PathBuf>,
 
-    /// Key of that certificate (PEM)
+    /// Private key for --peer-cert (PEM)
     #[arg(long, value_name = "FILE", env = "MILLRACE_PEER_KEY", hide_env = true, help_heading = CLUSTER)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peer_key: Option<PathBuf>,
 
-    /// Authority that signs the certificates of all nodes (PEM)
+    /// CA certificate for verifying other nodes (PEM)
     #[arg(long, value_name = "FILE", env = "MILLRACE_PEER_CA", hide_env = true, help_heading = CLUSTER)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peer_ca: Option<PathBuf>,
 
-    /// Talk to nodes that do not encrypt, too
+    /// Allow unencrypted connections between nodes
     ///
-    /// For a network that you trust, and while a running cluster gets certificates: restart each
-    /// node with them and this flag, then each node without this flag.
+    /// Use it on a trusted network, or to enable TLS in a running cluster: restart each node with
+    /// certificates and this flag, then restart each without the flag.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_ALLOW_PLAINTEXT_PEERS", hide_env = true, help_heading = CLUSTER)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) allow_plaintext_peers: Option<bool>,
 
-    /// Data groups of a new cluster, 1 to 16 [default: 1]
+    /// Number of data groups in a new cluster, 1 to 16 [default: 1]
     ///
-    /// All first members get the same number; one group for two cores of a node is best. The number
-    /// counts at the first start only.
+    /// Use the same number on all initial members; one group per two cores of a node works best. It
+    /// is used only at the first start.
     #[arg(long, value_name = "N", env = "MILLRACE_GROUPS", hide_env = true, help_heading = CLUSTER)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) groups: Option<u32>,
 
-    /// Newest format of data and peer messages [default: this broker's newest]
+    /// Highest format version for data and peer messages [default: the newest supported]
     ///
-    /// For an upgrade that can be undone: start the new broker with the version that `millrace
-    /// cluster status` showed before, and without this flag when all is well. Features of newer
-    /// formats stay off until then.
+    /// To keep an upgrade reversible, start the new broker with the version that `millrace cluster
+    /// status` showed before it, and remove the flag once you have verified the upgrade. Features
+    /// that need newer formats stay disabled until then.
     #[arg(long, value_name = "N", env = "MILLRACE_FORMAT_VERSION_MAX", hide_env = true, help_heading = CLUSTER)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) format_version_max: Option<u16>,
 }
 
 /// Heading of the flags about SDKs of other services.
-const OTHERS: &str = "SDKs of other services";
+const OTHERS: &str = "Compatible APIs";
 
 /// Heading of the flags about encryption.
 const TLS: &str = "TLS";

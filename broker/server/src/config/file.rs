@@ -60,7 +60,7 @@ fn normalize(key: &str, value: &mut Value) -> Result<(), String> {
         },
         ("cluster", Value::Array(_, members)) => {
             let members: Option<Vec<_>> = members.iter().map(Value::as_str).collect();
-            let members = members.ok_or("each member is a string, as in \"1=HOST:PORT\"")?;
+            let members = members.ok_or("each member must be a string, such as \"1=HOST:PORT\"")?;
             members.join(",").into()
         }
         ("cors_origins" | "push_allow" | "no_proxy", Value::String(_, list)) => {
@@ -82,6 +82,6 @@ pub(super) fn parse_bytes(size: &str) -> Result<usize, String> {
     let bytes = number.zip(factor);
     let bytes = bytes.and_then(|(number, (_, factor))| number.checked_mul(*factor));
     bytes.ok_or_else(|| {
-        format!("{size:?} is not a size: give a whole number, alone or with a unit, as in 128MiB")
+        format!("{size:?} is not a size: expected an integer with an optional unit, such as 128MiB")
     })
 }

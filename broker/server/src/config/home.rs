@@ -35,7 +35,7 @@ fn expanded(key: &str, path: &str) -> Result<Option<String>, Usage> {
     match std::env::var("HOME") {
         Ok(home) if is_home && !home.is_empty() => Ok(Some(home + &path[1..])),
         _ => Err(Usage::new(format!(
-            "{key}: the home directory in {path:?} is not known: give the full path"
+            "{key}: cannot resolve the home directory in {path:?}: use the full path"
         ))),
     }
 }

@@ -15,7 +15,7 @@ impl Config {
         match (&self.smtp_url, &self.smtp_from) {
             (None, None) => Ok(None),
             (Some(url), Some(from)) => Mailer::new(&url.0, from).map(Some).map_err(Usage::new),
-            _ => Err(Usage::new("smtp_url and smtp_from: give both, or none")),
+            _ => Err(Usage::new("smtp_url and smtp_from: set both or neither")),
         }
     }
 
@@ -26,8 +26,8 @@ impl Config {
             .as_ref()
             .is_some_and(|url| url.0.contains('@'));
         if has_password && is_flag("smtp_url", std::env::args_os()) {
-            let why = "smtp_url: everybody on this machine sees the flags of a program: set \
-                       MILLRACE_SMTP_URL, or smtp_url in the configuration file";
+            let why = "smtp_url: a password in a flag is visible to all users of this machine: set \
+                 MILLRACE_SMTP_URL, or smtp_url in the configuration file";
             return Err(Usage::new(why));
         }
         self.mailer().map(drop)

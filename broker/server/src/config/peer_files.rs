@@ -19,7 +19,7 @@ impl Config {
                 authority: authority.clone(),
             })),
             _ => Err(Usage::new(
-                "peer_cert, peer_key and peer_ca: give all three, or none",
+                "peer_cert, peer_key and peer_ca: set all three or none",
             )),
         }
     }

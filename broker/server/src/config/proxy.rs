@@ -24,7 +24,7 @@ impl Config {
     /// As [`Config::proxy`].
     pub(crate) fn outgoing(&self) -> Result<Outgoing, Usage> {
         if self.outgoing_proxy.is_none() && Proxy::is_in_environment() {
-            tracing::info!("the proxy of the environment is not used: see --outgoing-proxy env");
+            tracing::info!("ignoring the proxy environment variables: see --outgoing-proxy env");
         }
         Ok(Outgoing {
             allowed: self.push_allow.clone(),
@@ -38,8 +38,9 @@ impl Config {
         let url = self.outgoing_proxy.as_ref();
         let has_password = url.is_some_and(|url| url.0.contains('@'));
         if has_password && is_flag("outgoing_proxy", std::env::args_os()) {
-            let why = "outgoing_proxy: everybody on this machine sees the flags of a program: set \
-                       MILLRACE_OUTGOING_PROXY, or outgoing_proxy in the configuration file";
+            let why = "outgoing_proxy: a password in a flag is visible to all users of this \
+                       machine: set MILLRACE_OUTGOING_PROXY, or outgoing_proxy in the \
+                       configuration file";
             return Err(Usage::new(why));
         }
         self.proxy().map(drop)

@@ -13,10 +13,10 @@ use super::{Config, ServeArgs};
 
 #[derive(Debug, Args)]
 pub(crate) struct ShowArgs {
-    /// Say where each value comes from: default, FILE:LINE, variable or flag
+    /// Show the origin of each value: default, FILE:LINE, environment variable or flag
     #[arg(long)]
     origin: bool,
-    /// Form of the output
+    /// Output format
     #[arg(
         long,
         value_name = "FORM",

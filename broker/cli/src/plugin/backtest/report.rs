@@ -11,7 +11,7 @@ const EXAMPLES_MAX: usize = 10;
 
 /// Prints what would change.
 pub(in crate::plugin) fn show(out: Output, report: &Value) -> Result<()> {
-    let columns = ["change", "events", "for example"];
+    let columns = ["change", "events", "examples"];
     let json = Verbatim::from_report(report);
     out.headed_rows(&summary(report), &changes(report), &columns, &json)
 }
@@ -21,8 +21,7 @@ fn summary(report: &Value) -> String {
     let count = |name: &str| report[name].as_u64().unwrap_or_default();
     let fuel = |name: &str| report["fuel"][name].as_f64().unwrap_or_default();
     let mut said = format!(
-        "{} in place of {}, on the {} from {} to {}:\n{} same, {} changed, {} not taken by \
-         the filter",
+        "{} compared with {} on {} (sequence {} to {}):\n{} same, {} changed, {} filtered out",
         text("to"),
         text("from"),
         output::count(count("events"), "event"),
@@ -37,10 +36,10 @@ fn summary(report: &Value) -> String {
         let costs = |pointer: &str| report["costs"].pointer(pointer).and_then(Value::as_f64);
         let time = |pointer| costs(pointer).unwrap_or_default() / 1_000.0;
         let (from, to) = (time("/time_ns_p99/from"), time("/time_ns_p99/to"));
-        said += &format!(", up to {to:.1} µs an event ({from:.1} µs before)");
+        said += &format!(", p99 {to:.1} µs per event (was {from:.1} µs)");
     }
     if count("gone") > 0 {
-        said += &format!("; {} are not kept any more", count("gone"));
+        said += &format!("; {} no longer retained", count("gone"));
     }
     said
 }
@@ -51,7 +50,7 @@ fn changes(report: &Value) -> Vec<Value> {
     let groups = |pointer| groups(pointer).into_iter().flatten();
     let row = |change: String, group: &Value| {
         let examples = list(&group["examples"]);
-        json!({"change": change, "events": group["count"], "for example": examples})
+        json!({"change": change, "events": group["count"], "examples": examples})
     };
     let routes = groups("/rerouted/routes").map(|group| {
         let change = format!("from {} to {}", names(&group["from"]), names(&group["to"]));
@@ -62,13 +61,13 @@ fn changes(report: &Value) -> Vec<Value> {
         format!("{}: {}", text("code"), text("detail"))
     };
     let failing = groups("/newly_failing/reasons");
-    let failing = failing.map(|group| row(format!("fails now: {}", reason(group)), group));
+    let failing = failing.map(|group| row(format!("newly failing: {}", reason(group)), group));
     let passing = groups("/newly_passing/reasons");
-    let passing = passing.map(|group| row(format!("fails no more: {}", reason(group)), group));
+    let passing = passing.map(|group| row(format!("newly passing: {}", reason(group)), group));
     let edited = groups("/edited/examples").map(|edit| {
         let patch = edit["changes"].as_str().unwrap_or_default();
-        let change = format!("another form: {patch}");
-        json!({"change": change, "events": 1, "for example": edit["sequence"].to_string()})
+        let change = format!("edited: {patch}");
+        json!({"change": change, "events": 1, "examples": edit["sequence"].to_string()})
     });
     routes.chain(failing).chain(passing).chain(edited).collect()
 }
