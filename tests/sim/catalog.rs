@@ -5,7 +5,7 @@ use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::deployment::Cause;
 use millrace_model::subscription::OnFailure;
 use millrace_model::{
-    Command, GroupId, Ledger as _, Outcome, Proposal, SubscriptionConfig, TopicConfig,
+    Command, GroupId, Outcome, Proposal, ReplicatedLog as _, SubscriptionConfig, TopicConfig,
 };
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 use std::future::pending;
 
 use millrace_model::Refusal;
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::receipt::Receipt;
 use millrace_service::{ReceiveRequest, Received, ServiceError, Settling};
 use millrace_tests::Fact;

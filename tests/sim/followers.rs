@@ -9,7 +9,7 @@ use millrace_model::document::JsonDocument;
 use millrace_model::plugin::{Description, World};
 use millrace_model::state::Wanted;
 use millrace_model::{
-    Command, GroupId, Ledger as _, PluginVersion, Proposal, Refusal, Timestamp, TopicConfig,
+    Command, GroupId, PluginVersion, Proposal, Refusal, ReplicatedLog as _, Timestamp, TopicConfig,
     Unavailable,
 };
 use millrace_service::{ReplayOrder, ServiceError};

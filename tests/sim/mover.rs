@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::{Moving, Queue};
 use millrace_model::command::CatalogCommand;
-use millrace_model::{Command, GroupId, Ledger as _, Outcome, Proposal, Refusal};
+use millrace_model::{Command, GroupId, Outcome, Proposal, Refusal, ReplicatedLog as _};
 use tokio::time::Instant;
 
 use crate::client::{Client, below, name, pause, percent};

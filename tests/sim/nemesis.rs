@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use millrace_model::ledger::MemberChange;
+use millrace_model::ports::MemberChange;
 use millrace_store::simulation::{self, Loss};
 use turmoil::Sim;
 

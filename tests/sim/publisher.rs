@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use millrace_model::outcome::Accepted;
-use millrace_model::{DeduplicationKey, Event, Ledger as _, Refusal, Unavailable};
+use millrace_model::{DeduplicationKey, Event, Refusal, ReplicatedLog as _, Unavailable};
 use millrace_service::{Incoming, Options, Permit, Refused, ServiceError};
 use millrace_store::simulation;
 use millrace_tests::History;

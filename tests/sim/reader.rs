@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use millrace_model::query::KeptEvent;
-use millrace_model::{Answer, Ledger as _, Query};
+use millrace_model::{Answer, Query, ReplicatedLog as _};
 use millrace_service::{ServiceError, Wanted};
 
 use crate::client::{CLIENT, Client, name, pause};

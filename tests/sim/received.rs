@@ -1,7 +1,7 @@
 //! What must hold of each message that comes, and what the history is told of it.
 
 use millrace_model::Receipt;
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_store::simulation;
 use millrace_tests::{Fact, History};
 

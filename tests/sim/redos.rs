@@ -9,7 +9,7 @@ use millrace_model::document::JsonDocument;
 use millrace_model::redrive::RedriveState;
 use millrace_model::subscription::PluginBinding;
 use millrace_model::{
-    Command, Decision, Event, GroupId, Ledger as _, Plan, PlanRequest, Proposal, Refusal,
+    Command, Decision, Event, GroupId, Plan, PlanRequest, Proposal, Refusal, ReplicatedLog as _,
 };
 use millrace_service::{ServiceError, Wanted};
 use millrace_tests::{Fact, History, Outcome};

@@ -2,7 +2,7 @@
 //! what becomes of the events that fall due while no node is on.
 
 use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::{Command, GroupId, Ledger as _, Name, Proposal, Timestamp};
+use millrace_model::{Command, GroupId, Name, Proposal, ReplicatedLog as _, Timestamp};
 use millrace_tests::{Fact, Outcome};
 
 use crate::client::{Client, name, pause};

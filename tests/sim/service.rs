@@ -1,36 +1,30 @@
 //! The service of a simulated node: the one that ships, over a ledger and a router that break
 //! promises when they are told to.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_cluster::Cluster;
-use millrace_model::backtest::{BacktestTask, Backtests, BacktestsWanted};
 use millrace_model::board::Thing;
 use millrace_model::catalog::Subscription;
 use millrace_model::command::{Delivery, Park, Receive};
 use millrace_model::decision::Verdict;
-use millrace_model::ledger::{
-    CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
-};
 use millrace_model::plugin::{PluginVersion, Wishes};
-use millrace_model::plugin_log::{LogQuery, NodeLog};
-use millrace_model::report::Report;
+use millrace_model::ports::{CatalogCopy, Message, Relay, Status};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Inspection, InvalidComponent, PlanError,
     Rejection, Scope,
 };
-use millrace_model::score::{DeploymentId, Score};
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trial::{TrialRequest, Tried};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{
-    Answer, BoxFuture, Catalog, Decision, Event, GroupId, Ledger, Marks, Outcome, PayloadRef, Plan,
-    PlanRequest, Proposal, Query, Refusal, Router, Timestamp, TopicId, Unavailable, Watch,
+    Answer, BoxFuture, Catalog, Decision, Event, GroupId, Marks, Outcome, PayloadRef, Plan,
+    PlanRequest, Proposal, Query, Refusal, ReplicatedLog, Router, Timestamp, TopicId, Unavailable,
+    Watch,
 };
-use millrace_service::{Clock, Entropy, Limits, Service};
+use millrace_service::{Clock, Entropy, Limits, Ports, Service};
 use millrace_store::simulation;
 use prometheus_client::registry::Registry;
 
@@ -49,9 +43,14 @@ pub(crate) fn start(cluster: &Arc<Cluster>, node: u64) -> Service {
     let mut secret = [0; 32];
     secret[..8].copy_from_slice(&simulation::random().to_le_bytes());
     Service::new(
-        Arc::new(Forgetful(Arc::clone(cluster))),
-        Arc::new(Plugins),
-        Arc::new(Present(Arc::clone(cluster))),
+        Ports {
+            log: Arc::new(Forgetful(Arc::clone(cluster))),
+            admin: Arc::clone(cluster) as _,
+            reports: Arc::clone(cluster) as _,
+            router: Arc::new(Plugins),
+            watch: Arc::new(Present(Arc::clone(cluster))),
+            backtests: Arc::default(),
+        },
         Clock::new(now),
         Entropy::seeded(secret),
         Limits::default(),
@@ -230,7 +229,7 @@ fn changed(published: &Published) -> Option<Bytes> {
 /// left, and changes the commands of subscriptions that run over events.
 struct Forgetful(Arc<Cluster>);
 
-impl Ledger for Forgetful {
+impl ReplicatedLog for Forgetful {
     fn commit(
         &self,
         group: GroupId,
@@ -315,40 +314,5 @@ impl Ledger for Forgetful {
 
     fn status(&self) -> Status {
         self.0.status()
-    }
-
-    fn cluster(&self) -> BoxFuture<'_, Status> {
-        self.0.cluster()
-    }
-
-    fn plugin_logs(&self, query: LogQuery) -> BoxFuture<'_, BTreeMap<u64, Option<NodeLog>>> {
-        self.0.plugin_logs(query)
-    }
-
-    fn own_backtests(&self) -> &Backtests {
-        self.0.own_backtests()
-    }
-
-    fn backtests(
-        &self,
-        wanted: BacktestsWanted,
-    ) -> BoxFuture<'_, BTreeMap<u64, Option<Vec<BacktestTask>>>> {
-        self.0.backtests(wanted)
-    }
-
-    fn scores(&self, deployment: DeploymentId) -> BoxFuture<'_, BTreeMap<u64, Option<Score>>> {
-        self.0.scores(deployment)
-    }
-
-    fn reports(&self) -> BoxFuture<'_, BTreeMap<u64, Option<Report>>> {
-        self.0.reports()
-    }
-
-    fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
-        self.0.backup()
-    }
-
-    fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {
-        self.0.change_members(change)
     }
 }

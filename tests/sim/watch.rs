@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use millrace_model::ledger::{ChangeError, MemberChange};
-use millrace_model::{Answer, GroupId, Ledger as _, Query};
+use millrace_model::ports::{ChangeError, MemberChange};
+use millrace_model::{Answer, ClusterAdmin as _, GroupId, Query, ReplicatedLog as _};
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::ledger::Pieces;
+use millrace_model::ports::Pieces;
 use millrace_model::{BoxFuture, Fault, Unavailable};
 use millrace_store::snapshot::SnapshotSource;
 use tokio::sync::mpsc;
@@ -41,7 +41,7 @@ const RETRY: Duration = Duration::from_millis(5);
 /// Most chunks that are buffered for the reader: 2 MiB.
 const CHUNKS_WAITING: usize = 2;
 
-/// Takes a backup: see [`millrace_model::Ledger::backup`].
+/// Takes a backup: see [`millrace_model::ClusterAdmin::backup`].
 ///
 /// # Errors
 /// [`Unavailable`].

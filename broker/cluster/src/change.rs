@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::ledger::{ChangeError, GroupStatus, MemberChange};
+use millrace_model::ports::{ChangeError, GroupStatus, MemberChange};
 use millrace_model::{GroupId, Unavailable};
 use tokio::time::Instant;
 

@@ -1,24 +1,23 @@
 //! The node as the other rooms see it: any node takes any request, wherever the group is led.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{join_all, select_all};
 use millrace_machine::Machine;
-use millrace_model::backtest::{BacktestTask, Backtests, BacktestsWanted};
+use millrace_model::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::board::Board;
 use millrace_model::command::Receive;
-use millrace_model::ledger::{
-    CatalogCopy, ChangeError, MemberChange, Message, NodeFormats, Pieces, Relay, Status,
-};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
+use millrace_model::ports::{
+    ByNode, CatalogCopy, ChangeError, MemberChange, Message, NodeFormats, Pieces, Relay, Status,
+};
 use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::{
-    Answer, BoxFuture, Catalog, Fault, GroupId, Ledger, Outcome, PayloadRef, Proposal, Query,
-    Refusal, Tables, TopicId, Unavailable,
+    Answer, BoxFuture, Catalog, ClusterAdmin, Fault, GroupId, NodeReports, Outcome, PayloadRef,
+    Proposal, Query, Refusal, ReplicatedLog, Tables, TopicId, Unavailable,
 };
 use millrace_transport::Listener;
 use prometheus_client::registry::Registry;
@@ -44,8 +43,8 @@ use crate::{
 /// Longest time that a leader that stops takes to hand over one group.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
-/// The Raft layer of this node: its log, its tables, its groups and its peers. The [`Ledger`] of
-/// the node.
+/// The Raft layer of this node: its log, its tables, its groups and its peers. It implements
+/// [`ReplicatedLog`], [`ClusterAdmin`] and [`NodeReports`].
 ///
 /// Its futures are boxed, so that their code is compiled here, once, and not again in each crate
 /// that awaits them.
@@ -334,7 +333,7 @@ async fn hand_over(group: &Arc<Group>) {
     }
 }
 
-impl Ledger for Cluster {
+impl ReplicatedLog for Cluster {
     fn commit(
         &self,
         group: GroupId,
@@ -404,8 +403,10 @@ impl Ledger for Cluster {
             nodes: Vec::new(),
         }
     }
+}
 
-    fn cluster(&self) -> BoxFuture<'_, Status> {
+impl ClusterAdmin for Cluster {
+    fn cluster_status(&self) -> BoxFuture<'_, Status> {
         Box::pin(async move {
             let groups = self
                 .node
@@ -419,29 +420,6 @@ impl Ledger for Cluster {
         })
     }
 
-    fn plugin_logs(&self, query: LogQuery) -> BoxFuture<'_, BTreeMap<u64, Option<NodeLog>>> {
-        Box::pin(witness::logs(&self.node, query))
-    }
-
-    fn scores(&self, deployment: DeploymentId) -> BoxFuture<'_, BTreeMap<u64, Option<Score>>> {
-        Box::pin(witness::scores(&self.node, deployment))
-    }
-
-    fn own_backtests(&self) -> &Backtests {
-        &self.node.options().backtests
-    }
-
-    fn backtests(
-        &self,
-        wanted: BacktestsWanted,
-    ) -> BoxFuture<'_, BTreeMap<u64, Option<Vec<BacktestTask>>>> {
-        Box::pin(witness::backtests(&self.node, wanted))
-    }
-
-    fn reports(&self) -> BoxFuture<'_, BTreeMap<u64, Option<Report>>> {
-        Box::pin(witness::reports(&self.node))
-    }
-
     fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
         Box::pin(backup::take(&self.node))
     }
@@ -453,5 +431,23 @@ impl Ledger for Cluster {
             }
             change::change_members(&self.node, change).await
         })
+    }
+}
+
+impl NodeReports for Cluster {
+    fn plugin_logs(&self, query: LogQuery) -> BoxFuture<'_, ByNode<NodeLog>> {
+        Box::pin(witness::logs(&self.node, query))
+    }
+
+    fn scores(&self, deployment: DeploymentId) -> BoxFuture<'_, ByNode<Score>> {
+        Box::pin(witness::scores(&self.node, deployment))
+    }
+
+    fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>> {
+        Box::pin(witness::backtests(&self.node, wanted))
+    }
+
+    fn reports(&self) -> BoxFuture<'_, ByNode<Report>> {
+        Box::pin(witness::reports(&self.node))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use millrace_model::ledger::{GroupStatus, MemberStatus};
+use millrace_model::ports::{GroupStatus, MemberStatus};
 use millrace_model::{
     Answer, Fault, GroupId, Outcome, Proposal, Query, Revision, Timestamp, Unavailable,
 };

@@ -1,8 +1,8 @@
 //! Consensus: every Raft group of this node, on openraft.
 //!
-//! One [`Cluster`] is the node's [`millrace_model::Ledger`]. A command goes to its group's batcher,
-//! becomes part of one log entry, is made durable by the log and a majority, is applied in the
-//! group's apply lane, and comes back as an outcome. Receivers wait here and cost nothing while
+//! One [`Cluster`] is the node's [`millrace_model::ReplicatedLog`]. A command goes to its group's
+//! batcher, becomes part of one log entry, is made durable by the log and a majority, is applied in
+//! the group's apply lane, and comes back as an outcome. Receivers wait here and cost nothing while
 //! they wait; what falls due is proposed by the leader alone.
 //!
 //! What it is not: it decides nothing about queues and topics (that is `machine`) and nothing about

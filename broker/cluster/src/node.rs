@@ -6,8 +6,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use millrace_model::command::Receive;
-use millrace_model::ledger::{GroupStatus, Message};
 use millrace_model::outcome::Lease;
+use millrace_model::ports::{GroupStatus, Message};
 use millrace_model::{
     Answer, Catalog, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Refusal,
     Revision, Timestamp, Unavailable, limit,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::FormatVersion;
-use millrace_model::backtest::Backtests;
+use millrace_model::backtest::LocalBacktests;
 use millrace_model::plugin_log::PluginLog;
 use millrace_model::report::{Expiry, FailingPushes, Usage};
 use millrace_model::score::Scores;
@@ -56,7 +56,7 @@ pub struct ClusterOptions {
     /// The queues whose endpoints take nothing, for all nodes to read.
     pub failing_pushes: Arc<FailingPushes>,
     /// The backtests of this node, for all nodes to read.
-    pub backtests: Arc<Backtests>,
+    pub backtests: Option<Arc<dyn LocalBacktests>>,
     /// When payloads are moved out of the log.
     pub spill: millrace_store::spill::SpillOptions,
     /// Settings of the log.
@@ -82,7 +82,7 @@ impl ClusterOptions {
             certificates: None,
             usage: Usage::default,
             failing_pushes: Arc::default(),
-            backtests: Arc::default(),
+            backtests: None,
             spill: millrace_store::spill::SpillOptions::default(),
             log: millrace_store::log::LogOptions::default(),
         }

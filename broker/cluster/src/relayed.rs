@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
-use millrace_model::ledger::Relay;
+use millrace_model::ports::Relay;
 use millrace_model::{GroupId, Unavailable};
 
 use crate::node::Node;
 use crate::request;
 
-/// See [`millrace_model::Ledger::relayed`].
+/// See [`millrace_model::ReplicatedLog::relayed`].
 pub(crate) async fn wait(node: &Node, home: GroupId, relay: Relay) -> Result<(), Unavailable> {
     if node.data().len() == 1 {
         return Ok(());

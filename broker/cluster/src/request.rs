@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::command::Receive;
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::{
     Answer, BoxFuture, Command, GroupId, Outcome, PayloadRef, Proposal, Query, Refusal, Revision,
     Unavailable,

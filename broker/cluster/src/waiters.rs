@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use millrace_machine::Receivable;
 use millrace_model::command::Receive;
-use millrace_model::ledger::Message;
 use millrace_model::metric::ReceiverFigures;
+use millrace_model::ports::Message;
 use millrace_model::{GroupId, QueueId, Refusal, limit};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};

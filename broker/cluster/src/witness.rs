@@ -54,12 +54,18 @@ pub(crate) async fn scores(node: &Node, deployment: DeploymentId) -> BTreeMap<u6
     all(node, own, Request::Score(deployment), read).await
 }
 
+/// The backtests of this node.
+pub(crate) fn own_backtests(node: &Node, wanted: &BacktestsWanted) -> Vec<BacktestTask> {
+    let backtests = node.options().backtests.as_ref();
+    backtests.map_or_else(Vec::new, |backtests| backtests.query(wanted))
+}
+
 /// The backtests of all members, by node; `None` for one that cannot be asked.
 pub(crate) async fn backtests(
     node: &Node,
     wanted: BacktestsWanted,
 ) -> BTreeMap<u64, Option<Vec<BacktestTask>>> {
-    let own = node.options().backtests.ask(&wanted);
+    let own = own_backtests(node, &wanted);
     let read = |reply| match reply {
         Reply::Backtests(tasks) => serde_json::from_slice(&tasks).ok(),
         _ => None,

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use millrace_model::GroupId;
-use millrace_model::ledger::{GroupStatus, MemberChange, MemberStatus, NodeFormats};
+use millrace_model::ports::{GroupStatus, MemberChange, MemberStatus, NodeFormats};
 use millrace_service::NODE_MAX;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

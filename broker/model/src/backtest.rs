@@ -12,7 +12,7 @@ use crate::deployment::Candidate;
 use crate::digest::{self, Digest};
 use crate::score::Both;
 
-pub use task::{BacktestTask, Backtests, BacktestsWanted};
+pub use task::{BacktestTask, BacktestsWanted, LocalBacktests};
 
 /// What is compared with a subscription as it is, and on which events: by default on the newest
 /// 10,000.

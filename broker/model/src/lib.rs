@@ -1,8 +1,8 @@
-//! The words of the broker: names, events, configuration, commands, outcomes, limits, and the two
-//! seams ([`Ledger`], [`Router`]) and one store trait ([`Tables`]) through which the rooms meet.
+//! The types that the broker's crates share: names, configuration, commands, outcomes and limits,
+//! and the traits through which the crates call each other ([`ports`]).
 //!
-//! What it is not: there is no IO here, no clock, no randomness, no async runtime and no rule of
-//! the broker. The rules live in `millrace-machine`.
+//! This crate has no IO, clock, randomness or async runtime. The rules of topics and queues are in
+//! `millrace-machine`.
 
 pub mod access;
 pub mod account;
@@ -25,11 +25,11 @@ pub mod exact;
 pub mod fault;
 pub mod filter;
 pub mod finding;
+mod future;
 pub mod histogram;
 pub mod id;
 pub mod kind;
 pub mod labels;
-pub mod ledger;
 pub mod letter;
 pub mod limit;
 pub mod memory;
@@ -39,6 +39,7 @@ pub mod notification;
 pub mod outcome;
 pub mod plugin;
 pub mod plugin_log;
+pub mod ports;
 pub mod problem;
 pub mod push;
 pub mod query;
@@ -48,7 +49,6 @@ pub mod redo;
 pub mod redrive;
 pub mod refusal;
 pub mod report;
-pub mod router;
 pub mod row;
 pub mod schedule;
 pub mod score;
@@ -56,7 +56,6 @@ pub mod space;
 mod stamp;
 pub mod state;
 pub mod subscription;
-pub mod tables;
 pub mod time;
 pub mod topic;
 pub mod totals;
@@ -66,7 +65,6 @@ pub mod transaction;
 pub mod trial;
 pub mod user;
 pub mod version;
-pub mod watch;
 pub mod whole;
 
 pub use account::Account;
@@ -77,17 +75,19 @@ pub use decision::{Decision, Decisions};
 pub use event::{Data, Event};
 pub use fault::Fault;
 pub use filter::Filter;
+pub use future::BoxFuture;
 pub use id::{
     DeduplicationKey, GroupId, KeyScope, Lane, PayloadRef, QueueId, Revision, SubscriptionId,
     TopicId,
 };
 pub use kind::{Marks, QueueKind};
 pub use labels::Labels;
-pub use ledger::{BoxFuture, Ledger, Unavailable};
 pub use name::Name;
 pub use notification::Notification;
 pub use outcome::Outcome;
 pub use plugin::PluginVersion;
+pub use ports as ledger;
+pub use ports::{ClusterAdmin, NodeReports, ReplicatedLog, Unavailable, router, tables, watch};
 pub use problem::Problem;
 pub use push::Push;
 pub use query::{Answer, Query};

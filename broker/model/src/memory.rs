@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use crate::ledger::BoxFuture;
+use crate::future::BoxFuture;
 use crate::state::{Entry, Refusal, Value, Write};
 use crate::time::Timestamp;
 

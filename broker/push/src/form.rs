@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use millrace_model::Event;
 use millrace_model::event::Data;
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::push::{Push, PushFormat};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 

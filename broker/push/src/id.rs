@@ -1,7 +1,7 @@
 //! The `webhook-id` of a request: the same for the same messages, and different for all others.
 
 use millrace_model::digest::Digester;
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 
 /// The id of a request that carries one message in a format other than `batch`.
 pub(crate) fn of_message(message: &Message) -> String {

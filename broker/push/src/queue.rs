@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue, Uri};
 use millrace_model::catalog::Queue;
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::push::{Push, PushFormat};
 use millrace_service::{Pace, ReceiveRequest, Received, Service, ServiceError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};

@@ -4,7 +4,7 @@
 //! its own words. Each verb takes who asks and a typed request, and gives a typed answer or one
 //! [`ServiceError`], which keeps its cause. A verb asks `Service::authorize` for each resource that the
 //! request names; then it asks the two seams of the model: [`millrace_model::Router`] decides where
-//! events go, and [`millrace_model::Ledger`] commits and reads.
+//! events go, and [`millrace_model::ReplicatedLog`] commits and reads.
 //!
 //! No rule of the broker is here: the rules are in `millrace-machine`. Nothing here knows HTTP.
 
@@ -62,7 +62,8 @@ pub use observe::explanation::{Explanation, Place, Told, Whereabouts};
 pub use observe::history::{History, HistoryRequest, Line, Look, Named};
 pub use observe::live_streams::Looking;
 pub use observe::plugin_log::{LogRequest, PluginLines};
+pub use rollout::backtest::registry::Backtests;
 pub use rollout::deployments::{Deployed, Ended, Which};
 pub use rollout::redo::{RedoOrder, Redone};
 pub use rollout::trial::TrialResult;
-pub use service::{Limits, Service};
+pub use service::{Limits, Ports, Service};

@@ -6,7 +6,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
-use millrace_model::{Account, Catalog, FormatVersion, Ledger, Revision, Router, Watch, limit};
+use millrace_model::plugin_log::{LogQuery, NodeLog};
+use millrace_model::ports::ByNode;
+use millrace_model::{
+    Account, Catalog, ClusterAdmin, FormatVersion, NodeReports, ReplicatedLog, Revision, Router,
+    Watch, limit,
+};
 use prometheus_client::registry::Registry;
 use tokio::sync::{Semaphore, watch};
 
@@ -21,6 +26,7 @@ use crate::messaging::storage_quota::Stored;
 use crate::observe::alarms::Shares;
 use crate::observe::live_streams::Lookers;
 use crate::observe::plugin_log::FOLLOWERS_MAX;
+use crate::rollout::backtest::registry::Backtests;
 use crate::schema::Schemas;
 use crate::{Clock, Entropy, Incoming, Principal, ServiceError};
 
@@ -48,6 +54,29 @@ impl Default for Limits {
     }
 }
 
+/// The other components of the node, as the service calls them.
+#[derive(Clone)]
+pub struct Ports {
+    /// Commits commands and reads replicated state.
+    pub log: Arc<dyn ReplicatedLog>,
+    /// Takes backups and changes the membership.
+    pub admin: Arc<dyn ClusterAdmin>,
+    /// Collects unreplicated data from all nodes.
+    pub reports: Arc<dyn NodeReports>,
+    /// Runs filters and plugins.
+    pub router: Arc<dyn Router>,
+    /// Reads current and past statistics.
+    pub watch: Arc<dyn Watch>,
+    /// Shared with the cluster, which serves the backtests to other nodes.
+    pub backtests: Arc<Backtests>,
+}
+
+impl fmt::Debug for Ports {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ports").finish_non_exhaustive()
+    }
+}
+
 /// What can be asked of the broker, at one node. Cheap to clone.
 ///
 /// As it is made, the service is that of the broker itself, for which all accounts are one catalog.
@@ -69,13 +98,11 @@ struct Handle {
 
 /// The parts of the service. Nothing here is locked on the way of an event.
 struct Parts {
-    ledger: Arc<dyn Ledger>,
-    router: Arc<dyn Router>,
+    ports: Ports,
     /// The default account.
     home: Arc<Space>,
     /// Other accounts that were asked for.
     spaces: RwLock<BTreeMap<Account, Arc<Space>>>,
-    watch: Arc<dyn Watch>,
     clock: Clock,
     entropy: Entropy,
     schemas: Schemas,
@@ -114,25 +141,24 @@ struct Parts {
 }
 
 impl Service {
-    /// The service over `ledger`, with `router` to ask where events go and `watch` for the past.
-    /// Its metrics are added to `registry`.
+    /// Creates the service, and adds its metrics to `registry`.
     #[must_use]
     pub fn new(
-        ledger: Arc<dyn Ledger>,
-        router: Arc<dyn Router>,
-        watch: Arc<dyn Watch>,
+        ports: Ports,
         clock: Clock,
         entropy: Entropy,
         limits: Limits,
         registry: &mut Registry,
     ) -> Self {
-        let home = Space::new(Account::DEFAULT, Arc::clone(&ledger), Arc::clone(&router));
+        let home = Space::new(
+            Account::DEFAULT,
+            Arc::clone(&ports.log),
+            Arc::clone(&ports.router),
+        );
         let parts = Parts {
-            ledger,
-            router,
+            ports,
             home: Arc::new(home),
             spaces: RwLock::default(),
-            watch,
             clock,
             entropy,
             schemas: Schemas::default(),
@@ -232,7 +258,10 @@ impl Service {
             return Arc::clone(space);
         }
         drop(known);
-        let (ledger, router) = (Arc::clone(&parts.ledger), Arc::clone(&parts.router));
+        let (ledger, router) = (
+            Arc::clone(&parts.ports.log),
+            Arc::clone(&parts.ports.router),
+        );
         let space = Arc::new(Space::new(account, ledger, router));
         let whole = self.whole();
         // Whoever asks for accounts that do not exist takes no memory.
@@ -262,7 +291,7 @@ impl Service {
 
     /// The catalog of all accounts, as this node has it: who asks is looked up there.
     pub(crate) fn whole(&self) -> Arc<Catalog> {
-        self.handle.parts.ledger.catalog()
+        self.handle.parts.ports.log.catalog()
     }
 
     /// The format version of the cluster, which tells the features that every node understands.
@@ -335,22 +364,43 @@ impl Service {
         &self.handle.answers
     }
 
-    pub(crate) fn ledger(&self) -> &dyn Ledger {
+    pub(crate) fn ledger(&self) -> &dyn ReplicatedLog {
         match &self.space {
             Some(space) => &**space,
-            None => &*self.handle.parts.ledger,
+            None => &*self.handle.parts.ports.log,
         }
+    }
+
+    pub(crate) fn admin(&self) -> &dyn ClusterAdmin {
+        &*self.handle.parts.ports.admin
+    }
+
+    /// Not limited to the account: read plugin logs with [`Self::logs_by_node`].
+    pub(crate) fn node_reports(&self) -> &dyn NodeReports {
+        &*self.handle.parts.ports.reports
+    }
+
+    /// The log lines of the account's plugins.
+    pub(crate) async fn logs_by_node(&self, query: LogQuery) -> ByNode<NodeLog> {
+        match &self.space {
+            Some(space) => space.plugin_logs(self.node_reports(), query).await,
+            None => self.node_reports().plugin_logs(query).await,
+        }
+    }
+
+    pub(crate) fn own_backtests(&self) -> &Backtests {
+        &self.handle.parts.ports.backtests
     }
 
     pub(crate) fn router(&self) -> &dyn Router {
         match &self.space {
             Some(space) => &**space,
-            None => &*self.handle.parts.router,
+            None => &*self.handle.parts.ports.router,
         }
     }
 
     pub(crate) fn watch(&self) -> &dyn Watch {
-        &*self.handle.parts.watch
+        &*self.handle.parts.ports.watch
     }
 
     pub(crate) fn schemas(&self) -> &Schemas {

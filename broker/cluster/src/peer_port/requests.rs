@@ -73,7 +73,7 @@ async fn serve(node: &Node, request: Request, follows: Bytes) -> Served {
         Request::PluginLog(query) => bare(Reply::PluginLog(witness::own_log(node, &query))),
         Request::Report => bare(Reply::Report(Box::new(witness::own_report(node).await))),
         Request::Backtests(wanted) => {
-            let tasks = node.options().backtests.ask(&wanted);
+            let tasks = witness::own_backtests(node, &wanted);
             bare(Reply::Backtests(row::encode_json(&tasks)))
         }
         Request::Score(deployment) => bare(Reply::Score(witness::own_score(node, deployment))),

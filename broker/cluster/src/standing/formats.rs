@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use millrace_model::ledger::{ChangeError, NodeFormats};
+use millrace_model::ports::{ChangeError, NodeFormats};
 use millrace_model::{Fault, FormatVersion, version};
 
 use super::hello::Versions;

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use millrace_model::Event;
-use millrace_model::ledger::Message as Leased;
 use millrace_model::limit;
+use millrace_model::ports::Message as Leased;
 use millrace_service::{ReceiveRequest, Received};
 use serde::Serialize;
 

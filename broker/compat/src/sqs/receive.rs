@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use millrace_model::event::message::{IGNORED_ID, SEQUENCE};
-use millrace_model::ledger::Message as Leased;
+use millrace_model::ports::Message as Leased;
 use millrace_model::{Event, Feature, QueueId, QueueKind, Receipt, Stamp};
 use millrace_service::{Attempt, ReceiveRequest, Received};
 use serde::{Deserialize, Serialize, Serializer};

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use bytes::Bytes;
 use futures::future::Either;
 use http::StatusCode;
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_service::{Attempt, ReceiveRequest};
 use serde::Deserialize;
 use tokio::time::Instant;

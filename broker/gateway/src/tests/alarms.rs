@@ -1,7 +1,7 @@
 //! Alarms that another version of the broker has left.
 
 use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::{Command, GroupId, Ledger as _, Name, Outcome, Proposal};
+use millrace_model::{Command, GroupId, Name, Outcome, Proposal, ReplicatedLog as _};
 use serde_json::json;
 
 use super::rig::{Answer, Door};

@@ -1,6 +1,6 @@
 //! A door before several data groups: what clients see is the same.
 
-use millrace_model::{GroupId, Ledger as _};
+use millrace_model::{GroupId, ReplicatedLog as _};
 use serde_json::{Value, json};
 
 use super::rig::{Door, EVENT};

@@ -6,25 +6,26 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_machine::{Departure, Machine, MemoryTables};
-use millrace_model::backtest::{BacktestTask, Backtests, BacktestsWanted};
+use millrace_model::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as _};
 use millrace_model::board::Thing;
 use millrace_model::catalog::Moving;
 use millrace_model::command::{CatalogCommand, Delivered, Receive};
-use millrace_model::ledger::{
-    CatalogCopy, ChangeError, GroupStatus, MemberChange, MemberStatus, Message, Pieces, Relay,
-    Status,
-};
 use millrace_model::metric::Figures;
 use millrace_model::outcome::Taken;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
+use millrace_model::ports::{
+    ByNode, CatalogCopy, ChangeError, GroupStatus, MemberChange, MemberStatus, Message, Pieces,
+    Relay, Status,
+};
 use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{
-    Answer, Batch, BoxFuture, Catalog, Command, Fault, FormatVersion, GroupId, Ledger, Outcome,
-    PayloadRef, Proposal, Query, Refusal, Revision, Tables, Timestamp, Unavailable, Watch, limit,
+    Answer, Batch, BoxFuture, Catalog, ClusterAdmin, Command, Fault, FormatVersion, GroupId,
+    NodeReports, Outcome, PayloadRef, Proposal, Query, Refusal, ReplicatedLog, Revision, Tables,
+    Timestamp, Unavailable, Watch, limit,
 };
-use millrace_service::Clock;
+use millrace_service::{Backtests, Clock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -71,7 +72,7 @@ pub(super) struct MemoryLedger {
     /// The old catalog that this node still has, until it asks for a fresh one or learns that its
     /// own is old.
     behind: Mutex<Option<Arc<Catalog>>>,
-    backtests: Backtests,
+    pub(super) backtests: Arc<Backtests>,
 }
 
 impl MemoryLedger {
@@ -89,7 +90,7 @@ impl MemoryLedger {
             relays_late: Mutex::new(false),
             holds: Mutex::new(false),
             behind: Mutex::new(None),
-            backtests: Backtests::default(),
+            backtests: Arc::default(),
         })
     }
 
@@ -328,7 +329,7 @@ impl Watch for MemoryLedger {
     }
 }
 
-impl Ledger for MemoryLedger {
+impl ReplicatedLog for MemoryLedger {
     fn commit(
         &self,
         group: GroupId,
@@ -392,61 +393,6 @@ impl Ledger for MemoryLedger {
         Box::pin(async { Ok(()) })
     }
 
-    /// No plugin runs here.
-    fn plugin_logs(&self, _: LogQuery) -> BoxFuture<'_, BTreeMap<u64, Option<NodeLog>>> {
-        Box::pin(async { BTreeMap::from([(1, Some(NodeLog::default()))]) })
-    }
-
-    fn own_backtests(&self) -> &Backtests {
-        &self.backtests
-    }
-
-    fn backtests(
-        &self,
-        wanted: BacktestsWanted,
-    ) -> BoxFuture<'_, BTreeMap<u64, Option<Vec<BacktestTask>>>> {
-        let own = self.backtests.ask(&wanted);
-        Box::pin(async { BTreeMap::from([(1, Some(own))]) })
-    }
-
-    fn reports(&self) -> BoxFuture<'_, BTreeMap<u64, Option<Report>>> {
-        Box::pin(std::future::ready(BTreeMap::new()))
-    }
-
-    fn scores(&self, _: DeploymentId) -> BoxFuture<'_, BTreeMap<u64, Option<Score>>> {
-        Box::pin(async { BTreeMap::from([(1, Some(Score::default()))]) })
-    }
-
-    fn cluster(&self) -> BoxFuture<'_, Status> {
-        Box::pin(async { self.status() })
-    }
-
-    /// What is in memory only has nothing to send.
-    fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
-        struct Nothing;
-        impl Pieces for Nothing {
-            fn next(&mut self) -> BoxFuture<'_, Option<Result<Bytes, Fault>>> {
-                Box::pin(async { None })
-            }
-        }
-        Box::pin(async { Ok(Box::new(Nothing) as _) })
-    }
-
-    /// A node alone: it can add nobody, and hand over to nobody.
-    fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {
-        let answer = match change {
-            MemberChange::Add { node: 2, .. } => Ok(()),
-            MemberChange::Add { node, .. } => {
-                Err(ChangeError::Unreachable(format!("node {node} is away")))
-            }
-            MemberChange::Remove { node: 1 } => Err(ChangeError::Conflict("the only one".into())),
-            MemberChange::Remove { node } => Err(ChangeError::NotFound(node)),
-            MemberChange::Transfer { node: 1, .. } => Ok(()),
-            MemberChange::Transfer { .. } => Err(ChangeError::Unavailable("no leader".into())),
-        };
-        Box::pin(async { answer })
-    }
-
     fn catalog(&self) -> Arc<Catalog> {
         let behind = self.behind.lock().unwrap().clone();
         behind.unwrap_or_else(|| self.groups()[0].machine.catalog())
@@ -484,5 +430,57 @@ impl Ledger for MemoryLedger {
             groups: ids.map(group).collect(),
             ..Status::default()
         }
+    }
+}
+
+impl ClusterAdmin for MemoryLedger {
+    fn cluster_status(&self) -> BoxFuture<'_, Status> {
+        Box::pin(async { self.status() })
+    }
+
+    /// What is in memory only has nothing to send.
+    fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
+        struct Nothing;
+        impl Pieces for Nothing {
+            fn next(&mut self) -> BoxFuture<'_, Option<Result<Bytes, Fault>>> {
+                Box::pin(async { None })
+            }
+        }
+        Box::pin(async { Ok(Box::new(Nothing) as _) })
+    }
+
+    /// A node alone: it can add nobody, and hand over to nobody.
+    fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {
+        let answer = match change {
+            MemberChange::Add { node: 2, .. } => Ok(()),
+            MemberChange::Add { node, .. } => {
+                Err(ChangeError::Unreachable(format!("node {node} is away")))
+            }
+            MemberChange::Remove { node: 1 } => Err(ChangeError::Conflict("the only one".into())),
+            MemberChange::Remove { node } => Err(ChangeError::NotFound(node)),
+            MemberChange::Transfer { node: 1, .. } => Ok(()),
+            MemberChange::Transfer { .. } => Err(ChangeError::Unavailable("no leader".into())),
+        };
+        Box::pin(async { answer })
+    }
+}
+
+impl NodeReports for MemoryLedger {
+    /// No plugin runs here.
+    fn plugin_logs(&self, _: LogQuery) -> BoxFuture<'_, ByNode<NodeLog>> {
+        Box::pin(async { BTreeMap::from([(1, Some(NodeLog::default()))]) })
+    }
+
+    fn scores(&self, _: DeploymentId) -> BoxFuture<'_, ByNode<Score>> {
+        Box::pin(async { BTreeMap::from([(1, Some(Score::default()))]) })
+    }
+
+    fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>> {
+        let own = self.backtests.query(&wanted);
+        Box::pin(async { BTreeMap::from([(1, Some(own))]) })
+    }
+
+    fn reports(&self) -> BoxFuture<'_, ByNode<Report>> {
+        Box::pin(std::future::ready(BTreeMap::new()))
     }
 }

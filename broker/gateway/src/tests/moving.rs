@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::{GroupId, Ledger as _};
+use millrace_model::{GroupId, ReplicatedLog as _};
 use serde_json::{Value, json};
 
 use super::rig::{Door, EVENT};

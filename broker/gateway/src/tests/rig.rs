@@ -12,7 +12,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Body;
 use jsonschema::Validator;
 use millrace_model::{Data, Event, Timestamp};
-use millrace_service::{Clock, Entropy, Limits, Service};
+use millrace_service::{Clock, Entropy, Limits, Ports, Service};
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 
@@ -124,9 +124,14 @@ impl Door {
         let ledger = MemoryLedger::new(clock.clone(), data_groups);
         let mut registry = Registry::default();
         let service = Service::new(
-            Arc::clone(&ledger) as _,
-            Arc::new(TestPlanner),
-            Arc::clone(&ledger) as _,
+            Ports {
+                log: Arc::clone(&ledger) as _,
+                admin: Arc::clone(&ledger) as _,
+                reports: Arc::clone(&ledger) as _,
+                router: Arc::new(TestPlanner),
+                watch: Arc::clone(&ledger) as _,
+                backtests: Arc::clone(&ledger.backtests),
+            },
             clock,
             Entropy::seeded([1; 32]),
             limits,

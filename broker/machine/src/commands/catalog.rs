@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::command::{Adopt, CatalogCommand, Change};
-use millrace_model::ledger::CatalogCopy;
+use millrace_model::ports::CatalogCopy;
 use millrace_model::{
     Catalog, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Revision, Tables, Timestamp,
 };

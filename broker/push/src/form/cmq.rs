@@ -1,7 +1,7 @@
 //! Requests as Tencent CMQ makes them (<https://cloud.tencent.com/document/product/406/7413>).
 
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, USER_AGENT};
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::{Account, Event};
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use http::Method;
 use http::header::{HeaderMap, HeaderValue};
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::push::PushFormat;
 use millrace_model::{Event, QueueKind, Receipt};
 use millrace_service::{Principal, Settling};

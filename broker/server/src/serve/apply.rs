@@ -8,7 +8,7 @@ use millrace_cli::client::Client;
 use millrace_cli::{ApplyError, StartupConfig};
 use millrace_cluster::Cluster;
 use millrace_gateway::Gateway;
-use millrace_model::Ledger as _;
+use millrace_model::ReplicatedLog as _;
 use millrace_service::{Principal, Who};
 use tokio::time::sleep;
 

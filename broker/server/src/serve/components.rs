@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::{Answer, BoxFuture, GroupId, Ledger, Query};
+use millrace_model::{Answer, BoxFuture, GroupId, Query, ReplicatedLog};
 use millrace_plugin_host::Components;
 
 /// Reads components from group 0 of the ledger.
-pub(super) struct Catalog(pub(super) Arc<dyn Ledger>);
+pub(super) struct Catalog(pub(super) Arc<dyn ReplicatedLog>);
 
 impl Components for Catalog {
     fn component(&self, digest: &str) -> BoxFuture<'_, Result<Bytes, String>> {

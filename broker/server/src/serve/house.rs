@@ -11,10 +11,10 @@ use millrace_compat::{Doors, Settings};
 use millrace_gateway::{Docs, DocsFile, Door, Gateway, GatewayConfig, Providers};
 use millrace_model::board::Board;
 use millrace_model::report::FailingPushes;
-use millrace_model::{FormatVersion, Ledger, Router, Watch};
+use millrace_model::{FormatVersion, ReplicatedLog};
 use millrace_plugin_host::{Compilation, Host, Limits, LogRing, ScoreBoard};
 use millrace_push::{Mailer, Outgoing, Pusher, Teller};
-use millrace_service::{Clock, Entropy, Service};
+use millrace_service::{Backtests, Clock, Entropy, Ports, Service};
 use millrace_trust::{PluginKeys, Tokens};
 use millrace_watch::{SpanCounts, Watcher};
 use prometheus_client::registry::Registry;
@@ -54,6 +54,8 @@ pub(super) async fn run(
     let scores = Arc::new(ScoreBoard::default());
     options.plugin_log = Some(Arc::clone(&log) as _);
     options.scores = Some(Arc::clone(&scores) as _);
+    let backtests = Arc::new(Backtests::default());
+    options.backtests = Some(Arc::clone(&backtests) as _);
     let failing = Arc::clone(&options.failing_pushes);
     let tokens = tokens::load(&config, is_local)?;
     let providers = tokens::providers(&config)?;
@@ -63,12 +65,12 @@ pub(super) async fn run(
         _ = signals.next() => return Ok(()),
     };
     let cluster = Arc::new(cluster.map_err(|fault| damage::at_start(&config, &fault))?);
-    let ledger = Arc::clone(&cluster) as Arc<dyn Ledger>;
+    let ledger = Arc::clone(&cluster) as Arc<dyn ReplicatedLog>;
     let host = Arc::new(sandbox(Arc::clone(&ledger), &config.data, (log, scores))?);
     let nodes = Arc::new(Board::default());
     let watcher = history::open(&config, &cluster, &nodes);
     let (service, gateway, (pusher, teller)) = front(
-        (&cluster, &host, &watcher),
+        (&cluster, &host, &watcher, backtests),
         (&config, config.mailer()?, config.outgoing()?, failing),
         (&certificates, tokens.clone(), providers.clone(), is_local),
         tokens::plugin_keys(&config)?,
@@ -169,7 +171,7 @@ fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<Clust
 /// The plugins of this node. They are compiled by this very program, and kept beside the log and
 /// the tables.
 fn sandbox(
-    ledger: Arc<dyn Ledger>,
+    ledger: Arc<dyn ReplicatedLog>,
     data: &Path,
     (log, scores): (Arc<LogRing>, Arc<ScoreBoard>),
 ) -> anyhow::Result<Host> {
@@ -204,7 +206,7 @@ fn registry(spans: Arc<SpanCounts>, data: &Path) -> Registry {
 /// Makes the service, the gateway in front of it, and the rooms that send requests themselves. All
 /// of them add their metrics to `registry`.
 fn front(
-    (cluster, host, watcher): (&Arc<Cluster>, &Arc<Host>, &Arc<Watcher>),
+    (cluster, host, watcher, backtests): (&Arc<Cluster>, &Arc<Host>, &Arc<Watcher>, Arc<Backtests>),
     (config, mailer, outgoing, failing): (&Config, Option<Mailer>, Outgoing, Arc<FailingPushes>),
     (certificates, tokens, providers, is_local): Proofs<'_>,
     plugin_keys: Option<Arc<PluginKeys>>,
@@ -215,9 +217,14 @@ fn front(
     certificates.register_metrics(&mut registry);
     history::register_metrics(watcher, &mut registry);
     let service = Service::new(
-        Arc::clone(cluster) as Arc<dyn Ledger>,
-        Arc::clone(host) as Arc<dyn Router>,
-        Arc::clone(watcher) as Arc<dyn Watch>,
+        Ports {
+            log: Arc::clone(cluster) as _,
+            admin: Arc::clone(cluster) as _,
+            reports: Arc::clone(cluster) as _,
+            router: Arc::clone(host) as _,
+            watch: Arc::clone(watcher) as _,
+            backtests,
+        },
         Clock::system(),
         Entropy::system(),
         millrace_service::Limits::default(),

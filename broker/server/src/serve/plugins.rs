@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::{Ledger, Revision};
+use millrace_model::{ReplicatedLog, Revision};
 use millrace_plugin_host::Host;
 
 /// How often the catalog is looked at. Whoever uses a version before that compiles it, or waits for
@@ -14,7 +14,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// Prepares what the catalog holds whenever it changes. Never ends.
-pub(super) async fn prepare(ledger: Arc<dyn Ledger>, host: Arc<Host>) {
+pub(super) async fn prepare(ledger: Arc<dyn ReplicatedLog>, host: Arc<Host>) {
     let mut done: Option<(Revision, bool)> = None;
     loop {
         let is_whole = ledger.status().reasons.is_empty();

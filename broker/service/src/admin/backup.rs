@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::Unavailable;
-use millrace_model::ledger::Pieces;
+use millrace_model::ports::Pieces;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::auth::access::{Action, Resource};
@@ -59,7 +59,7 @@ impl Service {
         Ok(Backup {
             service: self.clone(),
             principal,
-            pieces: self.ledger().backup().await?,
+            pieces: self.admin().backup().await?,
             _turn: turn,
         })
     }

@@ -1,6 +1,6 @@
 //! The node, its groups and its cluster.
 
-use millrace_model::ledger::{MemberChange, Status};
+use millrace_model::ports::{MemberChange, Status};
 
 use crate::auth::access::{Action, Resource};
 use crate::{Principal, Service, ServiceError};
@@ -31,7 +31,7 @@ impl Service {
     pub async fn cluster(&self, principal: Principal) -> Result<Status, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Cluster)
             .await?;
-        Ok(self.ledger().cluster().await)
+        Ok(self.admin().cluster_status().await)
     }
 
     /// Changes who the members are, or who leads. A node that was added catches up before it has a
@@ -55,7 +55,7 @@ impl Service {
             check_address(address)?;
         }
         self.note(principal, action, Resource::Cluster).await?;
-        Ok(self.ledger().change_members(change).await?)
+        Ok(self.admin().change_members(change).await?)
     }
 }
 

@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use millrace_model::ledger::ChangeError;
+use millrace_model::ports::ChangeError;
 use millrace_model::router::{ConfigureError, InvalidComponent, PlanError, Rejection};
 use millrace_model::{Declined, Problem, Refusal, Unavailable, limit, problem};
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use millrace_model::GroupId;
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::trace::SPANS;
 use serde::Deserialize;
 use tracing::{Level, Span};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, Topic};
 use millrace_model::command::{Delivery, Elsewhere, RedriveStep};
-use millrace_model::ledger::Relay;
+use millrace_model::ports::Relay;
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{Catalog, Command, GroupId, Name, QueueId, QueueKind};
 

@@ -5,46 +5,45 @@
 //! work with names as the account says them. What they commit gets full names, and what they read
 //! shows the things of the account alone: a verb cannot find anything else, whatever it looks for.
 
-use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::backtest::{BacktestTask, Backtests, BacktestsWanted};
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::command::{CatalogCommand, Receive};
 use millrace_model::cursor::Obstacle;
-use millrace_model::ledger::{
-    CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
-};
 use millrace_model::letter::Letter;
 use millrace_model::plugin::Wishes;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
-use millrace_model::report::Report;
+use millrace_model::ports::{ByNode, CatalogCopy, Message, Relay, Status};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Inspection, InvalidComponent,
     MigrateRequest, Migrated, PlanError, Scope,
 };
-use millrace_model::score::{DeploymentId, Score};
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trial::{TrialRequest, Tried};
 use millrace_model::{
-    Account, Answer, BoxFuture, Catalog, Command, GroupId, Ledger, Outcome, PayloadRef, Plan,
-    PlanRequest, PluginVersion, Proposal, Query, Refusal, Router, TopicId, Unavailable,
+    Account, Answer, BoxFuture, Catalog, Command, GroupId, NodeReports, Outcome, PayloadRef, Plan,
+    PlanRequest, PluginVersion, Proposal, Query, Refusal, ReplicatedLog, Router, TopicId,
+    Unavailable,
 };
 
 /// The ledger and the router as one account has them.
 pub(crate) struct Space {
     account: Account,
-    ledger: Arc<dyn Ledger>,
+    ledger: Arc<dyn ReplicatedLog>,
     router: Arc<dyn Router>,
     /// What the account saw last.
     seen: Mutex<Arc<Catalog>>,
 }
 
 impl Space {
-    pub(crate) fn new(account: Account, ledger: Arc<dyn Ledger>, router: Arc<dyn Router>) -> Self {
+    pub(crate) fn new(
+        account: Account,
+        ledger: Arc<dyn ReplicatedLog>,
+        router: Arc<dyn Router>,
+    ) -> Self {
         Self {
             account,
             ledger,
@@ -71,6 +70,21 @@ impl Space {
         if let Some(letter) = letter {
             self.shorten(&mut letter.name);
         }
+    }
+
+    /// Reads the log lines of the account's plugins from all nodes.
+    pub(crate) async fn plugin_logs(
+        &self,
+        reports: &dyn NodeReports,
+        mut query: LogQuery,
+    ) -> ByNode<NodeLog> {
+        for name in query.plugin.iter_mut().chain(&mut query.topic) {
+            *name = self.account.full(name).into_owned();
+        }
+        let mut logs = reports.plugin_logs(query).await;
+        let found = logs.values_mut().flatten();
+        found.for_each(|log| self.own_lines(log));
+        logs
     }
 
     /// The lines that plugins of the account wrote.
@@ -126,7 +140,7 @@ impl Space {
     }
 }
 
-impl Ledger for Space {
+impl ReplicatedLog for Space {
     fn commit(
         &self,
         group: GroupId,
@@ -239,49 +253,6 @@ impl Ledger for Space {
 
     fn status(&self) -> Status {
         self.ledger.status()
-    }
-
-    fn cluster(&self) -> BoxFuture<'_, Status> {
-        self.ledger.cluster()
-    }
-
-    fn plugin_logs(&self, mut query: LogQuery) -> BoxFuture<'_, BTreeMap<u64, Option<NodeLog>>> {
-        for name in query.plugin.iter_mut().chain(&mut query.topic) {
-            *name = self.account.full(name).into_owned();
-        }
-        Box::pin(async move {
-            let mut logs = self.ledger.plugin_logs(query).await;
-            let found = logs.values_mut().flatten();
-            found.for_each(|log| self.own_lines(log));
-            logs
-        })
-    }
-
-    fn scores(&self, deployment: DeploymentId) -> BoxFuture<'_, BTreeMap<u64, Option<Score>>> {
-        self.ledger.scores(deployment)
-    }
-
-    fn own_backtests(&self) -> &Backtests {
-        self.ledger.own_backtests()
-    }
-
-    fn backtests(
-        &self,
-        wanted: BacktestsWanted,
-    ) -> BoxFuture<'_, BTreeMap<u64, Option<Vec<BacktestTask>>>> {
-        self.ledger.backtests(wanted)
-    }
-
-    fn reports(&self) -> BoxFuture<'_, BTreeMap<u64, Option<Report>>> {
-        self.ledger.reports()
-    }
-
-    fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
-        self.ledger.backup()
-    }
-
-    fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {
-        self.ledger.change_members(change)
     }
 }
 

@@ -2,8 +2,8 @@
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Receive, Settle, Verb};
-use millrace_model::ledger::Message;
 use millrace_model::outcome::Lease;
+use millrace_model::ports::Message;
 use millrace_model::{Answer, Proposal, Query, limit};
 
 use crate::context::commit::Answered;

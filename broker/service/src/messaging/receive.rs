@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::Either;
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Receive, Settle, Verb};
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::{GroupId, Proposal, Refusal, limit};
 use tokio::runtime::Handle;
 use tokio::time::Instant;

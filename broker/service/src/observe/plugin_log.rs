@@ -118,7 +118,7 @@ impl Service {
     /// Asks all nodes once.
     pub(crate) async fn plugin_lines(&self, query: LogQuery) -> PluginLines {
         let now = self.clock().now();
-        merge(&query, now, self.ledger().plugin_logs(query.clone()).await)
+        merge(&query, now, self.logs_by_node(query.clone()).await)
     }
 }
 

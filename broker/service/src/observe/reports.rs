@@ -31,7 +31,7 @@ impl Service {
     pub async fn follow_nodes(self, board: Arc<Board>) {
         let mut gathered = Gathered::new(board);
         loop {
-            let reports = self.ledger().reports().await;
+            let reports = self.node_reports().reports().await;
             let groups: Vec<_> = self.groups().collect();
             let at = self.clock().now().0 / 1_000;
             let reports = (at, reports);

@@ -3,6 +3,7 @@
 //! that was asked for it, and any node tells of it.
 
 mod comparison;
+pub(crate) mod registry;
 mod run;
 
 use std::collections::BTreeMap;
@@ -71,7 +72,7 @@ impl Service {
             ..report
         };
         let begins = (self.ledger().status().node, self.clock().now());
-        let tasks = self.ledger().own_backtests();
+        let tasks = self.own_backtests();
         let task = tasks
             .begin(begins, present.id, report)
             .ok_or(ServiceError::Overloaded(
@@ -180,7 +181,7 @@ impl Service {
             id,
             cancelled_at,
         };
-        Ok(self.ledger().backtests(wanted).await)
+        Ok(self.node_reports().backtests(wanted).await)
     }
 
     /// A report shows parts of events.

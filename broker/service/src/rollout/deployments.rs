@@ -184,7 +184,7 @@ impl Service {
             number: subscription.deployments.last()?.number,
         };
         let mut all = Score::default();
-        let scores = self.ledger().scores(deployment).await;
+        let scores = self.node_reports().scores(deployment).await;
         scores.values().flatten().for_each(|score| all.add(score));
         Some(all)
     }

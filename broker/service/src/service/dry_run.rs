@@ -1,28 +1,23 @@
 //! Dry runs: the usual service over a private copy of the catalog, so that a change is checked by
 //! exactly the code that would make it.
 
-use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::backtest::{BacktestTask, Backtests, BacktestsWanted};
 use millrace_model::command::Receive;
-use millrace_model::ledger::{
+use millrace_model::ports::{
     CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
 };
-use millrace_model::plugin_log::{LogQuery, NodeLog};
-use millrace_model::report::Report;
-use millrace_model::score::{DeploymentId, Score};
 use millrace_model::{
-    Answer, BoxFuture, Catalog, Command, GroupId, Ledger, Outcome, PayloadRef, Proposal, Query,
-    Refusal, Revision, Unavailable,
+    Answer, BoxFuture, Catalog, ClusterAdmin, Command, GroupId, Outcome, PayloadRef, Proposal,
+    Query, Refusal, ReplicatedLog, Revision, Unavailable,
 };
 use prometheus_client::registry::Registry;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Limits, Service};
+use super::{Limits, Ports, Service};
 use crate::{Clock, Entropy, ServiceError};
 
 /// The refusal of every write that does not go to the catalog.
@@ -37,17 +32,19 @@ impl Service {
     pub async fn dry_run(&self) -> Result<Self, ServiceError> {
         let real = &self.handle.parts;
         let turn = Arc::clone(&real.dry_runs).acquire_owned().await;
-        real.ledger.fresh().await?;
-        let ledger = DryRunLedger {
-            real: Arc::clone(&real.ledger),
-            catalog: Mutex::new(real.ledger.copy_catalog()),
+        real.ports.log.fresh().await?;
+        let ledger = Arc::new(DryRunLedger {
+            real: real.ports.clone(),
+            catalog: Mutex::new(real.ports.log.copy_catalog()),
             clock: real.clock.clone(),
             _turn: turn.expect("the semaphore is never closed"),
-        };
+        });
         let mut service = Self::new(
-            Arc::new(ledger),
-            Arc::clone(&real.router),
-            Arc::clone(&real.watch),
+            Ports {
+                log: Arc::clone(&ledger) as _,
+                admin: ledger,
+                ..real.ports.clone()
+            },
             real.clock.clone(),
             Entropy::system(),
             Limits::default(),
@@ -76,7 +73,7 @@ impl Service {
 
 /// Reads from the real groups, and writes to a copy of the catalog.
 struct DryRunLedger {
-    real: Arc<dyn Ledger>,
+    real: Ports,
     catalog: Mutex<Box<dyn CatalogCopy>>,
     clock: Clock,
     _turn: OwnedSemaphorePermit,
@@ -92,7 +89,7 @@ fn refuse<T: Send + 'static>() -> BoxFuture<'static, Result<T, Unavailable>> {
     Box::pin(ready(Err(Unavailable::NotReady(CATALOG_ONLY.to_owned()))))
 }
 
-impl Ledger for DryRunLedger {
+impl ReplicatedLog for DryRunLedger {
     fn commit(
         &self,
         _: GroupId,
@@ -119,7 +116,7 @@ impl Ledger for DryRunLedger {
     }
 
     fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
-        self.real.query(group, query)
+        self.real.log.query(group, query)
     }
 
     fn payloads(
@@ -127,7 +124,7 @@ impl Ledger for DryRunLedger {
         group: GroupId,
         places: Vec<PayloadRef>,
     ) -> BoxFuture<'_, Result<Vec<Bytes>, Unavailable>> {
-        self.real.payloads(group, places)
+        self.real.log.payloads(group, places)
     }
 
     fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>> {
@@ -139,46 +136,25 @@ impl Ledger for DryRunLedger {
     }
 
     fn copy_catalog(&self) -> Box<dyn CatalogCopy> {
-        self.real.copy_catalog()
+        self.real.log.copy_catalog()
     }
 
     fn data_groups(&self) -> Vec<GroupId> {
-        self.real.data_groups()
+        self.real.log.data_groups()
     }
 
     /// Without groups: no other node has this catalog, so a change of rights waits for none.
     fn status(&self) -> Status {
         Status {
             groups: Vec::new(),
-            ..self.real.status()
+            ..self.real.log.status()
         }
     }
+}
 
-    fn cluster(&self) -> BoxFuture<'_, Status> {
-        self.real.cluster()
-    }
-
-    fn plugin_logs(&self, query: LogQuery) -> BoxFuture<'_, BTreeMap<u64, Option<NodeLog>>> {
-        self.real.plugin_logs(query)
-    }
-
-    fn scores(&self, deployment: DeploymentId) -> BoxFuture<'_, BTreeMap<u64, Option<Score>>> {
-        self.real.scores(deployment)
-    }
-
-    fn own_backtests(&self) -> &Backtests {
-        self.real.own_backtests()
-    }
-
-    fn backtests(
-        &self,
-        wanted: BacktestsWanted,
-    ) -> BoxFuture<'_, BTreeMap<u64, Option<Vec<BacktestTask>>>> {
-        self.real.backtests(wanted)
-    }
-
-    fn reports(&self) -> BoxFuture<'_, BTreeMap<u64, Option<Report>>> {
-        self.real.reports()
+impl ClusterAdmin for DryRunLedger {
+    fn cluster_status(&self) -> BoxFuture<'_, Status> {
+        self.real.admin.cluster_status()
     }
 
     fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
 use millrace_cluster::{Cluster, ClusterOptions};
-use millrace_model::Ledger as _;
+use millrace_model::ReplicatedLog as _;
 use millrace_transport::Encryption;
 use millrace_trust::{Authority, PeerFiles, PeerTls, new_key};
 use tempfile::TempDir;

@@ -144,7 +144,11 @@ impl Service {
     }
 
     /// How far a subscription is, and the last event of its topic.
-    pub(crate) async fn cursor_of(&self, group: GroupId, id: SubscriptionId) -> Answered<(Cursor, u64)> {
+    pub(crate) async fn cursor_of(
+        &self,
+        group: GroupId,
+        id: SubscriptionId,
+    ) -> Answered<(Cursor, u64)> {
         self.ask(group, Query::Cursor(id), |answer| match answer {
             Answer::Cursor(cursor, last) => Some((cursor, last)),
             _ => None,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::Receive;
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::{Refusal, Unavailable};
 use tokio::time::Instant;
 

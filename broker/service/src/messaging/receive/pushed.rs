@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Receive, ReceiveAfter};
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::{Feature, Proposal};
 use tokio::time::Instant;
 

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask, BacktestsWanted};
+use millrace_model::backtest::{
+    Backtest, BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests as _,
+};
 use millrace_model::catalog::TopicRoute;
 use millrace_model::cursor::Obstacle;
 use millrace_model::query::{EventsWanted, KeptEvent};
@@ -67,7 +69,7 @@ impl Service {
             detail: denied.to_string(),
             plugin: plugin_of(&run.versions[1]),
         });
-        let tasks = self.ledger().own_backtests();
+        let tasks = self.own_backtests();
         tasks.end(task.id, self.clock().now(), obstacle);
     }
 
@@ -78,8 +80,8 @@ impl Service {
             id: Some(task.id),
             cancelled_at: None,
         };
-        let tasks = self.ledger().own_backtests();
-        while tasks.ask(&own).iter().any(BacktestTask::is_running) {
+        let tasks = self.own_backtests();
+        while tasks.query(&own).iter().any(BacktestTask::is_running) {
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
@@ -105,7 +107,7 @@ impl Service {
                 Err(denied) => return Err(denied),
             }
             let processed = found.next - task.report.from_sequence;
-            let tasks = self.ledger().own_backtests();
+            let tasks = self.own_backtests();
             if !tasks.note(task.id, processed, &found.report) {
                 return Ok(());
             }

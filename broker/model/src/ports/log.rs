@@ -1,0 +1,204 @@
+//! The replicated log as the service uses it: commit, receive and query.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::status::Status;
+use crate::batch::Proposal;
+use crate::catalog::{Catalog, Queue};
+use crate::command::{CatalogCommand, Receive};
+use crate::fault::Fault;
+use crate::future::BoxFuture;
+use crate::id::{GroupId, PayloadRef, TopicId};
+use crate::outcome::{Lease, Outcome};
+use crate::query::{Answer, Query};
+use crate::refusal::Refusal;
+use crate::time::Timestamp;
+
+/// The deliveries between groups that [`ReplicatedLog::relayed`] waits for.
+#[derive(Clone, Debug)]
+pub enum Relay {
+    /// Those to these queues, as the catalog had them before the deliveries were committed.
+    To {
+        /// Queues that are not moving, and whose deliveries were addressed to their group.
+        direct: Vec<Arc<Queue>>,
+        /// Queues whose deliveries may be forwarded by a group that the queue leaves or has left.
+        forwarded: Vec<Arc<Queue>>,
+    },
+    /// All of them, since the queues are not known.
+    All,
+}
+
+/// The Raft groups of the cluster. Any node accepts any request and forwards it to the leader.
+pub trait ReplicatedLog: Send + Sync + 'static {
+    /// Commits one command, on whatever node the group is led: durable on a majority and applied by
+    /// the leader when the future is ready. A change of the catalog is ready only when every data
+    /// group has adopted it.
+    ///
+    /// # Errors
+    /// [`Unavailable`]: the variant shows whether the command took effect.
+    fn commit(
+        &self,
+        group: GroupId,
+        proposal: Proposal,
+    ) -> BoxFuture<'_, Result<Outcome, Unavailable>>;
+
+    /// Ready when what `home` committed before the call has reached its queues in other groups.
+    ///
+    /// # Errors
+    /// [`Unavailable::OutcomeUnknown`] when that takes too long. The deliveries arrive later.
+    fn relayed(&self, home: GroupId, relay: Relay) -> BoxFuture<'_, Result<(), Unavailable>>;
+
+    /// Leases entries, waiting up to `wait` for the first; costs nothing while it waits. Their
+    /// events come along when they have at most [`crate::limit::RECEIVE_ALONG_BYTES_MAX`] together;
+    /// else [`ReplicatedLog::fill`] reads them, so that memory can be reserved first.
+    ///
+    /// # Errors
+    /// [`Unavailable`] as [`ReplicatedLog::commit`]; the inner error when the queue is gone. That
+    /// is [`Refusal::QueueMoving`] if the group had the queue during the receive, whether it has
+    /// left or was deleted.
+    fn receive(
+        &self,
+        group: GroupId,
+        receive: Receive,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>>;
+
+    /// A linearizable read from the group's leader. Only the catalog and audits are read from this
+    /// node.
+    ///
+    /// # Errors
+    /// [`Unavailable`] when the group cannot answer.
+    fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>>;
+
+    /// Asks this node, whose answer may be stale: for callers that can detect a stale answer.
+    /// Quicker than [`ReplicatedLog::query`], which is the default.
+    ///
+    /// # Errors
+    /// [`Unavailable`] when the group cannot answer.
+    fn look(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
+        self.query(group, query)
+    }
+
+    /// Reads stored events, in the order asked for.
+    ///
+    /// # Errors
+    /// [`Unavailable`] when the group cannot answer.
+    fn payloads(
+        &self,
+        group: GroupId,
+        places: Vec<PayloadRef>,
+    ) -> BoxFuture<'_, Result<Vec<Bytes>, Unavailable>>;
+
+    /// Reads the events of leased messages that did not come along.
+    ///
+    /// # Errors
+    /// As [`ReplicatedLog::payloads`].
+    fn fill<'a>(
+        &'a self,
+        group: GroupId,
+        messages: &'a mut [Message],
+    ) -> BoxFuture<'a, Result<(), Unavailable>> {
+        Box::pin(async move {
+            if messages.iter().all(|message| !message.event.is_empty()) {
+                return Ok(());
+            }
+            let places = messages.iter().map(|message| message.lease.payload);
+            let events = self.payloads(group, places.collect()).await?;
+            for (message, event) in messages.iter_mut().zip(events) {
+                message.event = event;
+            }
+            Ok(())
+        })
+    }
+
+    /// Ready when a topic of the group has accepted an event behind the sequence `after`, as far as
+    /// this node knows. The node may never learn of the event, so the caller must also poll.
+    fn next_event(&self, group: GroupId, topic: TopicId, after: u64) -> BoxFuture<'_, ()> {
+        let _ = (group, topic, after);
+        Box::pin(std::future::pending())
+    }
+
+    /// Ready when [`ReplicatedLog::catalog`] holds every change of the catalog that was
+    /// acknowledged, through whatever node, before the call. At once on a node alone.
+    ///
+    /// # Errors
+    /// [`Unavailable`] when the group of the catalog has no leader, or this node does not catch up
+    /// in time.
+    fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>>;
+
+    /// The catalog as applied here, which may be behind on a node that does not lead. Cheap: for
+    /// every request.
+    fn catalog(&self) -> Arc<Catalog>;
+
+    /// A private copy of the whole catalog as applied here, for a dry run. Cheap.
+    fn copy_catalog(&self) -> Box<dyn CatalogCopy>;
+
+    /// The data groups; a new topic or queue is placed in one of them.
+    fn data_groups(&self) -> Vec<GroupId>;
+
+    /// The status of this node and its groups, from local state. Cheap.
+    fn status(&self) -> Status;
+}
+
+/// A copy of the catalog that follows the rules of the real one. Its changes are never stored.
+pub trait CatalogCopy: Send {
+    /// Applies a command without payloads at the time `at`.
+    ///
+    /// # Errors
+    /// A [`Fault`] if the command needs a payload.
+    fn change(&mut self, command: CatalogCommand, at: Timestamp) -> Result<Outcome, Fault>;
+
+    /// The catalog with all changes so far.
+    fn current(&self) -> Arc<Catalog>;
+}
+
+/// A leased entry with its event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Message {
+    /// The lease.
+    pub lease: Lease,
+    /// The stored event: CloudEvents JSON text. Empty when it did not come along.
+    pub event: Bytes,
+}
+
+/// Why a group cannot serve a request at the moment.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Unavailable {
+    /// Too much waits already: 429. Nothing was done.
+    #[error("too many requests wait: try again later")]
+    Overloaded,
+    /// The command has more bytes than one entry of the log may have: 413. Nothing was done.
+    #[error(
+        "the request comes to {bytes} bytes with all its deliveries, and may have {limit}: \
+         publish fewer events at once"
+    )]
+    TooLarge {
+        /// What it comes to.
+        bytes: u64,
+        /// The limit.
+        limit: u64,
+    },
+    /// No leader with a majority is known: 503. Nothing was done.
+    #[error(
+        "nobody leads at the moment: try again in a second or two. If that does not help, no majority \
+         of the nodes can be reached: see `millrace cluster status`"
+    )]
+    NoQuorum,
+    /// The node is starting or stopping: 503. Nothing was done.
+    #[error("the node is not ready, try again: {0}")]
+    NotReady(String),
+    /// Whether it took effect is not known: 504. A retry with the same `Idempotency-Key` is safe.
+    #[error(
+        "it is not known whether the request took effect: retry it with the same Idempotency-Key"
+    )]
+    OutcomeUnknown,
+    /// The disk is full: 507. Nothing was done.
+    #[error("the disk is full: free space or consume messages; reads and acks go on")]
+    StorageFull,
+    /// IO failed, or damage was found: 503. The node stops.
+    #[error("{0}")]
+    Fault(#[from] Fault),
+}

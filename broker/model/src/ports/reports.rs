@@ -1,0 +1,27 @@
+//! Collects data that is not replicated, and so must be requested from each node.
+
+use std::collections::BTreeMap;
+
+use crate::backtest::{BacktestTask, BacktestsWanted};
+use crate::future::BoxFuture;
+use crate::plugin_log::{LogQuery, NodeLog};
+use crate::report::Report;
+use crate::score::{DeploymentId, Score};
+
+/// One result for each node id; `None` for a node that did not respond in time.
+pub type ByNode<T> = BTreeMap<u64, Option<T>>;
+
+/// Queries that go to every node. Their results cover all accounts.
+pub trait NodeReports: Send + Sync + 'static {
+    /// The log lines of plugins.
+    fn plugin_logs(&self, query: LogQuery) -> BoxFuture<'_, ByNode<NodeLog>>;
+
+    /// How the versions of a deployment performed.
+    fn scores(&self, deployment: DeploymentId) -> BoxFuture<'_, ByNode<Score>>;
+
+    /// Lists backtests, and cancels them if `wanted` says so.
+    fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>>;
+
+    /// Each node's statistics, including the offset of its clock from that of this node.
+    fn reports(&self) -> BoxFuture<'_, ByNode<Report>>;
+}

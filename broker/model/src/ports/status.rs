@@ -1,0 +1,62 @@
+//! The status of a node and of its Raft groups.
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::GroupId;
+use crate::version::FormatVersion;
+
+/// The status of a node and its groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Status {
+    /// This node.
+    pub node: u64,
+    /// Why the node is not ready to serve; empty when it is.
+    pub reasons: Vec<String>,
+    /// Whether the node was removed from its cluster.
+    pub is_removed: bool,
+    /// Whether writes of events are refused for lack of space.
+    pub storage_full: bool,
+    /// Its groups.
+    pub groups: Vec<GroupStatus>,
+    /// The format version of the cluster, as applied here.
+    pub version: FormatVersion,
+    /// What the members support; only when it was asked for the cluster.
+    pub nodes: Vec<NodeFormats>,
+}
+
+/// Which formats a node supports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeFormats {
+    /// The node.
+    pub node: u64,
+    /// The oldest and the newest; `None` when it was not heard of yet.
+    pub range: Option<(FormatVersion, FormatVersion)>,
+}
+
+/// The status of a Raft group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupStatus {
+    /// The group.
+    pub id: GroupId,
+    /// Its leader, if one is known that a majority follows.
+    pub leader: Option<u64>,
+    /// Its term.
+    pub term: u64,
+    /// Index of the last entry applied here.
+    pub applied: u64,
+    /// Its members.
+    pub members: Vec<MemberStatus>,
+}
+
+/// The status of one member of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberStatus {
+    /// The node.
+    pub node: u64,
+    /// `leader`, `follower`, `learner` or `candidate`.
+    pub state: String,
+    /// Index of the last entry known to be on it; only the group's leader knows it.
+    pub match_index: Option<u64>,
+    /// Whether the leader hears from it, or, without a leader, whether this node does.
+    pub reachable: Option<bool>,
+}

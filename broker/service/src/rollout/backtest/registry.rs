@@ -1,0 +1,161 @@
+//! The in-memory registry of this node's running and recent backtests.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use millrace_model::backtest::{BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests};
+use millrace_model::cursor::Obstacle;
+use millrace_model::redrive::RedriveState;
+use millrace_model::{SubscriptionId, Timestamp, limit};
+
+/// The backtests of one node: at most [`limit::BACKTESTS_RUNNING_MAX`] that run, and the last
+/// [`limit::BACKTESTS_KEPT_MAX`] that have ended.
+#[derive(Debug, Default)]
+pub struct Backtests(Mutex<Vec<BacktestTask>>);
+
+impl Backtests {
+    /// Starts a backtest over the range of `report`, and returns it. `None` when too many run.
+    #[must_use]
+    pub(crate) fn begin(
+        &self,
+        (node, at): (u64, Timestamp),
+        subscription: SubscriptionId,
+        report: BacktestReport,
+    ) -> Option<BacktestTask> {
+        /// Nodes that begin one in the same millisecond give it different numbers.
+        const NODES: u64 = 1_000;
+        let mut tasks = self.lock();
+        if tasks.iter().filter(|task| task.is_running()).count() >= limit::BACKTESTS_RUNNING_MAX {
+            return None;
+        }
+        let next = tasks.last().map_or(0, |last| last.id + NODES);
+        let task = BacktestTask {
+            id: next.max(at.0 * NODES + node % NODES),
+            subscription,
+            state: RedriveState::Running,
+            processed: 0,
+            total: report.to_sequence + 1 - report.from_sequence,
+            started_at: at,
+            ended_at: None,
+            obstacle: None,
+            report,
+        };
+        tasks.push(task.clone());
+        Some(task)
+    }
+
+    /// Records the progress and findings of a backtest. Returns whether it should continue.
+    pub(crate) fn note(&self, id: u64, processed: u64, report: &BacktestReport) -> bool {
+        let mut tasks = self.lock();
+        let mut running = tasks.iter_mut().filter(|task| task.is_running());
+        let Some(task) = running.find(|task| task.id == id) else {
+            return false;
+        };
+        task.processed = processed;
+        task.report.clone_from(report);
+        true
+    }
+
+    /// Ends a backtest, unless it was cancelled. `obstacle` is why it has failed.
+    pub(crate) fn end(&self, id: u64, at: Timestamp, obstacle: Option<Obstacle>) {
+        let mut tasks = self.lock();
+        let mut running = tasks.iter_mut().filter(|task| task.is_running());
+        if let Some(task) = running.find(|task| task.id == id) {
+            let has_failed = obstacle.is_some();
+            task.obstacle = obstacle;
+            task.end(
+                at,
+                if has_failed {
+                    RedriveState::Failed
+                } else {
+                    RedriveState::Done
+                },
+            );
+        }
+        prune(&mut tasks);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<BacktestTask>> {
+        // The list is consistent between any two statements, so a poisoned lock is harmless.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl LocalBacktests for Backtests {
+    fn query(&self, wanted: &BacktestsWanted) -> Vec<BacktestTask> {
+        let mut tasks = self.lock();
+        let is_wanted = |task: &&mut BacktestTask| {
+            task.subscription == wanted.subscription && wanted.id.is_none_or(|id| id == task.id)
+        };
+        let mut found = Vec::new();
+        for task in tasks.iter_mut().filter(is_wanted) {
+            if let Some(at) = wanted.cancelled_at.filter(|_| task.is_running()) {
+                task.end(at, RedriveState::Cancelled);
+            }
+            found.push(task.clone());
+        }
+        prune(&mut tasks);
+        found
+    }
+}
+
+/// Drops the oldest of those that have ended, when there are too many.
+fn prune(tasks: &mut Vec<BacktestTask>) {
+    let ended = tasks.iter().filter(|task| !task.is_running()).count();
+    let mut left = ended.saturating_sub(limit::BACKTESTS_KEPT_MAX);
+    tasks.retain(|task| {
+        let stays = task.is_running() || left == 0;
+        left -= usize::from(!stays);
+        stays
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report() -> BacktestReport {
+        BacktestReport {
+            from_sequence: 11,
+            to_sequence: 20,
+            ..BacktestReport::default()
+        }
+    }
+
+    fn of(subscription: u32, id: Option<u64>, cancelled_at: Option<Timestamp>) -> BacktestsWanted {
+        BacktestsWanted {
+            subscription: SubscriptionId(subscription),
+            id,
+            cancelled_at,
+        }
+    }
+
+    #[test]
+    fn some_run_and_the_last_ones_that_ended_are_remembered() {
+        let all = Backtests::default();
+        let begin = |subscription| {
+            let begun = all.begin((2, Timestamp(5)), SubscriptionId(subscription), report());
+            begun.map(|task| task.id)
+        };
+        let first = begin(1).expect("there is room");
+        assert_eq!((first, begin(1)), (5_002, Some(6_002)));
+        for _ in 2..limit::BACKTESTS_RUNNING_MAX {
+            begin(2).expect("there is room");
+        }
+        assert_eq!(begin(2), None);
+        assert!(all.note(first, 3, &report()));
+        let cancelled = all.query(&of(1, Some(first), Some(Timestamp(7))));
+        assert_eq!(cancelled.len(), 1, "{cancelled:?}");
+        assert_eq!(cancelled[0].state, RedriveState::Cancelled);
+        assert_eq!((cancelled[0].processed, cancelled[0].total), (3, 10));
+        assert!(!all.note(first, 4, &report()), "it is not to go on");
+        all.end(first, Timestamp(8), None);
+        assert_eq!(all.query(&of(1, Some(first), None)), cancelled);
+        for _ in 0..limit::BACKTESTS_KEPT_MAX {
+            let id = begin(1).expect("there is room again");
+            all.end(id, Timestamp(9), None);
+        }
+        let left = all.query(&of(1, None, None));
+        assert_eq!(left.len(), limit::BACKTESTS_KEPT_MAX + 1, "one runs");
+        assert!(left.iter().all(|task| task.id != first));
+    }
+}
