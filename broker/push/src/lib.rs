@@ -1,5 +1,5 @@
 //! Posts the messages of queues to HTTP endpoints: webhooks. Notifications of alarms are sent from
-//! here, too ([`Teller`]).
+//! here, too ([`NotificationSender`]).
 //!
 //! A queue whose configuration has `push` is served by the node that leads its group. It is an
 //! ordinary consumer: it leases messages, posts each of them, and acks what was answered with 2xx.
@@ -15,15 +15,15 @@ mod health;
 mod id;
 mod mailer;
 mod metrics;
+mod notifications;
 mod outgoing;
 mod post;
 mod pusher;
 mod queue;
 mod rotation;
 mod settler;
-mod teller;
 
 pub use mailer::Mailer;
+pub use notifications::NotificationSender;
 pub use outgoing::Outgoing;
 pub use pusher::Pusher;
-pub use teller::Teller;

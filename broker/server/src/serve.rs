@@ -8,7 +8,6 @@ mod damage;
 mod filesystem;
 mod greeting;
 mod history;
-mod house;
 mod lifecycle;
 mod listeners;
 mod logging;
@@ -17,9 +16,10 @@ mod plugins;
 mod process;
 mod shared;
 mod spans;
-mod supervisor;
+mod systemd;
 mod tls;
 mod tokens;
+mod wiring;
 
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
         None
     });
     permissions::warn_if_public(&config.data);
-    let end = runtime.block_on(house::run(config, startup, spans));
+    let end = runtime.block_on(wiring::run(config, startup, spans));
     if let Some(traces) = traces {
         traces.stop();
     }

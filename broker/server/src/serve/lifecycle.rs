@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use crate::config::Config;
 use crate::serve::apply::Startup;
 use crate::serve::listeners::Listeners;
-use crate::serve::{damage, greeting, supervisor};
+use crate::serve::{damage, greeting, systemd};
 
 /// How long it may take to hand the leadership of groups to other nodes.
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
@@ -137,7 +137,7 @@ impl<'a> Lifecycle<'a> {
     /// Prepares an orderly stop while requests are still served.
     async fn leave(&self, signal: SignalKind, signals: &mut Signals) -> anyhow::Result<()> {
         tracing::info!("stopping");
-        supervisor::stopping();
+        systemd::stopping();
         let seconds = self.config.drain_seconds;
         if signal == SignalKind::terminate() && seconds > 0 {
             self.service.set_unready(Some("the node is stopping"));

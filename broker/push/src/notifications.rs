@@ -31,10 +31,10 @@ use tokio::time::Instant;
 use crate::answer::{self, Verdict};
 use crate::health::Blame;
 use crate::mailer::Mailer;
+use crate::notifications::alone::{Alert, Alone};
+use crate::notifications::progress::Progress;
 use crate::outgoing::Outgoing;
 use crate::post::Poster;
-use crate::teller::alone::{Alert, Alone};
-use crate::teller::progress::Progress;
 
 /// How often the node looks whether somebody is to be told.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -50,7 +50,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 const ALERT_MS_MAX: u64 = 3_600_000;
 
 /// Tells the notifiers of this broker.
-pub struct Teller {
+pub struct NotificationSender {
     service: Service,
     route: Route,
     mailer: Option<Mailer>,
@@ -99,8 +99,8 @@ impl Failure {
     }
 }
 
-impl Teller {
-    /// A teller that is not running yet. E-mails go through `mailer`. The metrics are added to
+impl NotificationSender {
+    /// A notifications that is not running yet. E-mails go through `mailer`. The metrics are added to
     /// `registry`.
     #[must_use]
     pub fn new(

@@ -13,7 +13,7 @@ use millrace_model::board::Board;
 use millrace_model::report::FailingPushes;
 use millrace_model::{FormatVersion, ReplicatedLog};
 use millrace_plugin_host::{Compilation, Host, Limits, LogRing, ScoreBoard};
-use millrace_push::{Mailer, Outgoing, Pusher, Teller};
+use millrace_push::{Mailer, NotificationSender, Outgoing, Pusher};
 use millrace_service::{Backtests, Clock, Entropy, Ports, Service};
 use millrace_trust::{PluginKeys, Tokens};
 use millrace_watch::{SpanCounts, Watcher};
@@ -29,7 +29,7 @@ use crate::serve::filesystem::Filesystem;
 use crate::serve::lifecycle::{Lifecycle, Signals};
 use crate::serve::listeners::{Listeners, resolve};
 use crate::serve::{
-    COMPILE_PLUGIN, damage, greeting, history, plugins, process, shared, spans, supervisor, tokens,
+    COMPILE_PLUGIN, damage, greeting, history, plugins, process, shared, spans, systemd, tokens,
 };
 
 /// How long log and tables may take to become durable at the end.
@@ -69,7 +69,7 @@ pub(super) async fn run(
     let host = Arc::new(sandbox(Arc::clone(&ledger), &config.data, (log, scores))?);
     let nodes = Arc::new(Board::default());
     let watcher = history::open(&config, &cluster, &nodes);
-    let (service, gateway, (pusher, teller)) = front(
+    let (service, gateway, (pusher, notifications)) = front(
         (&cluster, &host, &watcher, backtests),
         (&config, config.mailer()?, config.outgoing()?, failing),
         (&certificates, tokens.clone(), providers.clone(), is_local),
@@ -93,7 +93,10 @@ pub(super) async fn run(
     background.keep("plugins", (ledger, host), prepare);
     background.keep("history", Arc::clone(&watcher), Watcher::run);
     // These two restart their own tasks.
-    let (pushing, telling) = (tokio::spawn(pusher.run()), tokio::spawn(teller.run()));
+    let (pushing, telling) = (
+        tokio::spawn(pusher.run()),
+        tokio::spawn(notifications.run()),
+    );
     let lifecycle = Lifecycle::new(&config, &cluster, &service, &gateway);
     let end = lifecycle.serve(listeners, startup, signals).await;
     drop(background);
@@ -123,8 +126,8 @@ fn follow(service: &Service, nodes: Arc<Board>) -> Background {
     tasks.keep("alarms", service.clone(), Service::follow_alarms);
     tasks.keep("rights", service.clone(), Service::follow_rights);
     tasks.keep("idle queues", service.clone(), Service::follow_idle_queues);
-    if supervisor::is_there() {
-        tasks.keep("supervisor", service.clone(), supervisor::follow);
+    if systemd::is_there() {
+        tasks.keep("systemd", service.clone(), systemd::follow);
     }
     tasks
 }
@@ -211,7 +214,7 @@ fn front(
     (certificates, tokens, providers, is_local): Proofs<'_>,
     plugin_keys: Option<Arc<PluginKeys>>,
     mut registry: Registry,
-) -> (Service, Gateway, (Pusher, Teller)) {
+) -> (Service, Gateway, (Pusher, NotificationSender)) {
     cluster.register_metrics(&mut registry);
     host.register_metrics(&mut registry);
     certificates.register_metrics(&mut registry);
@@ -230,7 +233,7 @@ fn front(
         millrace_service::Limits::default(),
         &mut registry,
     );
-    let teller = Teller::new(&service, &outgoing, mailer, &mut registry);
+    let notifications = NotificationSender::new(&service, &outgoing, mailer, &mut registry);
     let pusher = Pusher::new(&service, outgoing, failing, &mut registry);
     let defaults = GatewayConfig::default();
     let ports = 1 + usize::from(config.other_apis_listen.is_some());
@@ -253,7 +256,7 @@ fn front(
         ..defaults
     };
     let gateway = Gateway::with_doors(service.clone(), settings, registry, doors(config));
-    (service, gateway, (pusher, teller))
+    (service, gateway, (pusher, notifications))
 }
 
 /// Keeps the number free by which clients of AWS know the default account.
