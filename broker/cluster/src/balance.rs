@@ -46,7 +46,7 @@ pub(crate) async fn run(node: Arc<Node>) {
 }
 
 /// The leader of each data group; a group without one is left out.
-fn leaders(node: &Node) -> BTreeMap<GroupId, u64> {
+pub(crate) fn leaders(node: &Node) -> BTreeMap<GroupId, u64> {
     let own = node.options().node;
     let leaders = node.data().iter().filter_map(|group| {
         let leader = match group.leader() {
@@ -60,7 +60,7 @@ fn leaders(node: &Node) -> BTreeMap<GroupId, u64> {
 }
 
 /// A group to hand over, and to whom: the voter that leads least, if it is up to date.
-fn choose(node: &Node, leaders: &BTreeMap<GroupId, u64>) -> Option<(Arc<Group>, u64)> {
+pub(crate) fn choose(node: &Node, leaders: &BTreeMap<GroupId, u64>) -> Option<(Arc<Group>, u64)> {
     if leaders.len() < node.data().len() {
         return None;
     }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use millrace_model::command::CatalogCommand;
-use millrace_model::ledger::ChangeError;
+use millrace_model::ports::ChangeError;
 use millrace_model::{Command, FormatVersion, GroupId, Proposal, Revision, Unavailable};
 use tokio::time::Instant;
 
@@ -133,6 +133,10 @@ async fn others(node: &Node) -> Result<BTreeSet<u64>, Unavailable> {
 /// support it. Then raises.
 async fn raise(node: &Node, to: FormatVersion) -> Result<(), Unavailable> {
     let _gate = node.standing().formats.gate.lock().await;
+    // At the start, `raise_alone` and `run` may both get here.
+    if node.catalog().version >= to {
+        return Ok(());
+    }
     node.standing().formats.record(to)?;
     let others = others(node).await?;
     let prepared = others.iter().map(|other| prepare(node, *other, to));

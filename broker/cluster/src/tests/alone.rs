@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::command::Receive;
-use millrace_model::ledger::MemberChange;
-use millrace_model::{GroupId, Ledger as _, QueueConfig, QueueId};
+use millrace_model::ports::MemberChange;
+use millrace_model::{ClusterAdmin as _, GroupId, QueueConfig, QueueId, ReplicatedLog as _};
 use tempfile::TempDir;
 
-use super::life::{events, queue, receive, send};
+use super::client::{change_members, receive_some};
+use super::life::{events, queue, send};
 use super::rig::{Rig, free_address};
 use crate::group::Group;
 use crate::leadership::Leader;
@@ -33,18 +34,22 @@ async fn a_node_that_was_alone_is_given_a_list_and_joined_by_another() {
         node: 2,
         address: second,
     };
-    first.change_members(add).await.unwrap();
+    change_members(&first, add).await;
     rig.wait("votes for the second", || {
-        let groups = first.status().groups.into_iter();
-        groups
-            .flat_map(|group| group.members)
-            .all(|member| member.state != "learner" && member.match_index.is_some())
-            && first.node.meta().leader() != Leader::Alone
+        let mut groups = first.status().groups.into_iter();
+        groups.all(|group| {
+            group
+                .members
+                .iter()
+                .filter(|it| it.state != "learner")
+                .count()
+                == 2
+        }) && first.node.meta().leader() != Leader::Alone
     })
     .await;
     rig.settle().await;
     // Through the second, which has to know where the first is.
-    let got = receive(&joined, orders, 10, Duration::from_secs(5)).await;
+    let got = receive_some(&joined, orders, 10).await;
     assert_eq!(events(&got), [b"alone"]);
     rig.assert_equal().await;
     drop(first);

@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::query::States;
-use millrace_model::{Answer, GroupId, Ledger as _, PayloadRef, Query, QueueConfig};
+use millrace_model::{Answer, GroupId, PayloadRef, Query, QueueConfig, ReplicatedLog as _};
 use tempfile::TempDir;
 
+use super::client::send_text;
 use super::life::queue;
-use super::rig::{Rig, send_at_last};
+use super::rig::Rig;
 use crate::Cluster;
 
 /// Makes the kernel forget the bytes of all files in `folder`.
@@ -31,6 +32,7 @@ fn leave_page_cache(folder: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "needs /var/tmp on a disk; run by tests/run unit"]
 async fn a_payload_that_is_not_in_memory_is_waited_for_and_nobody_else_waits() {
     for is_at_once in [true, false] {
         let mut rig = Rig::new(1);
@@ -41,7 +43,7 @@ async fn a_payload_that_is_not_in_memory_is_waited_for_and_nobody_else_waits() {
         let folder = options.dir.join("log");
         let node = Cluster::start(options).await.unwrap();
         let queue = queue(&node, "q", QueueConfig::default()).await;
-        send_at_last(&node, queue, "an event").await;
+        send_text(&node, queue, "an event").await;
         let peek = Query::Peek {
             queue,
             states: States {

@@ -9,22 +9,23 @@ use bytes::Bytes;
 use millrace_model::command::{
     CatalogCommand, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed,
 };
-use millrace_model::ledger::{ChangeError, MemberChange};
+use millrace_model::ports::{ChangeError, MemberChange};
 use millrace_model::{
-    Answer, Command, GroupId, Ledger as _, Name, Outcome, Proposal, Query, QueueConfig, QueueId,
-    Revision, TopicConfig, TopicId, Unavailable,
+    Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, QueueId,
+    ReplicatedLog as _, Revision, TopicConfig, TopicId, Unavailable,
 };
 
 use openraft::async_runtime::WatchReceiver as _;
 use tempfile::TempDir;
 
+use super::client::{assert_refused, change_members, retry};
 use super::life::configure;
-use super::rig::{PATIENCE, Rig, free_address, scrape};
-use crate::Cluster;
+use super::rig::{PATIENCE, Rig, free_address, pause, scrape, undisturbed};
 use crate::group::Group;
 use crate::peer::snapshot;
 use crate::receiving::Arriving;
 use crate::snapshot::Builder;
+use crate::{Cluster, balance, members};
 
 /// The group of a topic, and a queue in each of two groups.
 struct World {
@@ -128,8 +129,8 @@ async fn drain(node: &Cluster, group: u32, queue: QueueId) -> BTreeMap<String, u
             visibility_ms: Some(600_000),
             nonce: 7,
         };
-        let got = node.receive(GroupId(group), receive, Duration::from_millis(1_000));
-        let got = got.await.unwrap().unwrap();
+        let got = retry(|| node.receive(GroupId(group), receive, Duration::from_millis(200)));
+        let got = got.await.unwrap();
         if got.is_empty() {
             return found;
         }
@@ -197,7 +198,7 @@ async fn one_node_carries_between_its_groups_and_survives_restarts() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_carry_exactly_once_while_leaders_of_both_groups_are_killed() {
     let mut rig = Rig::with_groups(3, 2).await;
-    let world = world(&rig.follower()).await;
+    let world = world(rig.follower().await.as_ref()).await;
     let mut acknowledged = 0;
     for round in 0..4_usize {
         for number in 0..25 {
@@ -207,8 +208,7 @@ async fn three_nodes_carry_exactly_once_while_leaders_of_both_groups_are_killed(
             acknowledged += 1;
         }
         // The leader of the home group, of the other one, and so on.
-        let any = rig.running.values().next().unwrap();
-        let leader = any.status().groups[1 + round % 2].leader.unwrap();
+        let leader = rig.leader_of(1 + round % 2).await;
         rig.kill(leader).await;
         let left = Arc::clone(rig.running.values().next().unwrap());
         publish_at_last(&left, &world, &format!("{round} between")).await;
@@ -218,7 +218,7 @@ async fn three_nodes_carry_exactly_once_while_leaders_of_both_groups_are_killed(
         rig.settle().await;
     }
     settled(&rig).await;
-    let node = rig.follower();
+    let node = rig.follower().await;
     let near = drain(&node, 1, world.near).await;
     let far = drain(&node, 2, world.far).await;
     assert_eq!(
@@ -249,25 +249,22 @@ async fn leaders_of_data_groups_spread_over_the_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaders_that_were_asked_for_by_hand_are_left_alone() {
     let rig = Rig::with_groups(3, 3).await;
-    let transfer = || MemberChange::Transfer {
-        node: 2,
-        group: None,
+    let node = Arc::clone(&rig.running[&2].node);
+    let could_hand_over = || {
+        let mut groups = node.data().iter();
+        groups.all(|group| group.is_leader() && !members::up_to_date(group).is_empty())
     };
+    // An election ends the operator's choice, which is then made again.
     let start = Instant::now();
-    while let Err(error) = rig.running[&1].change_members(transfer()).await {
-        assert!(start.elapsed() < PATIENCE, "{error}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let all_lead_to = |node| {
-        let groups = rig.running[&1].status().groups;
-        groups[1..].iter().all(|group| group.leader == Some(node))
-    };
-    rig.wait("one leader of all", || all_lead_to(2)).await;
-    // They would be spread by the second look, five seconds after the first.
-    let start = Instant::now();
-    while start.elapsed() < Duration::from_secs(13) {
-        assert!(all_lead_to(2), "after {:?}", start.elapsed());
-        tokio::time::sleep(Duration::from_millis(100)).await;
+    loop {
+        rig.transfer(2).await;
+        if could_hand_over()
+            && balance::choose(&node, &balance::leaders(&node)).is_none()
+            && could_hand_over()
+        {
+            break;
+        }
+        pause(start, "the balancer would move a leader").await;
     }
     rig.stop().await;
 }
@@ -298,16 +295,13 @@ async fn a_node_of_another_number_of_groups_is_not_taken_in() {
     rig.data_groups = None;
     rig.start(2).await;
     let add = MemberChange::Add { node: 2, address };
-    match first.change_members(add.clone()).await {
-        Err(ChangeError::Unreachable(reason)) => {
-            assert!(reason.contains("start it with --groups 2"), "{reason}");
-        }
-        other => panic!("{other:?}"),
-    }
+    assert_refused(&first, add.clone(), |error| {
+matches!(error, ChangeError::Unreachable(reason) if reason.contains("start it with --groups 2"))
+}).await;
     rig.kill(2).await;
     rig.data_groups = Some(2);
     rig.start(2).await;
-    first.change_members(add).await.unwrap();
+    change_members(&first, add).await;
     rig.wait("votes for the second", || {
         let groups = first.status().groups.into_iter();
         let mut members = groups.map(|group| group.members);
@@ -347,40 +341,39 @@ async fn founders_with_different_numbers_of_groups_form_no_cluster_and_say_why()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshots_of_two_groups_reach_a_node_at_once() {
     let rig = Rig::with_groups(3, 2).await;
-    // Node 2 must not lead: no leader ever gets a snapshot with its own vote.
-    let (node, group) = (1, None);
-    let transfer = millrace_model::ledger::MemberChange::Transfer { node, group };
-    rig.running[&1].change_members(transfer).await.unwrap();
-    rig.settle().await;
     let from = &rig.running[&1].node;
-    // A snapshot comes from who leads, and so with a vote that is agreed on. On a slow machine
-    // nodes vote anew meanwhile.
+    // A snapshot comes with the committed vote of a leader, and never goes to that leader.
     let agreed = |group: &Arc<Group>| {
         let metrics = group.raft().metrics().borrow_watched().clone();
-        metrics.vote.is_committed().then_some(metrics)
+        let is_usable = metrics.vote.is_committed() && metrics.current_leader == Some(1);
+        is_usable.then_some(metrics)
     };
-    rig.wait("votes that are agreed on", || {
-        from.data().iter().all(|group| agreed(group).is_some())
+    let votes: Vec<_> = undisturbed(async || {
+        rig.transfer(1).await;
+        from.data().iter().map(agreed).collect()
     })
     .await;
     let is_mixed = |error: &str| error.contains("none has begun");
-    let sends = from.data().iter().map(|group| async {
-        let metrics = agreed(group).unwrap();
-        let membership = metrics.membership_config.membership();
-        let links = from.peers().to(2, membership.get_node(&2).unwrap());
-        let snapshot = Builder::build(group.applier(), true).unwrap();
-        let until = Instant::now() + Duration::from_secs(20);
-        loop {
-            // A connection that a slow machine has lost is made again. Two snapshots that mix on
-            // one connection are the fault looked for: the chunks of the first belong to none then.
-            match snapshot::send(&links, group.id().0, &metrics.vote, &snapshot).await {
-                Err(error) if !is_mixed(&error.to_string()) && Instant::now() < until => {
-                    tokio::time::sleep(Duration::from_millis(50)).await;
+    let sends = from
+        .data()
+        .iter()
+        .zip(&votes)
+        .map(|(group, metrics)| async move {
+            let membership = metrics.membership_config.membership();
+            let links = from.peers().to(2, membership.get_node(&2).unwrap());
+            let snapshot = Builder::build(group.applier(), true).unwrap();
+            let until = Instant::now() + PATIENCE;
+            loop {
+                // A connection that a slow machine has lost is made again. The fault looked for is
+                // two snapshots that mix on one connection: the first one's chunks belong to none.
+                match snapshot::send(&links, group.id().0, &metrics.vote, &snapshot).await {
+                    Err(error) if !is_mixed(&error.to_string()) && Instant::now() < until => {
+                        tokio::time::sleep(Duration::from_millis(50)).await;
+                    }
+                    sent => return sent,
                 }
-                sent => return sent,
             }
-        }
-    });
+        });
     for sent in futures::future::join_all(sends).await {
         sent.unwrap();
     }

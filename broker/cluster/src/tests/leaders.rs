@@ -3,21 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use millrace_model::Ledger as _;
-use millrace_model::ledger::MemberChange;
+use millrace_model::ReplicatedLog as _;
 
 use super::rig::Rig;
 use crate::Cluster;
 
-/// Group, term and leader of every status of a node, until it is over.
+/// Group, term and leader of each group that has a leader.
+fn leaders(node: &Cluster) -> impl Iterator<Item = (u32, u64, u64)> {
+    let groups = node.status().groups.into_iter();
+    groups.filter_map(|group| Some((group.id.0, group.term, group.leader?)))
+}
+
 fn watch(node: &Cluster, is_over: &AtomicBool) -> BTreeSet<(u32, u64, u64)> {
     let mut seen = BTreeSet::new();
     while !is_over.load(Ordering::Relaxed) {
-        for group in node.status().groups {
-            seen.extend(group.leader.map(|leader| (group.id.0, group.term, leader)));
-        }
+        seen.extend(leaders(node));
+        // Spinning would starve the nodes, and those of other tests.
+        std::thread::yield_now();
     }
     seen
 }
@@ -31,20 +34,20 @@ async fn a_status_never_names_the_leader_of_another_term() {
         std::thread::spawn(move || watch(&node, &is_over))
     });
     let watchers: Vec<_> = watchers.collect();
+    let mut seen = BTreeSet::new();
     for turn in 0..12 {
-        let (node, group) = (turn % 3 + 1, None);
-        let change = MemberChange::Transfer { node, group };
-        // One that leads already, or is not up to date yet, changes nothing.
-        let _ = rig.running[&1].change_members(change).await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        let node = turn % 3 + 1;
+        rig.transfer(node).await;
+        seen.extend(leaders(&rig.running[&node]));
     }
     is_over.store(true, Ordering::Relaxed);
-    let mut leaders = BTreeMap::new();
     for watcher in watchers {
-        for (group, term, leader) in watcher.join().unwrap() {
-            let first = *leaders.entry((group, term)).or_insert(leader);
-            assert_eq!(first, leader, "group {group}, term {term}");
-        }
+        seen.extend(watcher.join().unwrap());
+    }
+    let mut leaders = BTreeMap::new();
+    for (group, term, leader) in seen {
+        let first = *leaders.entry((group, term)).or_insert(leader);
+        assert_eq!(first, leader, "group {group}, term {term}");
     }
     assert!(leaders.len() > 6, "{leaders:?}");
     rig.stop().await;

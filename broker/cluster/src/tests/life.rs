@@ -7,26 +7,27 @@ use millrace_model::command::{
     CatalogCommand, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed, Send,
     Settle, Verb,
 };
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::{
-    Answer, Command, GroupId, Ledger as _, Name, Outcome, Proposal, Query, QueueConfig, QueueId,
-    Refusal, Revision, TopicConfig, TopicId,
+    Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, QueueId, Refusal,
+    ReplicatedLog as _, Revision, TopicConfig, TopicId,
 };
 use tempfile::TempDir;
 
+use super::client::retry;
+use super::rig::{NEVER, PATIENCE, eventually, finished};
 use crate::{Cluster, ClusterOptions, check};
 
 pub(super) fn options(dir: &TempDir) -> ClusterOptions {
     let mut options = ClusterOptions::new(dir.path(), 1);
     options.log.segment_bytes = 1 << 20;
+    options.commit_timeout = PATIENCE;
     options
 }
 
 pub(super) async fn configure(cluster: &Cluster, command: CatalogCommand) -> Outcome {
-    cluster
-        .commit(GroupId::CATALOG, Proposal::bare(Command::Catalog(command)))
-        .await
-        .unwrap()
+    let proposal = Proposal::bare(Command::Catalog(command));
+    retry(|| cluster.commit(GroupId::CATALOG, proposal.clone())).await
 }
 
 pub(super) async fn queue(cluster: &Cluster, name: &str, config: QueueConfig) -> QueueId {
@@ -83,19 +84,16 @@ pub(super) async fn receive(
         visibility_ms: None,
         nonce: 7,
     };
-    let messages = cluster.receive(GroupId::DATA, receive, wait).await;
-    let mut messages = messages.unwrap().unwrap();
+    let messages = retry(|| cluster.receive(GroupId::DATA, receive, wait)).await;
+    let mut messages = messages.unwrap();
     cluster.fill(GroupId::DATA, &mut messages).await.unwrap();
     messages
 }
 
 pub(super) async fn ack(cluster: &Cluster, queue: QueueId, messages: &[Message]) -> Outcome {
     let receipts = messages.iter().map(|message| message.lease.receipt);
-    let command = Command::Settle(Settle::all(queue, receipts, Verb::Ack));
-    cluster
-        .commit(GroupId::DATA, Proposal::bare(command))
-        .await
-        .unwrap()
+    let ack = Proposal::bare(Command::Settle(Settle::all(queue, receipts, Verb::Ack)));
+    retry(|| cluster.commit(GroupId::DATA, ack.clone())).await
 }
 
 pub(super) fn events(messages: &[Message]) -> Vec<&[u8]> {
@@ -140,18 +138,17 @@ async fn a_long_poll_wakes_at_the_first_message_and_costs_no_entry_while_it_wait
     let dir = TempDir::new().unwrap();
     let cluster = std::sync::Arc::new(Cluster::start(options(&dir)).await.unwrap());
     let orders = queue(&cluster, "orders", QueueConfig::default()).await;
-    let before = cluster.status();
+    let applied = || cluster.status().groups[1].applied;
+    let before = applied();
     let waiting = {
         let cluster = std::sync::Arc::clone(&cluster);
-        tokio::spawn(async move { receive(&cluster, orders, 10, Duration::from_secs(30)).await })
+        tokio::spawn(async move { receive(&cluster, orders, 10, NEVER).await })
     };
+    eventually("the poll waits", || cluster.node.waiters().waiting() == 1).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
-    assert_eq!(cluster.status(), before, "an idle long poll writes nothing");
+    assert_eq!(applied(), before, "an idle long poll writes nothing");
     send(&cluster, orders, vec!["late".into()]).await;
-    let messages = tokio::time::timeout(Duration::from_secs(5), waiting)
-        .await
-        .expect("woken")
-        .unwrap();
+    let messages = finished(waiting).await.unwrap();
     assert_eq!(events(&messages), [b"late"]);
     cluster.stop().await.unwrap();
 }
@@ -164,16 +161,12 @@ async fn a_node_that_stops_answers_its_long_polls_with_nothing() {
     let orders = queue(&cluster, "orders", QueueConfig::default()).await;
     let waiting = {
         let cluster = std::sync::Arc::clone(&cluster);
-        tokio::spawn(async move { receive(&cluster, orders, 10, Duration::from_secs(30)).await })
+        tokio::spawn(async move { receive(&cluster, orders, 10, NEVER).await })
     };
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    eventually("the poll waits", || cluster.node.waiters().waiting() == 1).await;
     cluster.drain();
-    let messages = tokio::time::timeout(Duration::from_secs(5), waiting).await;
-    assert_eq!(messages.expect("woken").unwrap(), []);
-    assert_eq!(
-        receive(&cluster, orders, 1, Duration::from_secs(30)).await,
-        []
-    );
+    assert_eq!(finished(waiting).await.unwrap(), []);
+    assert_eq!(finished(receive(&cluster, orders, 1, NEVER)).await, []);
     cluster.stop().await.unwrap();
 }
 
@@ -182,14 +175,20 @@ async fn a_lease_ends_by_itself() {
     let dir = TempDir::new().unwrap();
     let cluster = Cluster::start(options(&dir)).await.unwrap();
     let config = QueueConfig {
-        visibility_seconds: 1,
+        visibility_seconds: 3_600,
         ..QueueConfig::default()
     };
     let orders = queue(&cluster, "orders", config).await;
     send(&cluster, orders, vec!["again".into()]).await;
     let first = receive(&cluster, orders, 1, Duration::ZERO).await;
     assert_eq!(receive(&cluster, orders, 1, Duration::ZERO).await, []);
-    let second = receive(&cluster, orders, 1, Duration::from_secs(10)).await;
+    let shorten = Verb::Extend { visibility_ms: 200 };
+    let shorten = Command::Settle(Settle::all(orders, [first[0].lease.receipt], shorten));
+    cluster
+        .commit(GroupId::DATA, Proposal::bare(shorten))
+        .await
+        .unwrap();
+    let second = receive(&cluster, orders, 1, PATIENCE).await;
     assert_eq!(events(&second), [b"again"]);
     assert_eq!(second[0].lease.receipt.receive_count, 2);
     let Outcome::Settled(settled) = ack(&cluster, orders, &first).await else {
@@ -276,17 +275,8 @@ async fn the_log_is_purged_and_its_segments_are_used_again() {
         ack(&cluster, orders, &messages).await;
     }
     let recycled = || cluster.node.log().metrics().read().segments_recycled;
-    for _ in 0..100 {
-        if recycled() > 5 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    assert!(
-        recycled() > 5,
-        "20 MB went through segments of 1 MiB, {} were given back",
-        recycled()
-    );
+    // 20 MB went through segments of 1 MiB.
+    eventually("recycled segments", || recycled() > 5).await;
     cluster.stop().await.unwrap();
 }
 
@@ -304,13 +294,7 @@ async fn few_entries_of_a_quiet_group_keep_no_segments() {
         ack(&cluster, orders, &messages).await;
     }
     let recycled = || cluster.node.log().metrics().read().segments_recycled;
-    for _ in 0..400 {
-        if recycled() > 10 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    assert!(recycled() > 10, "{} of 16 given back", recycled());
+    eventually("most of the 16 segments are recycled", || recycled() > 10).await;
     cluster.stop().await.unwrap();
 }
 
@@ -321,6 +305,6 @@ async fn a_group_whose_agreement_has_ended_is_noticed() {
     let early = tokio::time::timeout(Duration::from_millis(1500), cluster.failed()).await;
     assert!(early.is_err(), "a node that is well has not failed");
     cluster.node.data()[0].raft().shutdown().await.unwrap();
-    let fault = tokio::time::timeout(Duration::from_secs(5), cluster.failed()).await;
-    assert!(fault.unwrap().to_string().contains("group 1"));
+    let fault = finished(cluster.failed()).await;
+    assert!(fault.to_string().contains("group 1"));
 }

@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::command::{EventOptions, Send};
-use millrace_model::ledger::MemberChange;
+use millrace_model::ports::MemberChange;
 use millrace_model::{
-    Command, GroupId, Ledger as _, Outcome, Proposal, QueueConfig, QueueId, Unavailable,
+    ClusterAdmin as _, Command, GroupId, Outcome, Proposal, QueueConfig, QueueId,
+    ReplicatedLog as _, Unavailable,
 };
 
-use super::life::{ack, queue, receive};
+use super::client::{depth, receive_some, send_text};
+use super::life::{ack, queue};
 use super::rig::Rig;
 use crate::Cluster;
 
@@ -60,10 +62,15 @@ async fn client(node: Arc<Cluster>, name: String, queue: QueueId, end: Arc<Atomi
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_acknowledged_under_load_while_leaders_change_is_there_once() {
     let mut rig = Rig::formed(3).await;
-    let orders = queue(&rig.follower(), "orders", QueueConfig::default()).await;
+    let orders = queue(
+        rig.follower().await.as_ref(),
+        "orders",
+        QueueConfig::default(),
+    )
+    .await;
     let end = Arc::new(AtomicBool::new(false));
     // The node that is killed serves no client of its own.
-    let victim = rig.leader();
+    let victim = rig.leader().await;
     let nodes: Vec<_> = (1..=3).filter(|node| *node != victim).collect();
     let clients: Vec<_> = (0..6)
         .map(|number| {
@@ -92,13 +99,10 @@ async fn what_is_acknowledged_under_load_while_leaders_change_is_there_once() {
         all.acknowledged.extend(history.acknowledged);
     }
     rig.settle().await;
-    let node = rig.follower();
+    let node = rig.follower().await;
     let mut found = BTreeSet::new();
-    loop {
-        let messages = receive(&node, orders, 1000, Duration::from_secs(1)).await;
-        if messages.is_empty() {
-            break;
-        }
+    while depth(&node, orders).await > 0 {
+        let messages = receive_some(&node, orders, 1000).await;
         for message in &messages {
             let text = String::from_utf8(message.event.to_vec()).unwrap();
             assert!(
@@ -126,16 +130,21 @@ async fn what_is_acknowledged_under_load_while_leaders_change_is_there_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_nodes_survive_the_loss_of_two() {
     let mut rig = Rig::formed(5).await;
-    let orders = queue(&rig.follower(), "orders", QueueConfig::default()).await;
+    let orders = queue(
+        rig.follower().await.as_ref(),
+        "orders",
+        QueueConfig::default(),
+    )
+    .await;
     for text in ["one", "two", "three"] {
-        super::rig::send_at_last(&rig.follower(), orders, text).await;
+        send_text(rig.follower().await.as_ref(), orders, text).await;
         if text != "three" {
-            let leader = rig.leader();
+            let leader = rig.leader().await;
             rig.kill(leader).await;
             rig.settle().await;
         }
     }
-    let got = receive(&rig.follower(), orders, 10, Duration::from_secs(5)).await;
+    let got = receive_some(rig.follower().await.as_ref(), orders, 10).await;
     assert_eq!(got.len(), 3);
     rig.assert_equal().await;
     rig.stop().await;

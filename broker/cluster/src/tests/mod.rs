@@ -3,6 +3,7 @@
 
 mod absent;
 mod alone;
+mod client;
 mod cold;
 mod first_start;
 mod gate;
@@ -13,6 +14,7 @@ mod load;
 mod moves;
 mod nodes;
 mod piggyback;
+mod polls;
 mod relay;
 mod rig;
 mod sizes;

@@ -7,10 +7,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use millrace_model::command::{CatalogCommand, EventOptions, Receive, Send, Settle, Verb};
-use millrace_model::ledger::Message;
-use millrace_model::{Command, GroupId, Ledger as _, Name, Outcome, Proposal, QueueId, Refusal};
+use millrace_model::ports::Message;
+use millrace_model::{
+    Command, GroupId, Name, Outcome, Proposal, QueueId, Refusal, ReplicatedLog as _,
+};
 
 use super::groups::{audit, queue_in, settled};
+use super::life::configure;
 use super::rig::{PATIENCE, Rig};
 use crate::Cluster;
 
@@ -50,13 +53,15 @@ async fn send_all(node: &Cluster, queue: QueueId, texts: Vec<String>) {
     }
 }
 
+/// A lease after which the messages of a lost response come back soon, in milliseconds.
+const SHORT_LEASE: u64 = 4_000;
+
 /// Receives with a long poll, and acks: what was acked.
-async fn consume(node: &Cluster, queue: QueueId, wait: Duration) -> Vec<String> {
+async fn consume(node: &Cluster, queue: QueueId, wait: Duration, lease_ms: u64) -> Vec<String> {
     let receive = Receive {
         queue,
         max: 100,
-        // What a lost answer leased comes back soon.
-        visibility_ms: Some(4_000),
+        visibility_ms: Some(lease_ms),
         nonce: 7,
     };
     let got = node.receive(group_of(node), receive, wait).await;
@@ -81,8 +86,7 @@ async fn consume(node: &Cluster, queue: QueueId, wait: Duration) -> Vec<String> 
 
 async fn begin(node: &Cluster, to: GroupId) {
     let name = Name::new("work").unwrap();
-    let command = Command::Catalog(CatalogCommand::MoveQueue { name, to });
-    let _ = node.commit(GroupId::CATALOG, Proposal::bare(command)).await;
+    configure(node, CatalogCommand::MoveQueue { name, to }).await;
 }
 
 async fn moved(rig: &Rig, to: GroupId) {
@@ -117,7 +121,7 @@ async fn one_node_moves_a_queue_between_its_groups_and_back() {
     rig.settle().await;
     let mut found = Vec::new();
     while found.len() < 3_000 {
-        found.extend(consume(&node, queue, Duration::from_millis(500)).await);
+        found.extend(consume(&node, queue, Duration::from_millis(500), 600_000).await);
     }
     assert_eq!(found, expected, "all of them, in order");
     audit(&rig).await;
@@ -157,8 +161,11 @@ async fn a_long_poll_is_told_when_its_queue_leaves() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_move_a_queue_under_load_while_leaders_are_killed() {
     let mut rig = Rig::with_groups(3, 2).await;
-    let queue = queue_in(&rig.follower(), "work", 1).await;
-    let first = rig.follower();
+    let queue = queue_in(rig.follower().await.as_ref(), "work", 1).await;
+    let has_queue = |node: &Arc<Cluster>| !node.catalog().queues.is_empty();
+    rig.wait("the queue", || rig.running.values().all(has_queue))
+        .await;
+    let first = rig.follower().await;
     let backlog: Vec<_> = (0..2_000).map(|it| format!("backlog {it}")).collect();
     for texts in backlog.chunks(AT_ONCE) {
         send_all(&first, queue, texts.to_vec()).await;
@@ -168,12 +175,10 @@ async fn three_nodes_move_a_queue_under_load_while_leaders_are_killed() {
     let mut acked = Vec::new();
     for round in 0..4_usize {
         let to = GroupId(2 - (round % 2) as u32);
-        let any = Arc::clone(rig.running.values().next().unwrap());
         // The leader of the group that it leaves, of the other one, of the catalog, and so on.
-        let victim = any.status().groups[[1, 2, 0, 1][round]].leader.unwrap();
+        let victim = rig.leader_of([1, 2, 0, 1][round]).await;
         let steady = rig.running.iter().find(|(node, _)| **node != victim);
         let steady = Arc::clone(steady.unwrap().1);
-        drop(any);
         let (stop, count) = (
             Arc::new(AtomicBool::new(false)),
             Arc::new(AtomicU64::new(0)),
@@ -190,7 +195,7 @@ async fn three_nodes_move_a_queue_under_load_while_leaders_are_killed() {
         let consumer = tokio::spawn(async move {
             let mut acked = Vec::new();
             while !stopped.load(Ordering::Relaxed) {
-                acked.extend(consume(&door, queue, Duration::from_millis(100)).await);
+                acked.extend(consume(&door, queue, Duration::from_millis(100), SHORT_LEASE).await);
             }
             acked
         });
@@ -208,21 +213,15 @@ async fn three_nodes_move_a_queue_under_load_while_leaders_are_killed() {
         rig.settle().await;
     }
     settled(&rig).await;
-    let node = rig.follower();
+    let node = rig.follower().await;
     let start = Instant::now();
     let mut found: BTreeSet<_> = acked.iter().cloned().collect();
     while !found.is_superset(&sent) && start.elapsed() < PATIENCE {
-        let more = consume(&node, queue, Duration::from_millis(1_000)).await;
+        let more = consume(&node, queue, Duration::from_millis(1_000), SHORT_LEASE).await;
         found.extend(more);
     }
     let lost: Vec<_> = sent.difference(&found).collect();
-    assert_eq!(
-        lost,
-        Vec::<&String>::new(),
-        "{} sent, {} found",
-        sent.len(),
-        found.len()
-    );
+    assert!(lost.is_empty(), "of {} sent: {lost:?}", sent.len());
     audit(&rig).await;
     drop(node);
     rig.stop().await;

@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use millrace_model::ledger::Message;
+use millrace_model::ports::Message;
 use millrace_model::{GroupId, QueueConfig, QueueId};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
 use super::life::{events, options, queue, receive, send};
+use super::rig::PATIENCE;
 use crate::Cluster;
-
-const LONG: Duration = Duration::from_secs(20);
 
 /// A node alone with a queue that entries come into after `delay_seconds`.
 async fn node(dir: &TempDir, delay_seconds: u64) -> (Arc<Cluster>, QueueId) {
@@ -29,7 +28,7 @@ async fn node(dir: &TempDir, delay_seconds: u64) -> (Arc<Cluster>, QueueId) {
 async fn sleeper(cluster: &Arc<Cluster>, queue: QueueId, max: u32) -> JoinHandle<Vec<Message>> {
     let before = asleep(cluster, queue);
     let node = Arc::clone(cluster);
-    let receiver = tokio::spawn(async move { receive(&node, queue, max, LONG).await });
+    let receiver = tokio::spawn(async move { receive(&node, queue, max, PATIENCE).await });
     while asleep(cluster, queue) == before {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }

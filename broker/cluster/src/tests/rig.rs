@@ -1,24 +1,56 @@
 //! Several nodes in one process, over real sockets, logs and tables.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use millrace_model::command::{EventOptions, Send};
-use millrace_model::{
-    Answer, Command, FormatVersion, GroupId, Ledger as _, Outcome, Proposal, Query, QueueId,
-};
+use millrace_model::ports::MemberChange;
+use millrace_model::{Answer, FormatVersion, GroupId, Query, ReplicatedLog as _};
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::registry::Registry;
 use tempfile::TempDir;
 
+use super::client::change_members;
 use super::gate::Gate;
 use crate::{Cluster, ClusterOptions};
 
 /// Longest that anything here may take: machines that build beside are slow.
-pub(super) const PATIENCE: Duration = Duration::from_secs(40);
+pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+
+/// A timeout that no test waits for: whatever ends within [`PATIENCE`] has another cause.
+pub(super) const NEVER: Duration = Duration::from_secs(3_600);
+
+/// Pauses a polling loop that began at `start`, and fails it after [`PATIENCE`].
+pub(super) async fn pause(start: Instant, state: impl Debug) {
+    assert!(start.elapsed() < PATIENCE, "timed out: {state:#?}");
+    tokio::time::sleep(Duration::from_millis(20)).await;
+}
+
+/// Waits until a condition holds.
+pub(super) async fn eventually(what: &str, holds: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !holds() {
+        pause(start, what).await;
+    }
+}
+
+/// Awaits a future that must not hang.
+pub(super) async fn finished<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, future).await.expect("hangs")
+}
+
+/// Runs a scenario that depends on Raft's timers. It returns `None` if a stall of the machine broke
+/// its premise, and then starts over. A failed assertion is never retried.
+pub(super) async fn undisturbed<T>(scenario: impl AsyncFn() -> Option<T>) -> T {
+    for _ in 0..10 {
+        if let Some(result) = scenario().await {
+            return result;
+        }
+    }
+    panic!("every attempt was disturbed by an election");
+}
 
 /// Directories and addresses of nodes, which run or not.
 pub(super) struct Rig {
@@ -33,6 +65,8 @@ pub(super) struct Rig {
     pub(super) segment_bytes: BTreeMap<u64, u32>,
     /// What nodes are told of data groups when they start.
     pub(super) data_groups: Option<u32>,
+    /// Overrides the default.
+    pub(super) commit_timeout: Option<Duration>,
 }
 
 /// An address of this process alone (Linux has 16 million loopback addresses): no other test, and
@@ -67,6 +101,7 @@ impl Rig {
             formats: BTreeMap::new(),
             segment_bytes: BTreeMap::new(),
             data_groups: None,
+            commit_timeout: None,
         };
         for node in 1..=nodes {
             rig.dirs.insert(node, TempDir::new().unwrap());
@@ -80,6 +115,7 @@ impl Rig {
         options.log.segment_bytes = self.segment_bytes.get(&node).copied().unwrap_or(1 << 20);
         options.snapshot_bytes = 16 << 20;
         options.data_groups = self.data_groups;
+        options.commit_timeout = self.commit_timeout.unwrap_or(options.commit_timeout);
         options.members = self.members.clone();
         options.version_steady = Duration::from_millis(500);
         options.format_version_max = self
@@ -98,12 +134,17 @@ impl Rig {
         cluster
     }
 
+    /// Starts all nodes, and waits for their leaders.
+    pub(super) async fn start_all(&mut self) {
+        for node in self.dirs.keys().copied().collect::<Vec<_>>() {
+            self.start(node).await;
+        }
+        self.settle().await;
+    }
+
     pub(super) async fn formed(nodes: u64) -> Self {
         let mut rig = Self::new(nodes);
-        for node in 1..=nodes {
-            rig.start(node).await;
-        }
-        rig.settle().await;
+        rig.start_all().await;
         rig
     }
 
@@ -111,16 +152,14 @@ impl Rig {
     pub(super) async fn with_groups(nodes: u64, groups: u32) -> Self {
         let mut rig = Self::new(nodes);
         rig.data_groups = Some(groups);
-        for node in 1..=nodes {
-            rig.start(node).await;
-        }
-        rig.settle().await;
+        rig.start_all().await;
         rig
     }
 
     /// The same, each node with a gate before it.
     pub(super) async fn gated(nodes: u64) -> (Self, BTreeMap<u64, Gate>) {
         let mut rig = Self::new(nodes);
+        rig.commit_timeout = Some(NEVER);
         let mut gates = BTreeMap::new();
         for node in 1..=nodes {
             let target = rig.members[&node].clone();
@@ -129,10 +168,7 @@ impl Rig {
             rig.members.insert(node, gate.address.to_string());
             gates.insert(node, gate);
         }
-        for node in 1..=nodes {
-            rig.start(node).await;
-        }
-        rig.settle().await;
+        rig.start_all().await;
         (rig, gates)
     }
 
@@ -156,21 +192,76 @@ impl Rig {
         let start = Instant::now();
         while !holds() {
             let states: Vec<_> = self.running.values().map(|node| node.status()).collect();
-            assert!(start.elapsed() < PATIENCE, "no {what}: {states:#?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            pause(start, (what, states)).await;
         }
     }
 
-    /// The leader of the data group.
-    pub(super) fn leader(&self) -> u64 {
-        let any = self.running.values().next().unwrap();
-        any.status().groups[1].leader.unwrap()
+    /// The leader of a group in its newest term. Waits for the end of an election.
+    pub(super) async fn leader_of(&self, group: usize) -> u64 {
+        let start = Instant::now();
+        loop {
+            let views = self
+                .running
+                .values()
+                .map(|node| node.status().groups.remove(group));
+            let newest = views.max_by_key(|view| (view.term, view.leader)).unwrap();
+            match newest.leader {
+                Some(leader) if self.running.contains_key(&leader) => return leader,
+                _ => pause(start, newest).await,
+            }
+        }
     }
 
-    pub(super) fn follower(&self) -> Arc<Cluster> {
-        let leader = self.leader();
+    /// The leader of the first data group.
+    pub(super) async fn leader(&self) -> u64 {
+        self.leader_of(1).await
+    }
+
+    pub(super) async fn follower(&self) -> Arc<Cluster> {
+        let leader = self.leader().await;
         let other = self.running.iter().find(|(node, _)| **node != leader);
         Arc::clone(other.unwrap().1)
+    }
+
+    /// Makes `node` the leader of all groups, by a request to node 1.
+    pub(super) async fn transfer(&self, node: u64) {
+        let (start, group) = (Instant::now(), None);
+        loop {
+            change_members(&self.running[&1], MemberChange::Transfer { node, group }).await;
+            if self.leader().await == node {
+                return;
+            }
+            pause(start, "another node leads").await;
+        }
+    }
+
+    /// Lets the leader of the first data group hand over, as it does before it stops.
+    pub(super) async fn hand_over(&self) {
+        let (start, old) = (Instant::now(), self.leader().await);
+        while self.leader().await == old {
+            self.running[&old].hand_over().await;
+            pause(start, "the leader stays").await;
+        }
+    }
+
+    /// The newest term of each group.
+    fn terms(&self) -> Vec<u64> {
+        let terms = self.running.values().map(|node| {
+            let groups = node.status().groups.into_iter();
+            groups.map(|group| group.term).collect::<Vec<_>>()
+        });
+        let newest =
+            |a: Vec<u64>, b: Vec<u64>| a.into_iter().zip(b).map(|(a, b)| a.max(b)).collect();
+        terms.reduce(newest).unwrap()
+    }
+
+    /// The result of `steps`, or `None` as soon as any group holds an election.
+    pub(super) async fn without_election<T>(&self, steps: impl Future<Output = T>) -> Option<T> {
+        let terms = self.terms();
+        tokio::select! {
+            result = steps => (self.terms() == terms).then_some(result),
+            () = self.wait("the end of the steps", || self.terms() != terms) => None,
+        }
     }
 
     /// Drops a node as a crash would: nothing is handed over.
@@ -204,37 +295,13 @@ impl Rig {
             if digests.iter().all(|own| *own == digests[0]) {
                 return;
             }
-            assert!(start.elapsed() < PATIENCE, "the tables differ: {digests:?}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            pause(start, ("the tables differ", digests)).await;
         }
     }
 
     pub(super) async fn stop(self) {
         for node in self.running.values() {
             node.stop().await.unwrap();
-        }
-    }
-}
-
-/// Sends, again while nothing was done.
-pub(super) async fn send_at_last(node: &Cluster, queue: QueueId, text: &str) -> Duration {
-    let start = Instant::now();
-    loop {
-        let command = Command::Send(Send {
-            queue,
-            deduplication: None,
-            events: vec![EventOptions::default()],
-            marks: vec![],
-        });
-        let payloads = vec![Bytes::from(text.to_owned())];
-        let sent = node.commit(GroupId::DATA, Proposal { command, payloads });
-        match sent.await {
-            Ok(Outcome::Accepted(_)) => return start.elapsed(),
-            Ok(other) => panic!("{other:?}"),
-            Err(unavailable) => {
-                assert!(start.elapsed() < PATIENCE, "{unavailable}");
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
         }
     }
 }

@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::command::{EventOptions, Receive, Send};
-use millrace_model::ledger::MemberChange;
+
 use millrace_model::{
-    Batch, Command, GroupId, Ledger as _, Outcome, Proposal, QueueConfig, QueueId, Unavailable,
-    limit,
+    Batch, Command, GroupId, Outcome, Proposal, QueueConfig, QueueId, ReplicatedLog as _,
+    Unavailable, limit,
 };
 use millrace_store::log::LogOptions;
 use tempfile::TempDir;
 
+use super::client::send_text;
 use super::life::{events, options, queue, receive, send};
-use super::rig::{Rig, send_at_last};
+use super::rig::{PATIENCE, Rig, undisturbed};
 use crate::{Cluster, piggyback};
 
 fn to(queue: QueueId, bytes: usize) -> Proposal {
@@ -70,26 +71,19 @@ async fn a_command_that_the_log_has_no_room_for_is_refused_and_the_group_goes_on
 async fn a_member_whose_log_has_no_room_for_an_entry_falls_behind_and_does_not_fail() {
     let mut rig = Rig::new(3);
     rig.segment_bytes = BTreeMap::from([(1, 4 << 20), (2, 4 << 20)]);
-    for node in 1..=3 {
-        rig.start(node).await;
-    }
-    rig.settle().await;
+    rig.start_all().await;
     let first = Arc::clone(&rig.running[&1]);
     let orders = queue(&first, "orders", QueueConfig::default()).await;
-    if rig.leader() == 3 {
-        let change = MemberChange::Transfer {
-            node: 1,
-            group: Some(GroupId::DATA),
-        };
-        first.change_members(change).await.unwrap();
-        rig.settle().await;
-    }
-    let large = to(orders, 2 << 20);
-    let taken = first.commit(GroupId::DATA, large).await.unwrap();
+    // Node 3 would refuse the command if it led.
+    let taken = undisturbed(async || {
+        rig.transfer(1).await;
+        first.commit(GroupId::DATA, to(orders, 2 << 20)).await.ok()
+    })
+    .await;
     assert!(matches!(taken, Outcome::Accepted(_)), "{taken:?}");
     let failed = tokio::time::timeout(Duration::from_secs(3), rig.running[&3].failed()).await;
     assert!(failed.is_err(), "{failed:?}");
-    send_at_last(&first, orders, "small").await;
+    send_text(&first, orders, "small").await;
     rig.stop().await;
 }
 
@@ -126,21 +120,16 @@ async fn a_poll_that_could_get_nothing_proposes_nothing() {
     cluster.stop().await.unwrap();
 }
 
-/// A receive whose client goes away after so many polls of its future.
-async fn given_up(cluster: &Cluster, queue: QueueId, polls: usize) {
+/// Starts a receive and drops it. False if this thread was so slow that the response came first.
+async fn given_up(cluster: &Cluster, queue: QueueId) -> bool {
     let receive = Receive {
         queue,
         max: 10,
         visibility_ms: Some(3_600_000),
         nonce: 7,
     };
-    let mut receive = cluster.receive(GroupId::DATA, receive, Duration::from_secs(20));
-    for _ in 0..polls {
-        if futures::poll!(&mut receive).is_ready() {
-            return;
-        }
-        tokio::task::yield_now().await;
-    }
+    let mut receive = cluster.receive(GroupId::DATA, receive, PATIENCE);
+    futures::poll!(&mut receive).is_pending()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -154,15 +143,17 @@ async fn leases_that_nobody_took_are_given_back() {
     let orders = queue(&cluster, "orders", config).await;
     send(&cluster, orders, vec!["one".into()]).await;
     // The client gives up after the receive is proposed and before its leases are seen.
-    given_up(&cluster, orders, 1).await;
-    let first = receive(&cluster, orders, 10, Duration::from_secs(20)).await;
+    while !given_up(&cluster, orders).await {
+        send(&cluster, orders, vec!["one".into()]).await;
+    }
+    let first = receive(&cluster, orders, 10, PATIENCE).await;
     assert_eq!(events(&first), [b"one"]);
     assert_eq!(first[0].lease.receipt.receive_count, 1, "nobody saw it");
     // Asleep, and given up in the moment in which something comes.
     for round in 0..20 {
         let node = Arc::clone(&cluster);
         let sleeper = tokio::spawn(async move {
-            receive(&node, orders, 10, Duration::from_secs(20)).await;
+            receive(&node, orders, 10, PATIENCE).await;
         });
         tokio::time::sleep(Duration::from_millis(20)).await;
         let text = round.to_string();
@@ -171,7 +162,7 @@ async fn leases_that_nobody_took_are_given_back() {
         if sleeper.await.is_ok() {
             continue;
         }
-        let next = receive(&cluster, orders, 10, Duration::from_secs(20)).await;
+        let next = receive(&cluster, orders, 10, PATIENCE).await;
         assert_eq!(events(&next), [text.as_bytes()]);
     }
     cluster.stop().await.unwrap();

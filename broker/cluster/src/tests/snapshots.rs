@@ -1,7 +1,7 @@
 //! Snapshots between whole groups, and segments that are emptied under a running node.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use millrace_store::tables::TableStore;
 use tempfile::TempDir;
 
 use super::life::{ack, options, queue, receive, send};
-use super::rig::scrape;
+use super::rig::{eventually, scrape};
 use crate::apply::{ApplyLane, View};
 use crate::snapshot::{Builder, CHUNK_MAX, Incoming, Snapshot};
 use crate::waiters::WaitersByQueue;
@@ -75,13 +75,6 @@ fn digest(lane: &ApplyLane) -> (Digest, u64) {
     .unwrap()
 }
 
-/// The most memory that the process had.
-fn memory() -> String {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let peak = status.lines().find(|line| line.starts_with("VmHWM"));
-    peak.unwrap_or_default().to_owned()
-}
-
 fn payload(n: u64) -> Bytes {
     let mut bytes = n.to_be_bytes().repeat(16);
     bytes.truncate(100 + usize::try_from(n % 28).unwrap());
@@ -111,17 +104,19 @@ async fn transfer(from: &Snapshot, to: &ApplyLane) -> Snapshot {
 async fn a_snapshot_of_100k_rows_arrives_over_other_state_and_its_digest_is_the_same() {
     let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let cluster = Cluster::start(options(&from)).await.unwrap();
-    let orders = queue(&cluster, "orders", QueueConfig::default()).await;
+    // A lease that expired would change the digest.
+    let config = QueueConfig {
+        visibility_seconds: 3_600,
+        ..QueueConfig::default()
+    };
+    let orders = queue(&cluster, "orders", config).await;
     fill(&cluster, orders, 50).await;
     let leased = receive(&cluster, orders, 500, Duration::ZERO).await;
     ack(&cluster, orders, &leased[..300]).await;
     let lane = cluster.node.data()[0].applier().clone();
     let early = Builder::build(&lane, true).unwrap();
     fill(&cluster, orders, 50).await;
-    println!("before any snapshot is sent: {}", memory());
-    let began = Instant::now();
     let late = Builder::build(&lane, true).unwrap();
-    println!("built in {:?}", began.elapsed());
     let (sent, rows) = digest(&lane);
     assert!(rows > 99_000, "{rows} rows");
     assert!(late.meta.last_log_id > early.meta.last_log_id);
@@ -138,9 +133,7 @@ async fn a_snapshot_of_100k_rows_arrives_over_other_state_and_its_digest_is_the_
     incoming.push(&chunks.next().unwrap().unwrap()).unwrap();
     drop(incoming);
     assert_eq!(follower.digest().0, first);
-    let began = Instant::now();
     let snapshot = transfer(&late, &follower.lane).await;
-    println!("100k rows arrived in {:?}; {}", began.elapsed(), memory());
     follower.install(snapshot);
     assert_eq!(follower.digest(), (sent, rows));
     let state = follower.lane.call(|applier| Ok(applier.state())).unwrap();
@@ -185,17 +178,8 @@ async fn a_forgotten_message_keeps_no_segment() {
         ack(&cluster, orders, &messages).await;
     }
     let segments = || cluster.node.log().segments().len();
-    for _ in 0..200 {
-        if segments() <= 4 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    assert!(
-        segments() <= 4,
-        "15 MB went through segments of 1 MiB, {} are left",
-        segments()
-    );
+    // 15 MB went through segments of 1 MiB.
+    eventually("few segments are left", || segments() <= 4).await;
     let outside = cluster.node.data()[0].applier().tables().outside();
     assert!(outside.payloads > 100, "{outside:?}");
     let metrics = scrape(&cluster);

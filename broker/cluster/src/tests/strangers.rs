@@ -1,23 +1,20 @@
 //! Whoever is turned away at the peer port, and why.
 
-use std::time::Duration;
+use std::time::Instant;
 
-use millrace_model::Ledger as _;
+use millrace_model::ReplicatedLog as _;
 use millrace_transport::BODY_BYTES_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::rig::Rig;
+use super::rig::{Rig, finished, pause};
 use crate::Cluster;
 
 async fn reasons(node: &Cluster, part: &str) {
-    for _ in 0..200 {
-        if node.status().reasons.iter().any(|one| one.contains(part)) {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+    let start = Instant::now();
+    while !node.status().reasons.iter().any(|one| one.contains(part)) {
+        pause(start, (part, node.status().reasons)).await;
     }
-    panic!("not {part:?} but {:?}", node.status().reasons);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,12 +38,8 @@ async fn a_node_that_lost_its_disk_is_not_let_in_again() {
         nodes.push(rig.start(node).await);
     }
     let ready = |node: &Cluster| node.status().reasons.is_empty();
-    for _ in 0..400 {
-        if nodes.iter().all(|node| ready(node)) {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    rig.wait("ready nodes", || nodes.iter().all(|node| ready(node)))
+        .await;
     nodes[2].stop().await.unwrap();
     let mut options = rig.options(3);
     let empty = tempfile::TempDir::new().unwrap();
@@ -68,9 +61,8 @@ async fn answer_to(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut answer = Vec::new();
-    let read = tokio::time::timeout(Duration::from_secs(8), stream.read_to_end(&mut answer));
     // A reset is an end as well.
-    let _ = read.await.expect("the connection is closed");
+    let _ = finished(stream.read_to_end(&mut answer)).await;
     answer
 }
 

@@ -1,13 +1,14 @@
 //! Nodes of different versions in one cluster, and the gate between them.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use millrace_model::ledger::{ChangeError, MemberChange};
-use millrace_model::{Feature, FormatVersion, Ledger as _, QueueConfig};
+use millrace_model::ports::{ChangeError, MemberChange};
+use millrace_model::{ClusterAdmin as _, Feature, FormatVersion, QueueConfig, ReplicatedLog as _};
 use tempfile::TempDir;
 
-use super::life::{ack, events, queue, receive};
-use super::rig::{Rig, free_address, send_at_last};
+use super::client::{assert_refused, change_members, receive_some, send_text};
+use super::life::{ack, events, queue};
+use super::rig::{Rig, free_address, pause};
 use crate::{Cluster, ClusterOptions};
 
 const FIRST: FormatVersion = FormatVersion::MIN;
@@ -58,24 +59,33 @@ async fn refused_start(options: ClusterOptions) -> String {
 async fn a_rolling_upgrade_opens_the_gate_after_the_last_node_and_there_is_no_way_back() {
     let mut rig = Rig::new(3);
     rig.run_as(1..=3, FIRST);
-    for node in 1..=3 {
-        rig.start(node).await;
-    }
-    rig.settle().await;
-    let orders = queue(&rig.follower(), "orders", QueueConfig::default()).await;
+    rig.start_all().await;
+    let orders = queue(
+        rig.follower().await.as_ref(),
+        "orders",
+        QueueConfig::default(),
+    )
+    .await;
     for (done, node) in (1..=3).enumerate() {
         let text = format!("with {done} new nodes");
-        send_at_last(&rig.follower(), orders, &text).await;
+        send_text(rig.follower().await.as_ref(), orders, &text).await;
         tokio::time::sleep(A_WHILE).await;
         rig.assert_closed();
         rig.restart(node, NEWEST).await;
     }
     rig.raised().await;
-    let status = rig.running[&1].cluster().await;
-    assert_eq!(status.version, NEWEST);
-    let ranges: Vec<_> = status.nodes.iter().map(|node| node.range).collect();
-    assert_eq!(ranges, [Some((FIRST, NEWEST)); 3]);
-    send_at_last(&rig.follower(), orders, "with all").await;
+    // Node 1 learns the formats of a restarted node when it has connected to it again.
+    let start = Instant::now();
+    loop {
+        let status = rig.running[&1].cluster_status().await;
+        assert_eq!(status.version, NEWEST);
+        let ranges: Vec<_> = status.nodes.iter().map(|node| node.range).collect();
+        if ranges == [Some((FIRST, NEWEST)); 3] {
+            break;
+        }
+        pause(start, ranges).await;
+    }
+    send_text(rig.follower().await.as_ref(), orders, "with all").await;
 
     rig.kill(2).await;
     rig.run_as([2], FIRST);
@@ -85,9 +95,9 @@ async fn a_rolling_upgrade_opens_the_gate_after_the_last_node_and_there_is_no_wa
     rig.run_as([2], NEWEST);
     rig.start(2).await;
     rig.settle().await;
-    let got = receive(&rig.running[&2], orders, 10, Duration::from_secs(5)).await;
+    let got = receive_some(&rig.running[&2], orders, 10).await;
     assert_eq!(got.len(), 4, "{:?}", events(&got));
-    ack(&rig.follower(), orders, &got).await;
+    ack(rig.follower().await.as_ref(), orders, &got).await;
     rig.assert_equal().await;
     rig.stop().await;
 }
@@ -96,10 +106,7 @@ async fn a_rolling_upgrade_opens_the_gate_after_the_last_node_and_there_is_no_wa
 async fn a_cluster_of_new_nodes_is_raised_in_a_moment_and_takes_no_older_one() {
     let mut rig = Rig::new(3);
     rig.run_as(1..=3, NEWEST);
-    for node in 1..=3 {
-        rig.start(node).await;
-    }
-    rig.settle().await;
+    rig.start_all().await;
     rig.raised().await;
     let address = free_address();
     rig.dirs.insert(4, TempDir::new().unwrap());
@@ -115,15 +122,16 @@ async fn a_cluster_of_new_nodes_is_raised_in_a_moment_and_takes_no_older_one() {
     })
     .await;
     let add = MemberChange::Add { node: 4, address };
-    let refused = rig.running[&1].change_members(add.clone()).await;
-    let refused = refused.unwrap_err().to_string();
-    assert!(refused.contains("formats up to 1"), "{refused}");
+    assert_refused(&rig.running[&1], add.clone(), |error| {
+        error.to_string().contains("formats up to 1")
+    })
+    .await;
     drop(old);
     rig.kill(4).await;
     // The same data with the newer broker.
     rig.run_as([4], NEWEST);
     let new = rig.start(4).await;
-    rig.running[&1].change_members(add).await.unwrap();
+    change_members(&rig.running[&1], add).await;
     rig.wait("votes of the fourth", || {
         let groups = rig.running[&1].status().groups.into_iter();
         let mut members = groups.flat_map(|group| group.members);
@@ -131,7 +139,10 @@ async fn a_cluster_of_new_nodes_is_raised_in_a_moment_and_takes_no_older_one() {
     })
     .await;
     rig.raised().await;
-    assert_eq!(new.standing.formats.versions().recorded, NEWEST);
+    rig.wait("the record of the version", || {
+        new.standing.formats.versions().recorded == NEWEST
+    })
+    .await;
     drop(new);
     rig.stop().await;
 }
@@ -142,10 +153,7 @@ async fn what_is_written_down_is_needed_of_newcomers_before_it_is_raised() {
     let third = free_address();
     rig.run_as([1], NEWEST);
     rig.run_as([2], FIRST);
-    for node in 1..=2 {
-        rig.start(node).await;
-    }
-    rig.settle().await;
+    rig.start_all().await;
     tokio::time::sleep(A_WHILE).await;
     rig.assert_closed();
     // As if this node had begun to raise the version when the other one came back as an older
@@ -159,13 +167,14 @@ async fn what_is_written_down_is_needed_of_newcomers_before_it_is_raised() {
         node: 3,
         address: third,
     };
-    let refused = rig.running[&1].change_members(add).await;
-    let Err(ChangeError::Conflict(reason)) = refused else {
-        panic!("{refused:?}")
-    };
     let says =
         format!("format version {NEWEST}, node 3 supports up to 1: start the newer broker on it");
-    assert!(reason.contains(&says), "{reason}");
+    assert_refused(
+        &rig.running[&1],
+        add,
+        |error| matches!(error, ChangeError::Conflict(reason) if reason.contains(&says)),
+    )
+    .await;
     rig.assert_closed();
     rig.stop().await;
 }
