@@ -31,7 +31,7 @@ const BULK_EVENTS: u64 = 270;
 const GATE_DELAY: Duration = Duration::from_secs(5);
 
 #[test]
-#[ignore = "needs the binary of the release"]
+#[ignore = "needs a build of a released commit; run by tests/run --long upgrade"]
 fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     let _alone = alone();
     let mut upgrade = Upgrade::begin("upgrade from the release");
@@ -59,7 +59,7 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
 }
 
 #[test]
-#[ignore = "needs the binary of the release"]
+#[ignore = "needs a build of a released commit; run by tests/run --long upgrade"]
 fn a_cluster_that_is_held_at_the_format_of_the_release_can_go_back() {
     let _alone = alone();
     let mut upgrade = Upgrade::begin("upgrade and back to the release");

@@ -21,19 +21,21 @@ exec \"$REAL_CARGO\" \"$@\"
 
 const WORLDS: [&str; 4] = ["router", "filter", "transform", "admission"];
 
-/// Runs a command line in this directory, where `millrace` is found, with the compiler that
-/// `plugins/build` uses.
-fn typed(dir: &Path, line: &str) -> Output {
-    let build = repository().join("plugins/build");
+/// Selects the compiler that `plugins/build` uses, and installs it if necessary.
+const COMPILER: &str = "variables=$(\"$0\" --environment) && eval \"$variables\" || exit";
+
+/// Runs a command line in this directory, with `millrace` on the `PATH` and `plugins/build` as `$0`.
+fn shell(dir: &Path, line: &str) -> Output {
     let binary = millrace();
     let folder = binary.parent().expect("a folder").display();
-    let script = format!(
-        "eval \"$({} --environment)\"; PATH={folder}:$PATH; {line}",
-        build.display()
-    );
     let mut bash = Command::new("bash");
-    bash.args(["-c", &script]).current_dir(dir);
-    bash.output().expect("bash is there")
+    bash.args(["-c", &format!("PATH={folder}:$PATH; {line}")]);
+    bash.arg(repository().join("plugins/build"));
+    bash.current_dir(dir).output().expect("bash is there")
+}
+
+fn typed(dir: &Path, line: &str) -> Output {
+    shell(dir, &format!("{COMPILER}; {line}"))
 }
 
 fn ok(dir: &Path, line: &str) -> String {
@@ -43,16 +45,9 @@ fn ok(dir: &Path, line: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs a compiler for WebAssembly and crates.io; run by tests/run integration"]
 fn a_plugin_is_written_tested_built_and_run_without_the_source_of_millrace() {
     let folder = tempfile::tempdir().expect("a folder");
-    // Sees to a compiler for plugins, whichever this machine can have.
-    let build = repository().join("plugins/build");
-    assert!(
-        Command::new(build)
-            .status()
-            .expect("bash is there")
-            .success()
-    );
     let broker = Broker::start();
     for world in WORLDS {
         let told = ok(
@@ -149,12 +144,14 @@ fn a_toolchain_without_the_target_is_found_out_at_once() {
         "unset CARGO_UNSTABLE_BUILD_STD; export RUSTC={}",
         compiler.display()
     );
-    let told = ok(folder.path(), &format!("{bare}; millrace plugin new p"));
+    let created = shell(folder.path(), &format!("{bare}; millrace plugin new p"));
+    assert!(created.status.success(), "{created:?}");
+    let told = String::from_utf8_lossy(&created.stdout);
     let remedy = "rustup target add wasm32-unknown-unknown";
     assert!(told.contains(remedy), "{told}");
 
     let began = Instant::now();
-    let output = typed(
+    let output = shell(
         &folder.path().join("p"),
         &format!("{bare}; millrace plugin build"),
     );

@@ -292,6 +292,7 @@ fn many_orders(client: &Client) {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn backtests_go_on_by_themselves_until_they_are_cancelled() {
     let broker = Broker::start();
     let client = broker.client();

@@ -110,6 +110,7 @@ fn a_certificate_is_shown_with_the_names_of_its_node() {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn one_certificate_serves_nodes_and_clients() {
     let folder = TempDir::new().expect("a temporary folder");
     let said = made("cluster certs --node 7=localhost", folder.path());

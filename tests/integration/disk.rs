@@ -27,6 +27,7 @@ fn send(client: &Client) -> millrace_tests::Answer {
 }
 
 #[test]
+#[ignore = "needs root; run by tests/run disks"]
 fn a_full_disk_refuses_writes_serves_reads_and_acks_and_recovers() {
     let disk = TmpDisk::mount(DISK_MEBIBYTES);
     let mut broker = Broker::start_in(&disk.path().join("data"));

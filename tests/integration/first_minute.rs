@@ -267,6 +267,7 @@ impl Drop for AtTerminal {
 }
 
 #[test]
+#[ignore = "needs the program `script`; run by tests/run integration"]
 fn a_person_is_greeted_and_the_log_follows() {
     let folder = tempfile::tempdir().expect("a folder");
     let data = folder.path().join("data");

@@ -6,6 +6,7 @@ use std::process::Command;
 use millrace_tests::Broker;
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn the_commands_of_the_front_page_do_what_it_says() {
     let broker = Broker::start();
     let page = broker.client().get("/").with(200).text();

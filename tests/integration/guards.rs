@@ -87,6 +87,7 @@ fn compared(client: &Client, events: u64) -> Value {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn a_shadow_handles_nothing_and_keeps_score() {
     let broker = Broker::start();
     let client = broker.client();
@@ -131,6 +132,7 @@ fn a_shadow_handles_nothing_and_keeps_score() {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn a_version_that_drifts_too_far_is_taken_back_by_itself() {
     let broker = Broker::start();
     let client = broker.client();

@@ -41,6 +41,7 @@ fn a_topic_keeps_events_that_were_received_over_a_restart() {
 }
 
 #[test]
+#[ignore = "needs root; run by tests/run disks"]
 fn topics_give_way_to_new_events_when_the_disk_is_full() {
     let disk = TmpDisk::mount(DISK_MEBIBYTES);
     let broker = Broker::start_in(&disk.path().join("data"));

@@ -148,6 +148,7 @@ fn tls_server([certificate, key]: &[PathBuf; 2]) -> (Child, u16) {
 }
 
 #[test]
+#[ignore = "needs openssl; run by tests/run integration"]
 fn the_password_goes_to_a_server_that_is_trusted_and_is_shown_nowhere() {
     let folder = tempfile::TempDir::new().expect("a temporary folder");
     let [certificate, key] = certificate(folder.path());

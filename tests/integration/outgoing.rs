@@ -207,6 +207,7 @@ fn secured_broker(folder: &str) -> Broker {
 }
 
 #[test]
+#[ignore = "needs openssl; run by tests/run integration"]
 fn a_push_reaches_a_server_of_a_private_authority_through_a_tunnel() {
     let temporary = TempDir::new().expect("a temporary folder");
     let folder = temporary.path().to_str().expect("text");

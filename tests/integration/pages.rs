@@ -33,6 +33,7 @@ struct Block {
 }
 
 #[test]
+#[ignore = "needs curl and jq; run by tests/run integration"]
 fn the_commands_of_the_documentation_do_what_it_says() {
     let docs = repository().join("broker/docs");
     let folders = fs::read_dir(docs).expect("the documentation");

@@ -12,16 +12,6 @@ use tempfile::TempDir;
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
-/// Whether this machine has a program. A test without it says so, and shows nothing.
-fn has(program: &str) -> bool {
-    let found = Command::new(program).arg("--version").output().is_ok()
-        || Command::new(program).arg("version").output().is_ok();
-    if !found {
-        println!("left out: this machine has no {program}");
-    }
-    found
-}
-
 /// A broker that has made its certificate itself, and wants tokens.
 fn closed(folder: &Path) -> Broker {
     let tokens = folder.join("tokens");
@@ -56,10 +46,8 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn curl_shows_a_token_as_a_password_or_as_a_bearer() {
-    if !has("curl") {
-        return;
-    }
     let folder = TempDir::new().expect("a temporary folder");
     let broker = closed(folder.path());
     let ca = certificate(&broker);
@@ -110,10 +98,8 @@ fn curl_shows_a_token_as_a_password_or_as_a_bearer() {
 }
 
 #[test]
+#[ignore = "needs openssl; run by tests/run integration"]
 fn openssl_trusts_the_certificate_and_gets_no_old_tls() {
-    if !has("openssl") {
-        return;
-    }
     let folder = TempDir::new().expect("a temporary folder");
     let broker = closed(folder.path());
     let (ca, address) = (certificate(&broker), broker.url().replace("https://", ""));
@@ -146,10 +132,8 @@ fn openssl_trusts_the_certificate_and_gets_no_old_tls() {
 }
 
 #[test]
+#[ignore = "needs chromium and openssl; run by tests/run integration"]
 fn chromium_shows_the_first_page_and_no_other() {
-    if !has("chromium") || !has("openssl") {
-        return;
-    }
     let folder = TempDir::new().expect("a temporary folder");
     let broker = closed(folder.path());
     // Chromium takes the one certificate whose key has this digest, whoever has signed it.

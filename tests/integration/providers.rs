@@ -105,6 +105,7 @@ fn ask(broker: &Broker, token: &str, method: &str, path: &str) -> Answer {
 }
 
 #[test]
+#[ignore = "needs openssl; run by tests/run integration"]
 fn first_requests_with_one_token_are_all_served() {
     const REQUESTS: usize = 8;
     let folder = TempDir::new().expect("a temporary folder");
@@ -129,6 +130,7 @@ fn first_requests_with_one_token_are_all_served() {
 }
 
 #[test]
+#[ignore = "needs openssl; run by tests/run integration"]
 fn claims_of_a_token_say_what_its_owner_may_do() {
     let folder = TempDir::new().expect("a temporary folder");
     let provider = Provider(folder.path());
@@ -239,6 +241,7 @@ impl Drop for Running {
 }
 
 #[test]
+#[ignore = "needs openssl; run by tests/run integration"]
 fn keys_are_fetched_through_a_proxy_with_the_token_of_a_file() {
     let folder = TempDir::new().expect("a temporary folder");
     let provider = Provider(folder.path());

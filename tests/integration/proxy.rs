@@ -123,7 +123,7 @@ fn broker_with_public_url(tokens: &Path) -> Broker {
 }
 
 #[test]
-#[ignore = "needs nginx: tests/run proxy"]
+#[ignore = "needs nginx, curl and openssl; run by tests/run proxy"]
 fn the_documented_configuration_passes_every_kind_of_request() {
     let (folder, tokens) = file_of_tokens(TOKEN);
     let broker = broker_with_public_url(&tokens);
@@ -137,7 +137,7 @@ fn the_documented_configuration_passes_every_kind_of_request() {
 }
 
 #[test]
-#[ignore = "needs nginx: tests/run proxy"]
+#[ignore = "needs nginx, curl and openssl; run by tests/run proxy"]
 fn a_proxy_may_replace_the_host_with_its_upstream() {
     let (folder, tokens) = file_of_tokens(TOKEN);
     let broker = broker_with_public_url(&tokens);

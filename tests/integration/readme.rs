@@ -16,6 +16,7 @@ const CHAPTERS: [&str; 4] = [
 ];
 
 #[test]
+#[ignore = "needs curl and jq; run by tests/run integration"]
 fn the_first_pages_do_what_they_say() {
     let readme = readme();
     let chapters = CHAPTERS.map(|title| chapter(&readme, title));
@@ -27,6 +28,7 @@ fn the_first_pages_do_what_they_say() {
 }
 
 #[test]
+#[ignore = "needs curl and jq; run by tests/run integration"]
 fn three_nodes_with_certificates_and_an_account_start_as_printed() {
     // The reader has no variables. The nodes end with the shell, also one that waits in vain.
     let shell = "\n```sh\nunset MILLRACE_SERVER; export XDG_CONFIG_HOME=$PWD\n\

@@ -115,8 +115,7 @@ pub(crate) fn eventually(what: &str, most: Duration, mut holds: impl FnMut() -> 
 /// A plugin that ships with the broker, as `plugins/build` made it.
 pub(crate) fn shipped(name: &str) -> Vec<u8> {
     let path = repository().join(format!("plugins/guests/dist/{name}.wasm"));
-    std::fs::read(&path)
-        .unwrap_or_else(|error| panic!("{}: {error}: run plugins/build", path.display()))
+    std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 /// Uploads a component as NAME 1.0.0.

@@ -176,6 +176,7 @@ fn restart_at(broker: &mut Broker, clock: &str) -> Client {
 }
 
 #[test]
+#[ignore = "needs faketime; run by tests/run integration"]
 fn the_last_event_of_a_schedule_is_made_up_for_and_never_repeated() {
     let mut broker = Broker::start();
     let client = broker.client();
@@ -198,6 +199,7 @@ fn the_last_event_of_a_schedule_is_made_up_for_and_never_repeated() {
 }
 
 #[test]
+#[ignore = "needs faketime; run by tests/run integration"]
 fn a_schedule_goes_on_after_a_restart_without_proposing_its_past_again() {
     let mut broker = Broker::start();
     let client = broker.client();

@@ -50,6 +50,7 @@ fn ready(broker: &Broker) -> Value {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn a_policy_that_demands_tls_lets_an_encrypted_request_in() {
     let broker = secured();
     let write = |method: &str, path: &str, body: &Value| {
@@ -83,6 +84,7 @@ fn a_policy_that_demands_tls_lets_an_encrypted_request_in() {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn curl_speaks_http_1_and_2_over_tls() {
     let broker = secured();
     curl(&broker, "/v1/queues/q", &["-X", "PUT"]);
@@ -110,6 +112,7 @@ fn curl_speaks_http_1_and_2_over_tls() {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn curl_speaks_http_2_without_tls() {
     let broker = Broker::start();
     let url = format!("{}/v1/queues/q", broker.url());
@@ -128,6 +131,7 @@ fn curl_speaks_http_2_without_tls() {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn the_commands_trust_a_certificate_by_its_file() {
     let broker = secured();
     let create = |authority: Option<&str>| {
@@ -154,6 +158,7 @@ fn the_commands_trust_a_certificate_by_its_file() {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn a_client_that_leaves_a_long_poll_takes_nothing_along() {
     let broker = secured();
     curl(&broker, "/v1/queues/q", &["-X", "PUT"]);
@@ -183,6 +188,7 @@ fn a_client_that_leaves_a_long_poll_takes_nothing_along() {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn another_certificate_is_used_without_a_restart() {
     let (broker, other) = (secured(), secured());
     for file in ["certificate.pem", "key.pem"] {
@@ -202,6 +208,7 @@ fn another_certificate_is_used_without_a_restart() {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn whoever_speaks_no_tls_is_told_nothing() {
     let broker = secured();
     let plain = broker.url().replace("https://", "http://");
@@ -214,6 +221,7 @@ fn whoever_speaks_no_tls_is_told_nothing() {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn silent_connections_keep_nobody_out() {
     let broker = secured();
     let address = broker.url().trim_start_matches("https://");
@@ -231,6 +239,7 @@ fn silent_connections_keep_nobody_out() {
 }
 
 #[test]
+#[ignore = "needs openssl; run by tests/run integration"]
 fn the_commands_trust_what_openssl_makes() {
     let folder = tempfile::TempDir::new().expect("a temporary folder");
     let (certificate, key) = (folder.path().join("c.pem"), folder.path().join("k.pem"));

@@ -115,6 +115,7 @@ fn whoever_guesses_too_much_waits_in_other_protocols_too() {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn who_has_no_token_may_ask_nothing_but_whether_the_broker_runs() {
     let (_folder, file) = file_of_tokens(&format!("{TOKEN}\n"));
     let broker = guarded(&file);
@@ -239,6 +240,7 @@ fn browse(broker: &Broker, jar: &Path, path: &str, arguments: &[&str]) -> String
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn a_browser_shows_its_token_once_and_the_session_ends_with_the_token() {
     let (folder, file) = file_of_tokens(TOKEN);
     let broker = guarded(&file);

@@ -112,6 +112,7 @@ fn send_events(broker: &Broker) {
 }
 
 #[test]
+#[ignore = "needs root and btrfs; run by tests/run disks"]
 fn receives_and_acks_go_on_when_btrfs_is_full() {
     let disk = LoopDisk::make_btrfs(BTRFS_MEBIBYTES);
     let broker = Broker::start_in(&disk.path().join("data"));
@@ -125,6 +126,7 @@ fn receives_and_acks_go_on_when_btrfs_is_full() {
 }
 
 #[test]
+#[ignore = "needs root and btrfs; run by tests/run disks"]
 fn receives_and_acks_go_on_when_the_log_is_copied_on_write() {
     let disk = LoopDisk::make_btrfs(BTRFS_MEBIBYTES);
     let mut broker = Broker::start();

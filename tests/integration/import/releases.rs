@@ -129,13 +129,13 @@ fn released(commit: &str, flags: &[&str]) -> Broker {
 }
 
 #[test]
-#[ignore = "builds a released commit: tests/run --long"]
+#[ignore = "needs a build of a released commit; run by tests/run --long import"]
 fn everything_is_copied_from_release_0_1_0() {
     check_import_from(&released("780b3d17", &[]), &released_plugin("780b3d17"));
 }
 
 #[test]
-#[ignore = "builds a released commit: tests/run --long"]
+#[ignore = "needs a build of a released commit; run by tests/run --long import"]
 fn everything_is_copied_from_the_first_release_whose_directory_is_refused() {
     for groups in ["1", "2"] {
         let mut source = released("2b371c87", &["--groups", groups]);
@@ -146,7 +146,7 @@ fn everything_is_copied_from_the_first_release_whose_directory_is_refused() {
 }
 
 #[test]
-#[ignore = "builds a released commit: tests/run --long"]
+#[ignore = "needs a build of a released commit; run by tests/run --long import"]
 fn an_event_that_only_the_first_release_takes_is_named_in_every_run() {
     let (source, target) = (released("2b371c87", &[]), Broker::start());
     let from = source.client();

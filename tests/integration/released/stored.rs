@@ -10,6 +10,7 @@ use super::fixture::{Fixture, LATER, OPENED};
 use super::{read, releases};
 
 #[test]
+#[ignore = "needs curl, faketime, openssl and xz; run by tests/run released"]
 fn the_log_of_a_release_replays_to_the_same_rows() {
     for release in releases() {
         let audit = Fixture::unpack(&release).check();
@@ -20,6 +21,7 @@ fn the_log_of_a_release_replays_to_the_same_rows() {
 
 /// One test, so that the plugins are compiled once.
 #[test]
+#[ignore = "needs curl, faketime, openssl and xz; run by tests/run released"]
 fn the_data_and_the_backup_of_a_release_work_at_its_format_and_at_the_newest() {
     for release in releases() {
         let mut previous: Option<Fixture> = None;

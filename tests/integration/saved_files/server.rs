@@ -86,6 +86,7 @@ fn accepts(broker: &Broker, key: &Value) -> bool {
 }
 
 #[test]
+#[ignore = "needs curl; run by tests/run integration"]
 fn access_keys_survive_every_way_to_save_the_shared_secrets() {
     let mut folder = Folder::new();
     let files = [("OPERATOR_TOKENS", "token"), ("SHARED_SECRETS", "secrets")];
@@ -133,6 +134,7 @@ fn assert_refused(folder: &Folder, files: &[(&str, &str)], parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs openssl; run by tests/run integration"]
 fn errors_about_pem_files_name_the_file_and_the_fix() {
     let folder = Folder::new();
     folder.ok("cert cluster --node 1=localhost .");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 /// The `millrace` binary: `MILLRACE_BIN`, or the one built in the same profile as the running test.
 ///
 /// # Panics
-/// When it is not there; `cargo build --workspace` makes it.
+/// When it is not there; `cargo build` makes it.
 #[must_use]
 pub fn millrace() -> PathBuf {
     if let Some(named) = std::env::var_os("MILLRACE_BIN") {
@@ -17,7 +17,7 @@ pub fn millrace() -> PathBuf {
     let binary = profile.join("millrace");
     assert!(
         binary.is_file(),
-        "no {}: run `cargo build --workspace` first, or set MILLRACE_BIN",
+        "no {}: run `cargo build` first, or set MILLRACE_BIN",
         binary.display()
     );
     binary
@@ -27,6 +27,7 @@ pub fn millrace() -> PathBuf {
 #[must_use]
 pub fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("tests/ lies in the repository")
+        .ancestors()
+        .nth(2)
+        .expect("tests/support lies in the repository")
 }

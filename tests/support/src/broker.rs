@@ -311,9 +311,10 @@ impl Broker {
     /// # Panics
     /// When the broker does not run.
     pub fn signal(&self, name: &str) {
-        let mut kill = Command::new("kill");
-        let sent = kill.args(["-s", name, &self.pid().to_string()]).status();
-        assert!(sent.expect("kill is there").success());
+        // Not every system has `kill` as a program.
+        let kill = format!("kill -s {name} {}", self.pid());
+        let sent = Command::new("/bin/sh").args(["-c", &kill]).status();
+        assert!(sent.expect("sh runs").success());
     }
 
     /// Sends SIGTERM and waits for the end.

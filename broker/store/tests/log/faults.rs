@@ -15,7 +15,7 @@ const IN_CHILD: &str = "MILLRACE_TEST_FAILING_DISK";
 fn after_a_failed_write_nothing_is_written_and_everybody_is_told() {
     let dir = tempfile::tempdir().unwrap();
     let ignoring_the_signal =
-        "trap '' XFSZ; exec \"$0\" --exact faults::in_a_process_whose_writes_fail --nocapture";
+        "trap '' XFSZ; exec \"$0\" --ignored faults::in_a_process_whose_writes_fail --nocapture";
     let test = std::env::current_exe().unwrap();
     let mut shell = Command::new("sh");
     let output = shell
@@ -42,10 +42,9 @@ fn after_a_failed_write_nothing_is_written_and_everybody_is_told() {
 }
 
 #[test]
+#[ignore = "the child process of the test above"]
 fn in_a_process_whose_writes_fail() {
-    let Some(dir) = std::env::var_os(IN_CHILD) else {
-        return;
-    };
+    let dir = std::env::var_os(IN_CHILD).expect("the parent test names a directory");
     let log = open(dir.as_ref());
     let group = log.group(G);
     fill(&group, 1, 5, 100);

@@ -239,13 +239,11 @@ fn a_large_entry_finds_room_in_a_log_that_is_hardly_used_on_a_disk_that_is_nearl
     }
 }
 
-/// A real file system without room. Needs root and tmpfs; elsewhere the limit above stands for it.
 #[test]
+#[ignore = "needs root; run by tests/run disks"]
 fn a_real_disk_that_is_full_ends_by_itself() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(_mounted) = Tmpfs::mount(dir.path(), "1m") else {
-        return;
-    };
+    let _mounted = Tmpfs::mount(dir.path(), "1m");
     let ballast = dir.path().join("ballast");
     let log = Log::open(
         dir.path().join("log"),
@@ -279,16 +277,13 @@ fn a_real_disk_that_is_full_ends_by_itself() {
 struct Tmpfs(std::path::PathBuf);
 
 impl Tmpfs {
-    fn mount(at: &std::path::Path, size: &str) -> Option<Self> {
+    fn mount(at: &std::path::Path, size: &str) -> Self {
         let mut mount = std::process::Command::new("mount");
         mount
             .args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"])
             .arg(at);
-        let mounted = mount
-            .stderr(std::process::Stdio::null())
-            .status()
-            .is_ok_and(|status| status.success());
-        mounted.then(|| Self(at.to_path_buf()))
+        assert!(mount.status().unwrap().success(), "mounting needs root");
+        Self(at.to_path_buf())
     }
 }
 

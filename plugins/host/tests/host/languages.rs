@@ -106,25 +106,25 @@ async fn a_router_in_rust_decides() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs components that other tools made: tests/run languages"]
+#[ignore = "needs toolchains of other languages; run by tests/run languages"]
 async fn a_router_in_c_decides() {
     passes(component("c.wasm")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs components that other tools made: tests/run languages"]
+#[ignore = "needs toolchains of other languages; run by tests/run languages"]
 async fn a_router_in_javascript_decides() {
     passes(component("javascript.wasm")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs components that other tools made: tests/run languages"]
+#[ignore = "needs toolchains of other languages; run by tests/run languages"]
 async fn a_router_in_python_decides() {
     passes(component("python.wasm")).await;
 }
 
 #[tokio::test]
-#[ignore = "needs components that other tools made: tests/run languages"]
+#[ignore = "needs toolchains of other languages; run by tests/run languages"]
 async fn a_program_for_the_world_outside_runs_and_finds_none() {
     let mut world = World::new();
     let version = world.push("worldly", component("worldly.wasm")).await;

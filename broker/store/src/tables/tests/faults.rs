@@ -235,6 +235,7 @@ impl Drop for SmallDisk {
 }
 
 #[test]
+#[ignore = "needs root; run by tests/run disks"]
 fn a_full_disk_holds_rows_in_memory_until_there_is_room() {
     let disk = SmallDisk::mount("size=300m");
     let options = || TableOptions {
@@ -282,6 +283,7 @@ fn a_full_disk_holds_rows_in_memory_until_there_is_room() {
 }
 
 #[test]
+#[ignore = "needs root; run by tests/run disks"]
 fn the_reserve_fills_up_again_though_nothing_is_written() {
     let disk = SmallDisk::mount("size=300m");
     let options = TableOptions {
