@@ -4,31 +4,40 @@
 mod operation;
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
-use http::Method;
+use http::{Method, StatusCode};
 use utoipa::openapi::path::{HttpMethod, PathItem};
 use utoipa::openapi::schema::ComponentsBuilder;
 use utoipa::openapi::{
     InfoBuilder, LicenseBuilder, OpenApi, OpenApiBuilder, PathsBuilder, RefOr, Schema,
 };
 
-use crate::problem::ProblemDocument;
-use crate::route::Route;
-use crate::routes;
-use crate::shape::{CloudEvent, Gives, Shape, Takes};
+use crate::http::call::Call;
+use crate::http::json;
+use crate::http::route::Route;
+use crate::http::shape::{CloudEvent, Gives, Shape, Takes};
+use crate::problem::{Failure, ProblemDocument};
+use crate::response::Response;
 
-/// The description as JSON text.
-pub(crate) fn text() -> Bytes {
-    static TEXT: LazyLock<Bytes> = LazyLock::new(|| {
-        let text = document().to_json();
-        text.expect("the document has string keys only").into()
-    });
-    TEXT.clone()
+/// `GET /openapi.json`.
+pub(crate) async fn show(call: Call, routes: &[Route]) -> Result<Response, Failure> {
+    call.query()?;
+    Ok(json::raw(StatusCode::OK, text(routes)))
 }
 
-fn document() -> OpenApi {
+/// The document as JSON text. It is generated once, since a process has one route table.
+pub(crate) fn text(routes: &[Route]) -> Bytes {
+    static TEXT: OnceLock<Bytes> = OnceLock::new();
+    let generate = || {
+        let text = document(routes).to_json();
+        text.expect("the document has string keys only").into()
+    };
+    TEXT.get_or_init(generate).clone()
+}
+
+fn document(routes: &[Route]) -> OpenApi {
     let license = LicenseBuilder::new()
         .name("Apache-2.0")
         .identifier(Some("Apache-2.0"));
@@ -38,12 +47,12 @@ fn document() -> OpenApi {
         .description(Some("An event broker that you program with WebAssembly."))
         .license(Some(license.build()));
     let mut paths = PathsBuilder::new();
-    for route in routes::all() {
+    for route in routes {
         let item = PathItem::new(method(&route.method), operation::of(route));
         paths = paths.path(route.path, item);
     }
     let mut components = ComponentsBuilder::new();
-    for (name, schema) in schemas() {
+    for (name, schema) in schemas(routes) {
         components = components.schema(name, schema);
     }
     components = components.responses_from_iter(operation::refusals());
@@ -66,15 +75,15 @@ fn method(method: &Method) -> HttpMethod {
 }
 
 /// All schemas that any route refers to.
-fn schemas() -> BTreeMap<String, RefOr<Schema>> {
+fn schemas(routes: &[Route]) -> BTreeMap<String, RefOr<Schema>> {
     let mut schemas = BTreeMap::new();
     Shape::of::<ProblemDocument>().collect(&mut schemas);
     Shape::of::<CloudEvent>().collect(&mut schemas);
-    routes::all()
+    routes
         .iter()
         .flat_map(shapes)
         .for_each(|shape| shape.collect(&mut schemas));
-    crate::json::deprecated::describe(&mut schemas);
+    json::deprecated::describe(&mut schemas);
     schemas
 }
 

@@ -129,7 +129,8 @@ impl Providers {
             policies: policies_of(&provider.config.rules, &claims.all),
         };
         if subject.policies.is_empty() {
-            // Some providers have tokens for everybody in the world, who stay strangers.
+            // Some providers have tokens for everybody in the world, who stay unauthenticated
+            // clients.
             let detail = format!("no rule of the identity provider is about {}", subject.name);
             return Err(Failure::new("forbidden", detail));
         }

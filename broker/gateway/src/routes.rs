@@ -12,51 +12,55 @@ use millrace_model::trial::Trial;
 use millrace_model::user::{AccountConfig, CollaboratorConfig, TeamConfig, UserConfig};
 use millrace_model::{QueueConfig, SubscriptionConfig, TopicConfig};
 
-use crate::account::{self, AccountView};
-use crate::alarm::notifier::{self, NotifierTest, NotifierView};
-use crate::alarm::silence::{self, SilenceView};
-use crate::alarm::state::{self, AlarmRecordView, StatesPage};
-use crate::alarm::{self, AlarmCheck, AlarmView};
-use crate::backtest::{self, BacktestView};
-use crate::backup;
-use crate::collaborator::{self, CollaboratorView};
-use crate::console;
-use crate::cursor::{self, CursorView, ReplayBody};
-use crate::deployment::{self, DeploymentView, ReasonBody};
-use crate::docs;
-use crate::dry_run::{self, DryRunBody, DryRunResponse};
-use crate::events::{self, EventView};
-use crate::front;
-use crate::history::{self, Diagnosis, HistoryView, SeriesList};
-use crate::import::{self, ImportResponse, MessageImport, ParkedImport};
-use crate::live::{self, LiveView};
-use crate::members::{self, AddBody, Cluster, TransferBody};
-use crate::metrics::objects;
-use crate::moving::{self, MoveAnswer, MoveBody};
-use crate::operations::{self, Health};
-use crate::page::Page;
-use crate::parked::{
+use crate::api::auth::account::{self, AccountView};
+use crate::api::auth::audit::{self, RecordView};
+use crate::api::auth::collaborator::{self, CollaboratorView};
+use crate::api::auth::policy::{self, ConvertBody, PolicyView};
+use crate::api::auth::resource_policy::{self, ResourcePolicyView};
+use crate::api::auth::session::{self, SessionView};
+use crate::api::auth::team::{self, TeamView};
+use crate::api::auth::user::{self, AccessAnswer, KeyBody, KeyView, MeView, NewKeyView, UserView};
+use crate::api::catalog::dry_run::{self, DryRunBody, DryRunResponse};
+use crate::api::catalog::plugin::{
+    self, CheckView, PluginView, StoredView, SummaryView, VersionView,
+};
+use crate::api::catalog::queue::{self, QueueView};
+use crate::api::catalog::schedule::{self, ScheduleView};
+use crate::api::catalog::subscription::{self, SubscriptionView};
+use crate::api::catalog::topic::{self, TopicView};
+use crate::api::cluster::backup;
+use crate::api::cluster::members::{self, AddBody, Cluster, TransferBody};
+use crate::api::cluster::moving::{self, MoveAnswer, MoveBody};
+use crate::api::jobs::cursor::{self, CursorView, ReplayBody};
+use crate::api::jobs::parked::{
     self, ParkedPurgeAnswer, ParkedPurgeBody, ParkedRedriveAnswer, ParkedRedriveBody, ParkedView,
 };
-use crate::plugin::{self, CheckView, PluginView, StoredView, SummaryView, VersionView};
-use crate::plugin_log::{self, LogAnswer};
-use crate::plugin_state::{self, PluginStateBody, PluginStateSize, PluginStateView};
-use crate::policy::{self, ConvertBody, PolicyView};
-use crate::publish::{self, PublishAnswer};
-use crate::query::{COUNTED, COUNTED_PAGE, Kind, PAGE, Param};
-use crate::queue::redrives::{self, RedriveView, StartRedriveBody};
-use crate::queue::{self, QueueView};
-use crate::redo::{self, RedoBody, RedoView};
-use crate::resource_policy::{self, ResourcePolicyView};
-use crate::route::{Route, delete, get, post, put};
-use crate::schedule::{self, ScheduleView};
-use crate::session::{self, SessionView};
-use crate::subscription::{self, SubscriptionView};
-use crate::team::{self, TeamView};
-use crate::topic::{self, TopicView};
-use crate::trail::{self, RecordView};
-use crate::trial::{self, TrialAnswer};
-use crate::user::{self, AccessAnswer, KeyBody, KeyView, MeView, NewKeyView, UserView};
+use crate::api::jobs::plugin_state::{self, PluginStateBody, PluginStateSize, PluginStateView};
+use crate::api::jobs::redrives::{self, RedriveView, StartRedriveBody};
+use crate::api::messaging;
+use crate::api::messaging::import::{self, ImportResponse, MessageImport, ParkedImport};
+use crate::api::messaging::publish::{self, PublishAnswer};
+use crate::api::observe::alarm::notifier::{self, NotifierTest, NotifierView};
+use crate::api::observe::alarm::silence::{self, SilenceView};
+use crate::api::observe::alarm::state::{self, AlarmRecordView, StatesPage};
+use crate::api::observe::alarm::{self, AlarmCheck, AlarmView};
+use crate::api::observe::events::{self, EventView};
+use crate::api::observe::health::{self, Health};
+use crate::api::observe::history::{self, Diagnosis, HistoryView, SeriesList};
+use crate::api::observe::live::{self, LiveView};
+use crate::api::observe::object_metrics;
+use crate::api::observe::plugin_log::{self, LogAnswer};
+use crate::api::rollout::backtest::{self, BacktestView};
+use crate::api::rollout::deployment::{self, DeploymentView, ReasonBody};
+use crate::api::rollout::redo::{self, RedoBody, RedoView};
+use crate::api::rollout::trial::{self, TrialAnswer};
+use crate::http::metrics::FORMATS;
+use crate::http::page::Page;
+use crate::http::query::{COUNTED, COUNTED_PAGE, Kind, PAGE, Param};
+use crate::http::route::{Route, delete, get, post, put};
+use crate::http::router::Router;
+use crate::openapi;
+use crate::web::{console, docs, front};
 
 /// `?explain=`.
 const EXPLAIN: &[Param] = &[Param {
@@ -119,27 +123,27 @@ fn table() -> Vec<Route> {
         get("/v1/queues/{queue}", "get_queue", queue::show).versioned().gives::<QueueView<'_>>(200).refuses(ASK),
         put("/v1/queues/{queue}", "put_queue", queue::put).versioned().takes::<QueueConfig>(false).gives::<QueueView<'_>>(200).gives::<QueueView<'_>>(201).refuses(CHANGE),
         delete("/v1/queues/{queue}", "delete_queue", queue::delete).versioned().query(queue::DELETE).gives_nothing(204).refuses(DELETE),
-        get("/v1/queues/{queue}/messages", "peek", queue::peek).query(queue::PEEK).gives::<Page<queue::PeekedMessage<'_>>>(200).refuses(ASK),
-        post("/v1/queues/{queue}/messages", "send", queue::send).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
-        delete("/v1/queues/{queue}/messages/{sequence}", "delete_message", queue::cancel).gives_nothing(204).refuses(CANCEL),
-        post("/v1/queues/{queue}/receive", "receive", queue::receive).never_held_back().takes::<queue::ReceiveBody>(false).gives::<queue::ReceiveAnswer>(200).refuses(VERB),
-        post("/v1/queues/{queue}/ack", "ack", queue::ack).never_held_back().takes::<queue::AckBody<'_>>(true).gives::<queue::AckAnswer<'_>>(200).refuses(VERB),
-        post("/v1/queues/{queue}/nack", "nack", queue::nack).never_held_back().takes::<queue::NackBody<'_>>(true).gives::<queue::NackAnswer<'_>>(200).refuses(VERB),
-        post("/v1/queues/{queue}/reject", "reject", queue::reject).never_held_back().takes::<queue::RejectBody<'_>>(true).gives::<queue::RejectAnswer<'_>>(200).refuses(VERB),
-        post("/v1/queues/{queue}/extend", "extend", queue::extend).never_held_back().takes::<queue::ExtendBody<'_>>(true).gives::<queue::ExtendAnswer<'_>>(200).refuses(VERB),
-        post("/v1/queues/{queue}/rewind", "rewind", queue::rewind).keyed().takes::<queue::RewindBody>(true).gives::<queue::RewindAnswer>(200).refuses(VERB),
-        post("/v1/queues/{queue}/transactions", "prepare", queue::prepare).keyed().takes::<queue::PrepareBody<'_>>(true).gives::<queue::PrepareAnswer>(201).refuses(VERB),
-        post("/v1/queues/{queue}/transactions/{sequence}/commit", "commit", queue::commit).gives::<queue::CommitAnswer>(200).refuses(VERB),
-        post("/v1/queues/{queue}/transactions/{sequence}/rollback", "roll_back_transaction", queue::roll_back).gives_nothing(204).refuses(VERB),
+        get("/v1/queues/{queue}/messages", "peek", messaging::peek).query(messaging::PEEK).gives::<Page<messaging::PeekedMessage<'_>>>(200).refuses(ASK),
+        post("/v1/queues/{queue}/messages", "send", messaging::send).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
+        delete("/v1/queues/{queue}/messages/{sequence}", "delete_message", messaging::cancel).gives_nothing(204).refuses(CANCEL),
+        post("/v1/queues/{queue}/receive", "receive", messaging::receive).never_held_back().takes::<messaging::ReceiveBody>(false).gives::<messaging::ReceiveAnswer>(200).refuses(VERB),
+        post("/v1/queues/{queue}/ack", "ack", messaging::ack).never_held_back().takes::<messaging::AckBody<'_>>(true).gives::<messaging::AckAnswer<'_>>(200).refuses(VERB),
+        post("/v1/queues/{queue}/nack", "nack", messaging::nack).never_held_back().takes::<messaging::NackBody<'_>>(true).gives::<messaging::NackAnswer<'_>>(200).refuses(VERB),
+        post("/v1/queues/{queue}/reject", "reject", messaging::reject).never_held_back().takes::<messaging::RejectBody<'_>>(true).gives::<messaging::RejectAnswer<'_>>(200).refuses(VERB),
+        post("/v1/queues/{queue}/extend", "extend", messaging::extend).never_held_back().takes::<messaging::ExtendBody<'_>>(true).gives::<messaging::ExtendAnswer<'_>>(200).refuses(VERB),
+        post("/v1/queues/{queue}/rewind", "rewind", messaging::rewind).keyed().takes::<messaging::RewindBody>(true).gives::<messaging::RewindAnswer>(200).refuses(VERB),
+        post("/v1/queues/{queue}/transactions", "prepare", messaging::prepare).keyed().takes::<messaging::PrepareBody<'_>>(true).gives::<messaging::PrepareAnswer>(201).refuses(VERB),
+        post("/v1/queues/{queue}/transactions/{sequence}/commit", "commit", messaging::commit).gives::<messaging::CommitAnswer>(200).refuses(VERB),
+        post("/v1/queues/{queue}/transactions/{sequence}/rollback", "roll_back_transaction", messaging::roll_back).gives_nothing(204).refuses(VERB),
         post("/v1/queues/{queue}/import", "import_messages", import::messages).takes::<MessageImport<'_>>(true).gives::<ImportResponse>(200).refuses(VERB),
-        post("/v1/queues/{queue}/purge", "purge", queue::purge).keyed().gives::<queue::PurgedAnswer>(200).refuses(VERB),
-        get("/v1/queues/{queue}/stream", "stream", queue::stream).query(queue::STREAM).gives_text(queue::FORMS).refuses(ASK),
+        post("/v1/queues/{queue}/purge", "purge", messaging::purge).keyed().gives::<messaging::PurgedAnswer>(200).refuses(VERB),
+        get("/v1/queues/{queue}/stream", "stream", messaging::stream).query(messaging::STREAM).gives_text(messaging::FORMS).refuses(ASK),
         get("/v1/queues/{queue}/redrives", "list_redrives", redrives::list).gives::<Page<RedriveView>>(200).refuses(ASK),
         get("/v1/queues/{queue}/redrives/{sequence}", "get_redrive", redrives::show).gives::<RedriveView>(200).refuses(ASK),
         post("/v1/queues/{queue}/redrives", "start_redrive", redrives::start).keyed().takes::<StartRedriveBody>(false).gives::<RedriveView>(202).refuses(VERB),
         delete("/v1/queues/{queue}/redrives/{sequence}", "stop_redrive", redrives::stop).gives::<RedriveView>(200).refuses(ASK),
         get("/v1/queues/{queue}/diagnosis", "diagnose", history::diagnose).gives::<Diagnosis>(200).refuses(ASK),
-        post("/v1/queues/{queue}/redrive", "redrive", queue::redrive).keyed().takes::<queue::RedriveBody>(false).gives::<queue::MovedAnswer>(200).refuses(VERB),
+        post("/v1/queues/{queue}/redrive", "redrive", messaging::redrive).keyed().takes::<messaging::RedriveBody>(false).gives::<messaging::MovedAnswer>(200).refuses(VERB),
 
         get("/v1/series", "list_series", history::series).gives::<SeriesList>(200).refuses(LOOK),
         get("/v1/history", "get_history", history::show).query(history::HISTORY).gives::<HistoryView>(200).refuses(PAST),
@@ -226,7 +230,7 @@ fn operating() -> Vec<Route> {
         post("/v1/cluster/transfer", "transfer_leadership", members::transfer).never_held_back().takes::<TransferBody>(true).gives_nothing(204).refuses(MEMBERS),
         post("/v1/cluster/move", "move_queue", moving::start).never_held_back().takes::<MoveBody>(true).gives::<MoveAnswer<'_>>(200).gives::<MoveAnswer<'_>>(202).refuses(VERB),
         post("/v1/cluster/backup", "take_backup", backup::take).never_held_back().gives_bytes().refuses(LIST),
-        post("/v1/dry-run", "dry_run", dry_run::run).takes::<DryRunBody<'_>>(true).gives::<DryRunResponse>(200).refuses(DRY_RUN),
+        post("/v1/dry-run", "dry_run", |call| dry_run::run(call, router())).takes::<DryRunBody<'_>>(true).gives::<DryRunResponse>(200).refuses(DRY_RUN),
         get("/", "get_front_page", front::show).gives_text(front::FORMS).gives_nothing(307).refuses(LOOK),
         get("/console", "find_console", console::lead).gives_nothing(307).refuses(FIND),
         get("/console/", "get_console", console::show).gives_text(console::PAGE).gives_nothing(304).refuses(FIND),
@@ -234,11 +238,11 @@ fn operating() -> Vec<Route> {
         get("/docs", "find_docs", docs::lead).gives_nothing(307).refuses(FIND),
         get("/docs/", "get_docs", docs::show).gives_text(docs::PAGE).gives_nothing(304).refuses(FIND),
         get("/docs/{file}", "get_docs_file", docs::file).gives_text(docs::FILES).gives_nothing(304).refuses(FIND),
-        get("/livez", "live", operations::live).gives::<Health>(200).refuses(LOOK),
-        get("/readyz", "ready", operations::ready).gives::<Health>(200).refuses(READY),
-        get("/metrics", "get_metrics", operations::metrics).gives_text(crate::metrics::FORMATS).refuses(LOOK),
-        get("/metrics/objects", "get_object_metrics", objects::show).query(objects::OBJECTS_OF).gives_text(crate::metrics::FORMATS).refuses(LOOK),
-        get("/openapi.json", "get_openapi", operations::description).gives_object(200).refuses(LOOK),
+        get("/livez", "live", health::live).gives::<Health>(200).refuses(LOOK),
+        get("/readyz", "ready", health::ready).gives::<Health>(200).refuses(READY),
+        get("/metrics", "get_metrics", health::metrics).gives_text(FORMATS).refuses(LOOK),
+        get("/metrics/objects", "get_object_metrics", object_metrics::show).query(object_metrics::OBJECTS_OF).gives_text(FORMATS).refuses(LOOK),
+        get("/openapi.json", "get_openapi", |call| openapi::show(call, all())).gives_object(200).refuses(LOOK),
     ]
 }
 
@@ -246,7 +250,7 @@ fn operating() -> Vec<Route> {
 #[rustfmt::skip]
 fn rights() -> Vec<Route> {
     vec![
-        get("/v1/audit", "list_changes", trail::list).query(trail::LIST).gives::<Page<RecordView<'_>>>(200).refuses(ASK),
+        get("/v1/audit", "list_changes", audit::list).query(audit::LIST).gives::<Page<RecordView<'_>>>(200).refuses(ASK),
         get("/v1/me", "get_me", user::me).gives::<MeView<'_>>(200).refuses(LOOK),
         post("/v1/session", "begin_session", session::begin).never_held_back().gives::<SessionView>(201).refuses(READ),
         delete("/v1/session", "end_session", session::end).never_held_back().gives_nothing(204).refuses(LOOK),
@@ -296,4 +300,10 @@ pub(crate) fn all() -> &'static [Route] {
         routes
     });
     &ROUTES
+}
+
+/// The routes of this broker, indexed by path.
+pub(crate) fn router() -> &'static Router {
+    static ROUTER: LazyLock<Router> = LazyLock::new(|| Router::new(all()));
+    &ROUTER
 }

@@ -6,13 +6,13 @@ use millrace_model::{Name, Timestamp};
 use millrace_service::{Identity, LoggedIn, Login};
 use millrace_trust::{Certificate, Secured};
 
-use crate::Gateway;
+use crate::http::state::GatewayState;
 
 /// What the URI of a user begins with; the name follows.
 const USER: &str = "millrace:user/";
 
 /// Notes who the client of a new connection is, if it has shown a certificate of a user.
-pub(crate) fn log_in(gateway: &Gateway, stream: &Secured) -> Option<Arc<LoggedIn>> {
+pub(crate) fn log_in(gateway: &GatewayState, stream: &Secured) -> Option<Arc<LoggedIn>> {
     let certificate = stream.certificate()?;
     let Some(user) = user(&certificate) else {
         tracing::debug!(subject = certificate.subject, "a certificate names no user");

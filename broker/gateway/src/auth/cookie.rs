@@ -13,7 +13,8 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use millrace_model::{Timestamp, digest};
 use millrace_trust::{open, seal};
 
-use crate::{Gateway, host};
+use crate::http::host;
+use crate::http::state::GatewayState;
 
 /// The header with the page's half of the key. Only pages of the broker itself can send it:
 /// browsers ask before they send such a header elsewhere.
@@ -44,7 +45,7 @@ pub(crate) fn forgotten(head: &Parts) -> HeaderValue {
 }
 
 /// The token that the cookie of a request keeps, as long as the session lasts.
-pub(crate) fn token(gateway: &Gateway, head: &Parts) -> Option<Vec<u8>> {
+pub(crate) fn token(gateway: &GatewayState, head: &Parts) -> Option<Vec<u8>> {
     let session = head.headers.get(SESSION)?.as_bytes();
     let sealed = URL_SAFE_NO_PAD.decode(kept(head)?).ok()?;
     let service = gateway.service();

@@ -1,8 +1,8 @@
-//! Requests that a web page makes without its reader's knowledge.
+//! Protection against cross-site request forgery and DNS rebinding.
 //!
-//! A browser sends some requests to whatever address a page names, also to this machine, and keeps
-//! only the answer from the page. So any page could purge the queues of a developer who reads it.
-//! Browsers say where a request comes from; other clients send neither of the two headers.
+//! A browser sends some requests to any address that a page names, localhost included, and only
+//! hides the response. So any web page could purge the queues of a developer who opens it. Browsers
+//! state the origin of a request; other clients send neither of the two headers.
 
 use std::net::IpAddr;
 
@@ -10,9 +10,10 @@ use http::Method;
 use http::header::{HOST, HeaderName, ORIGIN};
 use http::request::Parts;
 
-use crate::config::GatewayConfig;
+use crate::auth::token;
+use crate::http::config::GatewayConfig;
+use crate::http::host;
 use crate::problem::Failure;
-use crate::{host, token};
 
 const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
@@ -26,7 +27,7 @@ const GUARDED: &str = "/v1/";
 /// 403 `foreign_page`.
 pub(crate) fn check(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
     match head.uri.path() {
-        path if path.starts_with(GUARDED) => check_guest(config, head),
+        path if path.starts_with(GUARDED) => check_adapter(config, head),
         path if token::is_open(path) => Ok(()),
         _ => check_name(config, head),
     }
@@ -36,7 +37,7 @@ pub(crate) fn check(config: &GatewayConfig, head: &Parts) -> Result<(), Failure>
 ///
 /// # Errors
 /// 403 `foreign_page`.
-pub(crate) fn check_guest(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
+pub(crate) fn check_adapter(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
     let text = |name| head.headers.get(name)?.to_str().ok();
     let (origin, site) = (text(ORIGIN), text(SITE));
     if origin.is_none() && site.is_none() {

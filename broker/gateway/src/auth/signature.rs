@@ -7,11 +7,12 @@ use millrace_model::{Timestamp, limit};
 use millrace_service::{Service, ServiceError, Signer, Who};
 use millrace_trust::sigv4::{self, Authorization, Wrong};
 
-use crate::body::{self, Reading, is_small};
-use crate::call::Call;
+use crate::http::body::{self, Reading, is_small};
+use crate::http::call::Call;
+use crate::http::host;
+use crate::http::shape::Takes;
+use crate::http::state::GatewayState;
 use crate::problem::Failure;
-use crate::shape::Takes;
-use crate::{Gateway, host};
 
 /// How far the clock of a client may be off, in milliseconds: as with AWS.
 const CLOCK_OFF_MS_MAX: u64 = 15 * 60 * 1_000;
@@ -33,7 +34,7 @@ pub(crate) async fn find_signer(service: &Service, head: &Parts) -> Result<Signe
 /// # Errors
 /// `invalid_credentials`.
 pub(crate) fn verify(
-    gateway: &Gateway,
+    gateway: &GatewayState,
     signer: &Signer,
     head: &Parts,
     body: &[u8],

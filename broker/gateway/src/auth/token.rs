@@ -1,4 +1,4 @@
-//! Who asks: a request proves it with a token, or its connection with a certificate.
+//! Identifies the caller by the token of the request or the certificate of the connection.
 
 use std::borrow::Cow;
 
@@ -10,15 +10,16 @@ use http::{HeaderMap, HeaderValue};
 use millrace_service::{LoginId, Service, Who};
 use millrace_trust::sigv4;
 
-use crate::exchange::Client;
+use crate::auth::cookie;
+use crate::http::exchange::Client;
+use crate::http::state::GatewayState;
 use crate::problem::Failure;
-use crate::{Gateway, cookie};
 
 /// What everybody may ask: whether the broker runs, and how to speak to it.
 const OPEN: [&str; 4] = ["/", "/livez", "/readyz", "/openapi.json"];
 
 /// Who asks, as far as this node knows.
-pub(crate) enum Asker {
+pub(crate) enum Caller {
     /// The caller is known.
     Known(Who),
     /// The proof must still be checked: the key may just have been created on another node.
@@ -62,21 +63,21 @@ pub(crate) fn is_open(path: &str) -> bool {
 ///
 /// # Errors
 /// 401 `unauthenticated`.
-pub(crate) fn asker(
-    gateway: &Gateway,
+pub(crate) fn caller(
+    gateway: &GatewayState,
     client: &Client,
     head: &Parts,
     is_open: bool,
-) -> Result<Asker, Failure> {
+) -> Result<Caller, Failure> {
     let tokens = &gateway.config().tokens;
     if !is_open && is_signed(head) {
-        return Ok(Asker::Unsure(Proof::Signature));
+        return Ok(Caller::Unsure(Proof::Signature));
     }
     let sent = sent_by(head).or_else(|| cookie::token(gateway, head).map(Cow::Owned));
     if let (None, false, Some(login)) = (&sent, is_open, &client.login) {
         let who = gateway.service().known_login(login.id());
-        let unsure = || Asker::Unsure(Proof::Certificate(login.id()));
-        return Ok(who.map_or_else(unsure, Asker::Known));
+        let unsure = || Caller::Unsure(Proof::Certificate(login.id()));
+        return Ok(who.map_or_else(unsure, Caller::Known));
     }
     let Some(token) = sent.filter(|_| !is_open) else {
         match tokens {
@@ -84,27 +85,27 @@ pub(crate) fn asker(
             Some(_) => return Err(unauthenticated()),
             None => gateway.metrics().anonymous(),
         }
-        return Ok(Asker::Known(Who::Anybody));
+        return Ok(Caller::Known(Who::Anybody));
     };
     if let Some(number) = tokens.as_ref().and_then(|tokens| tokens.find(&token)) {
-        return Ok(Asker::Known(Who::Operator(number)));
+        return Ok(Caller::Known(Who::Operator(number)));
     }
     if let Some(providers) = &gateway.config().providers {
         let known = providers.known(&token);
         if let Some(who) = known.and_then(|login| gateway.service().known_login(login)) {
-            return Ok(Asker::Known(who));
+            return Ok(Caller::Known(who));
         }
         if providers.issued(&token) {
-            return Ok(Asker::Unsure(Proof::Token(token.into())));
+            return Ok(Caller::Unsure(Proof::Token(token.into())));
         }
     }
     if tokens.is_none() && !Service::is_token(&token) {
         // Everybody may do everything here. Other nodes may know the token of an operator.
-        return Ok(Asker::Known(Who::Anybody));
+        return Ok(Caller::Known(Who::Anybody));
     }
     Ok(match gateway.service().known(&token) {
-        Some(who) => Asker::Known(who),
-        None => Asker::Unsure(Proof::Token(token.into())),
+        Some(who) => Caller::Known(who),
+        None => Caller::Unsure(Proof::Token(token.into())),
     })
 }
 

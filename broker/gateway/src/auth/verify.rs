@@ -1,26 +1,26 @@
-//! Authenticates strangers, and slows down those who guess credentials.
+//! Verifies credentials that the node has not cached, and throttles guessing.
 
 use std::time::Duration;
 
 use millrace_service::{ServiceError, Who};
 use tokio::time::timeout;
 
-use crate::Gateway;
-use crate::body::{DISCARDING_MAX, Unread};
-use crate::call::Call;
-use crate::exchange::Client;
+use crate::auth::token::{self, Proof};
+use crate::http::body::{DISCARDING_MAX, Unread};
+use crate::http::call::Call;
+use crate::http::exchange::Client;
+use crate::http::preauth::BODY_PAUSE;
+use crate::http::shape::Takes;
+use crate::http::state::GatewayState;
 use crate::problem::Failure;
-use crate::shape::Takes;
-use crate::strangers::BODY_PAUSE;
-use crate::token::{self, Proof};
 
 /// How long whoever guesses too much waits for each refusal.
 const PENALTY: Duration = Duration::from_secs(1);
 
 /// Notes that a client has shown who it is, if it has.
 pub(crate) fn recognize(client: &Client, who: Who) {
-    if let Some(stranger) = client.stranger().filter(|_| who != Who::Anybody) {
-        stranger.recognize();
+    if let Some(preauth) = client.preauth().filter(|_| who != Who::Anybody) {
+        preauth.recognize();
     }
 }
 
@@ -48,32 +48,33 @@ pub(crate) async fn authenticate(
 /// Finds out whose token this is, and counts a wrong one.
 async fn guess(call: &Call, token: &[u8]) -> Result<Who, Failure> {
     let gateway = call.gateway.clone();
-    let Some((strangers, address)) = gateway.strangers().zip(call.principal.from) else {
+    let Some((preauth_limits, address)) = gateway.preauth_limits().zip(call.principal.from) else {
         return ask(&gateway, token).await;
     };
     // Whoever has a good token is let in, whatever others do at the same address.
-    let guesses = strangers.have_guessed_enough(address) && call.service().owner(token).is_none();
+    let guesses =
+        preauth_limits.have_guessed_enough(address) && call.service().owner(token).is_none();
     if guesses {
         // Each of those who wait holds the head of a request.
-        let _place = strangers.penalty().ok_or_else(too_many)?;
+        let _place = preauth_limits.penalty().ok_or_else(too_many)?;
         pay(call.exchange.client()).await;
     }
-    let _question = strangers.question().ok_or_else(busy)?;
+    let _question = preauth_limits.question().ok_or_else(busy)?;
     let asked = ask(&gateway, token).await;
     match asked {
         Err(failure) if failure.code() == "invalid_credentials" => {
-            strangers.guessed(address);
+            preauth_limits.guessed(address);
             Err(if guesses { too_many() } else { failure })
         }
         asked => asked,
     }
 }
 
-/// Waits out the penalty for too many wrong guesses. Concurrent requests of one stranger's
-/// connection wait one after the other.
+/// Waits out the penalty for too many wrong guesses. Concurrent requests of one unauthenticated
+/// client's connection wait one after the other.
 async fn pay(client: &Client) {
-    match client.stranger() {
-        Some(stranger) => stranger.pause(PENALTY).await,
+    match client.preauth() {
+        Some(preauth) => preauth.pause(PENALTY).await,
         None => tokio::time::sleep(PENALTY).await,
     }
 }
@@ -82,28 +83,30 @@ async fn pay(client: &Client) {
 async fn signer(call: &mut Call, takes: Takes) -> Result<Who, Failure> {
     let asked = answered(call.signer(takes).await);
     let gateway = call.gateway.clone();
-    if let Some((strangers, address)) = gateway.strangers().zip(call.principal.from)
+    if let Some((preauth_limits, address)) = gateway.preauth_limits().zip(call.principal.from)
         && let Err(failure) = &asked
         && failure.code() == "invalid_credentials"
     {
-        if strangers.have_guessed_enough(address) {
-            let _place = strangers.penalty().ok_or_else(too_many)?;
+        if preauth_limits.have_guessed_enough(address) {
+            let _place = preauth_limits.penalty().ok_or_else(too_many)?;
             pay(call.exchange.client()).await;
         }
-        strangers.guessed(address);
+        preauth_limits.guessed(address);
     }
     asked
 }
 
 /// Discards the unread body of a request. Returns whether the connection can be reused. The bodies
-/// of strangers are throttled, so that they cannot slow down other clients.
-pub(crate) async fn discard(gateway: &Gateway, client: &Client, unread: &Unread) -> bool {
-    let strangers = gateway.strangers().filter(|_| client.stranger().is_some());
-    let Some(strangers) = strangers.filter(|_| !unread.is_read()) else {
+/// of unauthenticated clients are throttled, so that they cannot slow down other clients.
+pub(crate) async fn discard(gateway: &GatewayState, client: &Client, unread: &Unread) -> bool {
+    let preauth_limits = gateway
+        .preauth_limits()
+        .filter(|_| client.preauth().is_some());
+    let Some(preauth_limits) = preauth_limits.filter(|_| !unread.is_read()) else {
         return unread.discard(Duration::ZERO).await;
     };
     let read = async {
-        let _turn = strangers.body().await;
+        let _turn = preauth_limits.body().await;
         unread.discard(BODY_PAUSE).await
     };
     Box::pin(timeout(DISCARDING_MAX, read))
@@ -113,23 +116,23 @@ pub(crate) async fn discard(gateway: &Gateway, client: &Client, unread: &Unread)
 
 /// Counts wrong credentials of another protocol as a wrong token. If there were too many, the
 /// refusal waits.
-pub(crate) async fn note_guess(gateway: &Gateway, client: &Client) {
-    let Some((strangers, address)) = gateway.strangers().zip(client.address) else {
+pub(crate) async fn note_guess(gateway: &GatewayState, client: &Client) {
+    let Some((preauth_limits, address)) = gateway.preauth_limits().zip(client.address) else {
         return;
     };
-    if strangers.have_guessed_enough(address)
-        && let Some(_place) = strangers.penalty()
+    if preauth_limits.have_guessed_enough(address)
+        && let Some(_place) = preauth_limits.penalty()
     {
         pay(client).await;
     }
-    strangers.guessed(address);
+    preauth_limits.guessed(address);
 }
 
 /// Finds out whose token this is: that of a user, or one that an identity provider has signed.
 ///
 /// # Errors
 /// 401 `invalid_credentials`, 503 `provider_unavailable`, or what keeps the node from telling.
-pub(crate) async fn ask(gateway: &Gateway, token: &[u8]) -> Result<Who, Failure> {
+pub(crate) async fn ask(gateway: &GatewayState, token: &[u8]) -> Result<Who, Failure> {
     let (service, providers) = (gateway.service(), gateway.config().providers.as_ref());
     if let Some(providers) = providers.filter(|it| it.issued(token)) {
         let login = providers.log_in(service, token).await;

@@ -3,7 +3,7 @@
 use http::header::{ACCEPT, CONTENT_TYPE, VARY};
 use http::{HeaderMap, HeaderValue, StatusCode};
 
-use crate::json;
+use crate::http::json;
 use crate::response::Response;
 
 /// The place in `offers`, a list of media types, of the one that the client likes best; of several

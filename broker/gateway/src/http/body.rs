@@ -13,7 +13,7 @@ use http_body_util::combinators::BoxBody;
 use hyper::body::Body as _;
 use millrace_service::Permit;
 
-use crate::encoding::{self, too_large};
+use crate::http::encoding::{self, too_large};
 use crate::problem::Failure;
 
 /// The body of a request: hyper's, or a test's.
@@ -37,9 +37,9 @@ const STEP_BYTES: u64 = 256 * 1024;
 const SMALL_BYTES_MAX: u64 = 16 * 1024;
 
 /// The body of a request until it has been read, shared by the handler, which may read it, and
-/// [`crate::request`], which discards the rest once the answer is ready. Many clients look for an
-/// answer only when all of their request is written, and a connection that is closed with input
-/// unread is reset.
+/// [`crate::server::request`], which discards the rest once the answer is ready. Many clients look
+/// for an answer only when all of their request is written, and a connection that is closed with
+/// input unread is reset.
 #[derive(Clone)]
 pub(crate) struct Unread {
     held: Arc<Mutex<Held>>,

@@ -4,20 +4,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderMap, Uri};
-use millrace_model::Name;
-use millrace_service::{Permit, Principal, Service};
+use http::{HeaderMap, HeaderName, Uri};
+use millrace_model::{Account, Name};
+use millrace_service::{Permit, Principal, Service, ServiceError};
 
-use crate::Gateway;
-use crate::body::{self, Reading, Unread};
-use crate::exchange::Exchange;
-use crate::params::Params;
+use crate::http::body::{self, Reading, Unread};
+use crate::http::exchange::Exchange;
+use crate::http::params::Params;
+use crate::http::query::{Param, Query, SEQUENCE_MAX};
+use crate::http::state::GatewayState;
 use crate::problem::Failure;
-use crate::query::{Param, Query, SEQUENCE_MAX};
+
+/// The header that names the account.
+const ACCOUNT: HeaderName = HeaderName::from_static("millrace-account");
 
 /// A request with what the handlers need of it.
 pub(crate) struct Call {
-    pub(crate) gateway: Gateway,
+    pub(crate) gateway: GatewayState,
     /// The broker, as the account of the request sees it.
     pub(crate) service: Service,
     /// Who asks.
@@ -35,6 +38,27 @@ pub(crate) struct Call {
 }
 
 impl Call {
+    /// Selects the account of the request: the prefix of the first name in the path, or else the
+    /// header, or else the caller's own account. Every routed request passes here before its
+    /// handler.
+    ///
+    /// # Errors
+    /// `invalid_name`, `invalid_account`, `rate_limited`, `quota_exceeded`.
+    pub(crate) fn enter(&mut self) -> Result<(), Failure> {
+        let asked = account_header(&self.head.headers)?;
+        let named = self.params.take_account(self.head.uri.path());
+        if let Some(param) = named.and_then(|_| self.params.with_account(self.head.uri.path())) {
+            return Err(bad_name(param, "a name has at most one account in front"));
+        }
+        if named.is_some() && asked.is_some() && named != asked {
+            let detail = "the path names another account than the header: leave one of them out";
+            return Err(invalid_account(detail).into());
+        }
+        let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
+        self.service = service.enter(self.principal, named.or(asked), connection)?;
+        Ok(())
+    }
+
     /// The service, scoped to the account of the request.
     pub(crate) fn service(&self) -> &Service {
         &self.service
@@ -115,6 +139,24 @@ impl Call {
         };
         body::read(&self.unread, reading).await
     }
+}
+
+/// The account that a header names.
+///
+/// # Errors
+/// `invalid_account`.
+pub(crate) fn account_header(headers: &HeaderMap) -> Result<Option<Account>, ServiceError> {
+    let Some(value) = headers.get(ACCOUNT) else {
+        return Ok(None);
+    };
+    let account = value.to_str().unwrap_or_default().parse::<Account>();
+    account
+        .map(Some)
+        .map_err(|error| invalid_account(error.to_string()))
+}
+
+fn invalid_account(detail: impl Into<String>) -> ServiceError {
+    ServiceError::problem(ACCOUNT.as_str(), "invalid_account", detail)
 }
 
 /// 400: a part of the path is not a name.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_model::limit;
 use millrace_trust::{PluginKeys, ServerTls, Tokens};
 
-use crate::{Docs, Providers};
+use crate::provider::Providers;
 
 /// The limits of HTTP. The defaults serve; each can be lowered.
 #[derive(Clone, Debug)]
@@ -55,6 +55,21 @@ pub struct GatewayConfig {
     pub plugin_keys: Option<Arc<PluginKeys>>,
     /// The certificate that clients are served with; without one, nothing is encrypted.
     pub tls: Option<Arc<ServerTls>>,
+}
+
+/// Finds a file of the documentation by its name. The program gives it to the gateway, so that a
+/// new word in the documentation does not compile the gateway again.
+pub type Docs = fn(&str) -> Option<DocsFile>;
+
+/// A file of the documentation.
+#[derive(Clone, Copy, Debug)]
+pub struct DocsFile {
+    /// The name, with an ending: `html`, `js`, `css`, `svg` or `json`.
+    pub name: &'static str,
+    /// The content.
+    pub bytes: &'static [u8],
+    /// Another text has another digest, of letters and digits.
+    pub digest: &'static str,
 }
 
 /// How senders write the values of `ce-` headers.

@@ -16,10 +16,9 @@ use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, ETAG, Header
 use http::{HeaderMap, HeaderValue};
 use millrace_lane::Lane;
 use millrace_model::Account;
-use millrace_service::Permit;
+use millrace_service::{Permit, Service};
 use tokio::sync::Semaphore;
 
-use crate::Gateway;
 use crate::problem::Failure;
 use crate::response::{Response, WASM};
 use input::{Input, RATION_BYTES};
@@ -244,7 +243,7 @@ pub(crate) fn is_large(response: &Response) -> bool {
 
 /// A large answer as it goes out: in gzip to a client that takes it.
 pub(crate) async fn encoded(
-    gateway: &Gateway,
+    service: &Service,
     mut response: Response,
     takes_gzip: bool,
 ) -> Response {
@@ -259,7 +258,7 @@ pub(crate) async fn encoded(
     let Some(text) = gzip(text).await else {
         return response;
     };
-    let Ok(charge) = gateway.service().answers().try_take(text.len()) else {
+    let Ok(charge) = service.answers().try_take(text.len()) else {
         return response;
     };
     let headers = response.headers_mut();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use millrace_service::{ClientConnection, LoggedIn};
 use tokio::sync::Notify;
 
-use crate::strangers::Stranger;
+use crate::http::preauth::PreAuthClient;
 
 /// Longest time in which a receive may still lease ready messages although its client has left.
 pub(crate) const LOOK_MAX: Duration = Duration::from_millis(100);
@@ -19,7 +19,7 @@ pub(crate) struct Client {
     /// The address.
     pub(crate) address: Option<IpAddr>,
     /// The limits of a client that has not shown yet who it is; `None` for all others.
-    pub(crate) stranger: Option<Arc<Stranger>>,
+    pub(crate) preauth: Option<Arc<PreAuthClient>>,
     /// Who the client is by its certificate, if it has shown one of a user.
     pub(crate) login: Option<Arc<LoggedIn>>,
     /// The connection, as the limits of users count it.
@@ -27,9 +27,9 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// The limits for strangers, as long as the client has not authenticated.
-    pub(crate) fn stranger(&self) -> Option<&Stranger> {
-        self.stranger.as_deref().filter(|it| !it.is_known())
+    /// The limits for unauthenticated clients, as long as the client has not authenticated.
+    pub(crate) fn preauth(&self) -> Option<&PreAuthClient> {
+        self.preauth.as_deref().filter(|it| !it.is_known())
     }
 }
 

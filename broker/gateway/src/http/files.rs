@@ -11,8 +11,8 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderValue, StatusCode};
 
+use crate::http::{encoding, json};
 use crate::response::Response;
-use crate::{encoding, json};
 
 /// A file, and what browsers must know of it.
 pub(crate) struct File {

@@ -7,7 +7,7 @@ use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, Version};
 
-use crate::config::GatewayConfig;
+use crate::http::config::GatewayConfig;
 use crate::problem::Failure;
 
 /// Checks that a request names its host: once, and as `host` or `host:port`. One of HTTP/1.0 may

@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde::de::{Deserialize, DeserializeOwned, IgnoredAny};
 use serde_path_to_error::{Path, Segment};
 
-use crate::call::Call;
+use crate::http::call::Call;
 use crate::problem::Failure;
 use crate::response::{Body, Charged, JSON, Response};
 

@@ -2,8 +2,7 @@
 //! gateway adds its own and serves all of them. Counting is a few relaxed additions: no locks, no
 //! maps.
 
-mod classic;
-pub(crate) mod objects;
+pub(crate) mod classic;
 mod problems;
 mod providers;
 mod routes;
@@ -14,12 +13,11 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 
-use crate::Providers;
-use crate::metrics::problems::Problems;
-use crate::metrics::providers::ProviderKeys;
-use crate::metrics::routes::Routes;
+use crate::http::metrics::problems::Problems;
+use crate::http::metrics::providers::ProviderKeys;
+use crate::http::metrics::routes::Routes;
 use crate::problem::Failure;
-use crate::route::Route;
+use crate::provider::Providers;
 
 pub(crate) use routes::RouteMetrics;
 
@@ -31,7 +29,7 @@ pub(crate) const FORMATS: &[&str] = &[
 ];
 
 /// The place of OpenMetrics in [`FORMATS`].
-const OPENMETRICS: usize = 1;
+pub(crate) const OPENMETRICS: usize = 1;
 
 /// The registry of the process, and what the gateway counts itself.
 #[derive(Debug)]
@@ -45,10 +43,10 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     /// The counters of the gateway at zero, and what other rooms have put into `registry`.
-    /// `actions` are what can be asked in other protocols.
+    /// `routes` are methods and paths; `actions` are the operations of protocol adapters.
     pub(crate) fn new(
         mut registry: Registry,
-        routes: &'static [Route],
+        routes: impl Iterator<Item = (&'static str, &'static str)>,
         actions: impl Iterator<Item = &'static str>,
         providers: Option<Arc<Providers>>,
     ) -> Self {
@@ -68,9 +66,9 @@ impl Metrics {
         }
     }
 
-    /// The metrics of a route.
-    pub(crate) fn route(&self, route: &Route) -> &RouteMetrics {
-        self.routes.of(route)
+    /// The metrics of the route at this position in the route table.
+    pub(crate) fn route(&self, index: usize) -> &RouteMetrics {
+        self.routes.of(index)
     }
 
     /// The metrics of an action of another protocol.

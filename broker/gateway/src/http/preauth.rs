@@ -1,10 +1,9 @@
-//! Limits for clients that have not shown yet who they are, at a node that wants tokens.
+//! Limits for unauthenticated clients, on a node that requires authentication.
 //!
-//! Whoever reaches the port can open connections, begin requests without an end, and guess tokens.
-//! Others may not suffer from that, also not those who have the same address as an attacker, behind
-//! a proxy or a router. So strangers get less room and time, and where there are too many, the one
-//! that came first goes: whoever has a good token shows it at once, and is no stranger from then
-//! on.
+//! Anyone who can reach the port can open connections, send endless requests and guess tokens. That
+//! must not hurt other clients, not even those that share the address behind a proxy or NAT. So
+//! unauthenticated connections get smaller size and time limits, and when there are too many, the
+//! oldest is closed. A client with a valid token sends it at once, which lifts these limits.
 
 mod network;
 mod register;
@@ -22,37 +21,40 @@ use network::Network;
 use register::Register;
 use tally::Tally;
 
-/// Largest head of a stranger's request, in bytes: what nginx allows everybody.
+/// Largest head of an unauthenticated client's request, in bytes: what nginx allows everybody.
 pub(crate) const HEAD_BYTES_MAX: usize = 32 * 1024;
 
-/// How long the head of a stranger's request may take to arrive, from its first byte on.
+/// How long the head of an unauthenticated client's request may take to arrive, from its first byte
+/// on.
 pub(crate) const HEAD_READ_MAX: Duration = Duration::from_secs(10);
 
-/// How long an answer to a stranger waits when strangers from the same network have had too many.
-/// Probes of load balancers and of Kubernetes, which show no token, wait for a second at least.
+/// How long an answer to an unauthenticated client waits when unauthenticated clients from the same
+/// network have had too many. Probes of load balancers and of Kubernetes, which show no token, wait
+/// for a second at least.
 const PAUSE: Duration = Duration::from_millis(750);
 
 /// Most unknown tokens that are checked at one time, and most requests that wait out a penalty.
 const QUESTIONS_MAX: usize = 256;
 
-/// Most bodies of strangers that are read away at one time, and the pause after each 256 KiB of
-/// them: 100 MB a second in all.
+/// Most bodies of unauthenticated clients that are read away at one time, and the pause after each
+/// 256 KiB of them: 100 MB a second in all.
 const BODIES_MAX: usize = 4;
 pub(crate) const BODY_PAUSE: Duration = Duration::from_millis(10);
 
-/// The strangers of a node.
+/// The unauthenticated clients of a node.
 #[derive(Debug)]
-pub(crate) struct Strangers {
+pub(crate) struct PreAuthLimits {
     register: Arc<Register>,
     tally: Arc<Tally>,
     questions: Semaphore,
     penalties: Semaphore,
-    /// Bodies of strangers that are read away.
+    /// Bodies of unauthenticated clients that are read away.
     bodies: Semaphore,
 }
 
-impl Strangers {
-    /// Nobody yet. Strangers have half of so many connections, so that they leave room for others.
+impl PreAuthLimits {
+    /// Nobody yet. Unauthenticated clients have half of so many connections, so that they leave
+    /// room for others.
     pub(crate) fn new(connections_max: usize) -> Self {
         Self {
             register: Arc::new(Register::new(connections_max.div_ceil(2))),
@@ -64,9 +66,9 @@ impl Strangers {
     }
 
     /// Takes a new client in. If that is one too many, the one that came first goes.
-    pub(crate) fn enter(&self, address: IpAddr) -> Arc<Stranger> {
+    pub(crate) fn enter(&self, address: IpAddr) -> Arc<PreAuthClient> {
         let network = Network::of(address);
-        Arc::new(Stranger {
+        Arc::new(PreAuthClient {
             network,
             number: self.register.enter(network),
             register: Arc::clone(&self.register),
@@ -91,7 +93,7 @@ impl Strangers {
         self.penalties.try_acquire().ok()
     }
 
-    /// The turn to read away the body of a stranger.
+    /// The turn to read away the body of an unauthenticated client.
     pub(crate) async fn body(&self) -> Option<SemaphorePermit<'_>> {
         self.bodies.acquire().await.ok()
     }
@@ -104,7 +106,7 @@ impl Strangers {
 
 /// A client of whom nobody knows yet who it is.
 #[derive(Debug)]
-pub(crate) struct Stranger {
+pub(crate) struct PreAuthClient {
     network: Network,
     /// How many came before.
     number: u64,
@@ -115,7 +117,7 @@ pub(crate) struct Stranger {
     turn: Mutex<()>,
 }
 
-impl Stranger {
+impl PreAuthClient {
     /// Notes which task serves the client: it is aborted when the client has to go.
     pub(crate) fn served_by(&self, task: AbortHandle) {
         self.register.served_by(self.number, task);
@@ -126,20 +128,21 @@ impl Stranger {
         self.is_known.load(Ordering::Relaxed)
     }
 
-    /// Notes that the client has shown who it is. Its first answer is no stranger's then.
+    /// Notes that the client has shown who it is. Its first answer is no unauthenticated client's
+    /// then.
     pub(crate) fn recognize(&self) {
         if self.leave() {
             self.tally.forgive(self.network);
         }
     }
 
-    /// Makes room for other strangers; whether the client was one until now.
+    /// Makes room for other unauthenticated clients; whether the client was one until now.
     fn leave(&self) -> bool {
-        let was_strange = !self.is_known() && !self.is_known.swap(true, Ordering::Relaxed);
-        if was_strange {
+        let was_unauthenticated = !self.is_known() && !self.is_known.swap(true, Ordering::Relaxed);
+        if was_unauthenticated {
             self.register.leave(self.number);
         }
-        was_strange
+        was_unauthenticated
     }
 
     /// Ready when the next answer to the client may go out, or its TLS handshake may begin, which
@@ -157,7 +160,7 @@ impl Stranger {
     }
 }
 
-impl Drop for Stranger {
+impl Drop for PreAuthClient {
     fn drop(&mut self) {
         self.leave();
     }

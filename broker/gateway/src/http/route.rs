@@ -6,11 +6,11 @@ use std::future::Future;
 use futures::future::BoxFuture;
 use http::Method;
 
-use crate::call::Call;
+use crate::http::call::Call;
+use crate::http::query::Param;
+use crate::http::shape::{Gives, Shape, Takes};
 use crate::problem::Failure;
-use crate::query::Param;
 use crate::response::Response;
-use crate::shape::{Gives, Shape, Takes};
 
 /// A request that is being handled.
 pub(crate) type Handled = BoxFuture<'static, Result<Response, Failure>>;

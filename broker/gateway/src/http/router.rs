@@ -1,17 +1,20 @@
-//! Which route a request takes: the table of [`crate::routes`], by path and method.
-//!
-//! Paths are matched by matchit, as axum does it; what lies between it and a handler is a call.
+//! Finds the route of a request by method and path.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::Arc;
 
-use http::{HeaderValue, Method};
-use matchit::Router;
+use bytes::Bytes;
+use http::{HeaderValue, Method, Request};
+use millrace_service::{Permit, Principal};
 
-use crate::params::Params;
-use crate::route::Route;
-use crate::routes;
-use crate::shape::Takes;
+use crate::http::body::{Body, Unread};
+use crate::http::call::Call;
+use crate::http::params::Params;
+use crate::http::route::Route;
+use crate::http::shape::Takes;
+use crate::http::state::GatewayState;
+use crate::problem::Failure;
+use crate::response::Response;
 
 /// The methods of all paths together.
 static ALL: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, POST, DELETE, OPTIONS");
@@ -36,46 +39,95 @@ struct Methods {
     allow: HeaderValue,
 }
 
-/// The route of a method and a path. `HEAD` is a `GET` whose answer hyper sends without its body.
-pub(crate) fn find(method: &Method, path: &str) -> Found {
-    static PATHS: LazyLock<Router<Methods>> = LazyLock::new(paths);
-    let Ok(matched) = PATHS.at(path) else {
-        return match (method, path) {
-            (&Method::OPTIONS, "*") => Found::Options(&ALL, false),
-            _ => Found::NoPath,
-        };
-    };
-    if *method == Method::OPTIONS {
-        let mut routes = matched.value.routes.iter();
-        let takes_events = routes.any(|route| matches!(route.takes, Takes::Events));
-        return Found::Options(&matched.value.allow, takes_events);
-    }
-    let method = match *method {
-        Method::HEAD => &Method::GET,
-        _ => method,
-    };
-    let routes = &matched.value.routes;
-    match routes.iter().find(|route| route.method == *method) {
-        None => Found::NoMethod(&matched.value.allow),
-        Some(route) => match Params::read(path, &matched.params) {
-            Some(params) => Found::Route(route, params),
-            None => Found::NotText,
-        },
-    }
+/// A route table, indexed by path.
+pub(crate) struct Router {
+    routes: &'static [Route],
+    paths: matchit::Router<Methods>,
 }
 
-fn paths() -> Router<Methods> {
-    let mut by_path = BTreeMap::<&str, Vec<&'static Route>>::new();
-    for route in routes::all() {
-        by_path.entry(route.path).or_default().push(route);
+impl Router {
+    pub(crate) fn new(routes: &'static [Route]) -> Self {
+        let mut by_path = BTreeMap::<&str, Vec<&'static Route>>::new();
+        for route in routes {
+            by_path.entry(route.path).or_default().push(route);
+        }
+        let mut paths = matchit::Router::new();
+        for (path, routes) in by_path {
+            let allow = allow(&routes);
+            let inserted = paths.insert(path, Methods { routes, allow });
+            inserted.expect("the table has well-formed paths");
+        }
+        Self { routes, paths }
     }
-    let mut paths = Router::new();
-    for (path, routes) in by_path {
-        let allow = allow(&routes);
-        let inserted = paths.insert(path, Methods { routes, allow });
-        inserted.expect("the table has well-formed paths");
+
+    /// The method and path of each route, in table order.
+    pub(crate) fn labels(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        self.routes.iter().map(|it| (it.method.as_str(), it.path))
     }
-    paths
+
+    /// The route of a method and a path. `HEAD` is a `GET` whose answer hyper sends without its body.
+    pub(crate) fn find(&'static self, method: &Method, path: &str) -> Found {
+        let Ok(matched) = self.paths.at(path) else {
+            return match (method, path) {
+                (&Method::OPTIONS, "*") => Found::Options(&ALL, false),
+                _ => Found::NoPath,
+            };
+        };
+        if *method == Method::OPTIONS {
+            let mut routes = matched.value.routes.iter();
+            let takes_events = routes.any(|route| matches!(route.takes, Takes::Events));
+            return Found::Options(&matched.value.allow, takes_events);
+        }
+        let method = match *method {
+            Method::HEAD => &Method::GET,
+            _ => method,
+        };
+        let routes = &matched.value.routes;
+        match routes.iter().find(|route| route.method == *method) {
+            None => Found::NoMethod(&matched.value.allow),
+            Some(route) => match Params::read(path, &matched.params) {
+                Some(params) => Found::Route(route, params),
+                None => Found::NotText,
+            },
+        }
+    }
+
+    /// Passes an in-process request to its handler, if `is_allowed` accepts the route. The caller
+    /// vouches for `principal`.
+    ///
+    /// # Errors
+    /// 404 `not_found`, or the error of the handler.
+    pub(crate) async fn dispatch(
+        &'static self,
+        gateway: &GatewayState,
+        principal: Principal,
+        request: Request<Bytes>,
+        is_allowed: fn(&Route) -> bool,
+    ) -> Result<Response, Failure> {
+        let (head, body) = request.into_parts();
+        let (route, params) = match self.find(&head.method, head.uri.path()) {
+            Found::Route(route, params) if is_allowed(route) => (route, params),
+            _ => {
+                let detail = "no configuration route has this method and path: check the name";
+                return Err(Failure::new("not_found", detail));
+            }
+        };
+        let unread = Unread::new(Body::default(), &head.headers);
+        unread.refill(body);
+        let mut call = Call {
+            gateway: gateway.clone(),
+            service: gateway.service().clone(),
+            principal,
+            known: &route.query,
+            head,
+            params,
+            unread,
+            exchange: Arc::default(),
+            permit: Permit::default(),
+        };
+        call.enter()?;
+        (route.handler)(call).await
+    }
 }
 
 fn allow(routes: &[&Route]) -> HeaderValue {
@@ -85,70 +137,4 @@ fn allow(routes: &[&Route]) -> HeaderValue {
     }
     methods.push("OPTIONS");
     HeaderValue::try_from(methods.join(", ")).expect("methods are visible ASCII")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::params::PARAMS_MAX;
-
-    fn found(method: &Method, path: &str) -> String {
-        match find(method, path) {
-            Found::Route(route, params) => {
-                let params: Vec<_> = (params.iter(path))
-                    .map(|(name, text)| format!(" {name}={text}"))
-                    .collect();
-                format!("{}{}", route.id, params.concat())
-            }
-            Found::NoPath => "no path".to_owned(),
-            Found::Options(allow, takes_events) => {
-                format!("{} {takes_events}", allow.to_str().expect("ASCII"))
-            }
-            Found::NoMethod(allow) => allow.to_str().expect("ASCII").to_owned(),
-            Found::NotText => "not text".to_owned(),
-        }
-    }
-
-    #[test]
-    fn every_route_is_found_by_its_own_pattern() {
-        for route in routes::all() {
-            let path = route.path.replace(['{', '}'], "");
-            let said = found(&route.method, &path);
-            assert!(said.starts_with(route.id), "{} {said}", route.path);
-            let named = route.path.matches('{').count();
-            assert!(named <= PARAMS_MAX, "{}: raise PARAMS_MAX", route.path);
-            assert_eq!(said.matches('=').count(), named, "{said}");
-        }
-    }
-
-    #[test]
-    fn paths_and_methods() {
-        for (method, path, want) in [
-            (Method::GET, "/v1/topics/a", "get_topic topic=a"),
-            (Method::HEAD, "/v1/topics/a", "get_topic topic=a"),
-            (Method::GET, "/v1/topics/a%2Fb", "get_topic topic=a/b"),
-            (Method::GET, "/v1/topics/%ff", "not text"),
-            (Method::GET, "/v1/topics/", "no path"),
-            (Method::GET, "/v1/topics/a/", "no path"),
-            (Method::GET, "/", "get_front_page"),
-            (Method::GET, "*", "no path"),
-            (Method::PATCH, "/v1/queues", "GET, HEAD, OPTIONS"),
-            (
-                Method::POST,
-                "/v1/queues/q",
-                "GET, PUT, DELETE, HEAD, OPTIONS",
-            ),
-            (Method::POST, "/v1/plugins/check", "check_plugin"),
-            (Method::POST, "/v1/plugins/p", "GET, HEAD, OPTIONS"),
-            (Method::OPTIONS, "/v1/plugins/p", "GET, HEAD, OPTIONS false"),
-            (
-                Method::OPTIONS,
-                "/v1/queues/q/messages",
-                "GET, POST, HEAD, OPTIONS true",
-            ),
-            (Method::OPTIONS, "/nowhere", "no path"),
-        ] {
-            assert_eq!(found(&method, path), want, "{method} {path}");
-        }
-    }
 }

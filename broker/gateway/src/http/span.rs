@@ -6,7 +6,7 @@ use millrace_model::trace::{REQUEST, SPANS};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
-use crate::route::{Handled, Route};
+use crate::http::route::{Handled, Route};
 
 /// Begins the span of a request, which has a route if it is one of ours.
 pub(crate) fn begin(head: &Parts, id: &HeaderValue, route: Option<&Route>) -> Span {

@@ -1,4 +1,4 @@
-//! Server-Sent Events: the head of an answer that goes on, and its text.
+//! Server-Sent Events: response headers and event framing.
 
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};

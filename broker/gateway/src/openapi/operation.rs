@@ -11,11 +11,11 @@ use utoipa::openapi::{
 };
 use utoipa::{PartialSchema as _, ToSchema as _};
 
+use crate::http::query::{Kind, Param};
+use crate::http::route::Route;
+use crate::http::shape::{CloudEvent, Gives, Takes};
 use crate::problem::{PROBLEM_JSON, ProblemDocument, codes};
-use crate::query::{Kind, Param};
 use crate::response::{BYTES, EVENTS, JSON, WASM};
-use crate::route::Route;
-use crate::shape::{CloudEvent, Gives, Takes};
 
 /// Refusals of a head that cannot be read, and of those who may not use the broker, beside 400: any
 /// request may get them.
@@ -106,7 +106,7 @@ fn path_parameter(name: &str) -> Parameter {
         "sequence" => ObjectBuilder::new()
             .schema_type(Type::Integer)
             .minimum(Some(0))
-            .maximum(Some(crate::query::SEQUENCE_MAX as usize))
+            .maximum(Some(crate::http::query::SEQUENCE_MAX as usize))
             .into(),
         "node" => ObjectBuilder::new()
             .schema_type(Type::Integer)

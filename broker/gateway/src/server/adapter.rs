@@ -1,5 +1,5 @@
-//! Other protocols on the port of the broker: a [`Door`] takes the requests that no route of ours
-//! takes, and answers them in its own form. What it asks is asked of the same service.
+//! Other protocols on the same port. A [`ProtocolAdapter`] handles requests that match no route,
+//! calls the same service, and responds in its own format.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -17,23 +17,24 @@ use millrace_service::{
 };
 use tracing::Instrument as _;
 
-use crate::body::{self, Reading, Unread, is_small};
-use crate::call::Call;
-use crate::exchange::{Exchange, LOOK_MAX};
-use crate::intake;
-use crate::params::Params;
+use crate::api::messaging::decode;
+use crate::auth::token::{self, Caller, Proof, is_signed};
+use crate::auth::{signature, verify};
+use crate::http::body::{self, Reading, Unread, is_small};
+use crate::http::call::{Call, account_header};
+use crate::http::exchange::{Exchange, LOOK_MAX};
+use crate::http::params::Params;
+use crate::http::query::Param;
+use crate::http::state::GatewayState;
+use crate::http::{host, span};
 use crate::problem::{self, Failure, codes};
-use crate::query::Param;
 use crate::response::{Body, Response};
-use crate::signed;
-use crate::token::{self, Asker, Proof, is_signed};
-use crate::{Gateway, account, host, recognition, span};
 
 /// A request of another protocol has no parameters of ours.
 const NO_PARAMETERS: &[Param] = &[];
 
 /// Another protocol than our own, such as that of SQS.
-pub trait Door: fmt::Debug + Send + Sync {
+pub trait ProtocolAdapter: fmt::Debug + Send + Sync {
     /// All that can be asked, as metrics name it: `sqs:SendMessage`.
     fn actions(&self) -> Vec<&'static str>;
 
@@ -41,13 +42,13 @@ pub trait Door: fmt::Debug + Send + Sync {
     fn recognises(&self, head: &Parts) -> bool;
 
     /// Answers a request.
-    fn answer(&self, visit: Visit) -> BoxFuture<'static, Answer>;
+    fn handle(&self, request: AdapterRequest) -> BoxFuture<'static, AdapterResponse>;
 }
 
-/// The answer of a [`Door`].
+/// The answer of a [`ProtocolAdapter`].
 #[derive(Debug)]
-pub struct Answer {
-    /// What was asked, if the door knows it: one of [`Door::actions`].
+pub struct AdapterResponse {
+    /// What was asked, if the adapter knows it: one of [`ProtocolAdapter::actions`].
     pub action: Option<&'static str>,
     /// The code of the problem, if the request was refused: one of `broker/docs/reference/api.md`.
     pub problem: Option<String>,
@@ -56,12 +57,12 @@ pub struct Answer {
 }
 
 /// A request of another protocol.
-pub struct Visit {
+pub struct AdapterRequest {
     /// The head of the request.
     pub head: Parts,
     /// The id of the request, as logs name it.
     pub id: HeaderValue,
-    gateway: Gateway,
+    gateway: GatewayState,
     /// The broker itself until it is known who asks, and then as the account of the request has it.
     service: Service,
     unread: Unread,
@@ -73,7 +74,7 @@ pub struct Visit {
     who: Option<Who>,
 }
 
-impl Visit {
+impl AdapterRequest {
     /// The service that handles the request.
     #[must_use]
     pub fn service(&self) -> &Service {
@@ -89,7 +90,7 @@ impl Visit {
         principal: Principal,
         named: Option<Account>,
     ) -> Result<(), ServiceError> {
-        let asked = account::asked(&self.head.headers)?.or(named);
+        let asked = account_header(&self.head.headers)?.or(named);
         let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
         // A request that enters again is in flight once.
         self.service = service.clone();
@@ -141,12 +142,12 @@ impl Visit {
     ///
     /// # Errors
     /// `body_too_large`, `request_timeout`, `incomplete_body`, `overloaded`, and as
-    /// [`Visit::principal`].
+    /// [`AdapterRequest::principal`].
     pub async fn read(&mut self, is_told_below: bool) -> Result<Bytes, ServiceError> {
         let service = self.gateway.service().clone();
         let needs_nobody = self.is_open() || self.unread.is_read();
         if is_signed(&self.head) {
-            self.signer = match signed::find_signer(&service, &self.head).await {
+            self.signer = match signature::find_signer(&service, &self.head).await {
                 // SDKs sign always, with whatever key they have.
                 Err(_) if self.is_open() => None,
                 signer => Some(signer?),
@@ -194,21 +195,21 @@ impl Visit {
             exchange: Arc::clone(&self.exchange),
             permit: self.gateway.service().admit()?,
         };
-        let intake = intake::read(&mut call, place).await;
+        let decoded = decode::read(&mut call, place).await;
         self.permit = call.permit;
-        let intake = intake.map_err(Failure::into_denied)?;
-        Ok((intake.events, intake.options))
+        let decoded = decoded.map_err(Failure::into_denied)?;
+        Ok((decoded.events, decoded.options))
     }
 
     /// Finds out who asks, by a signature of AWS or as on our own routes, and goes into the account
     /// of the request.
     ///
     /// # Errors
-    /// Those of [`Visit::enter`], `unauthenticated`, `invalid_credentials`, `request_expired`,
-    /// `secrets_missing`, or what keeps the node from telling.
+    /// Those of [`AdapterRequest::enter`], `unauthenticated`, `invalid_credentials`,
+    /// `request_expired`, `secrets_missing`, or what keeps the node from telling.
     pub async fn principal(&mut self, body: &[u8]) -> Result<Principal, ServiceError> {
         let who = match (&self.signer, self.who) {
-            (Some(signer), _) => signed::verify(&self.gateway, signer, &self.head, body)?,
+            (Some(signer), _) => signature::verify(&self.gateway, signer, &self.head, body)?,
             (None, Some(who)) => who,
             (None, None) => self.shown().await?,
         };
@@ -222,23 +223,23 @@ impl Visit {
             return Ok(Who::Anybody);
         }
         let (client, service) = (self.exchange.client(), self.gateway.service());
-        match token::asker(&self.gateway, client, &self.head, false) {
-            Ok(Asker::Known(who)) => Ok(who),
-            Ok(Asker::Unsure(Proof::Token(token))) => {
-                let asked = recognition::ask(&self.gateway, &token);
+        match token::caller(&self.gateway, client, &self.head, false) {
+            Ok(Caller::Known(who)) => Ok(who),
+            Ok(Caller::Unsure(Proof::Token(token))) => {
+                let asked = verify::ask(&self.gateway, &token);
                 Box::pin(asked).await.map_err(Failure::into_denied)
             }
-            Ok(Asker::Unsure(Proof::Certificate(login))) => service.confirm_login(login).await,
-            Ok(Asker::Unsure(Proof::Signature)) | Err(_) => Err(unsigned()),
+            Ok(Caller::Unsure(Proof::Certificate(login))) => service.confirm_login(login).await,
+            Ok(Caller::Unsure(Proof::Signature)) | Err(_) => Err(unsigned()),
         }
     }
 
-    /// Enters the account for a caller whom the door has authenticated itself.
+    /// Enters the account for a caller whom the adapter has authenticated itself.
     ///
     /// # Errors
     /// `invalid_account`, `rate_limited`, `quota_exceeded`.
     pub fn recognized(&mut self, who: Who) -> Result<Principal, ServiceError> {
-        recognition::recognize(self.exchange.client(), who);
+        verify::recognize(self.exchange.client(), who);
         self.who = Some(who);
         let is_tls = host::is_tls(self.gateway.config(), &self.head.headers);
         let principal = Principal::new(who, self.from()).with_tls(is_tls);
@@ -265,23 +266,17 @@ fn unsigned() -> ServiceError {
     ServiceError::problem("authorization", "unauthenticated", detail)
 }
 
-impl fmt::Debug for Visit {
+impl fmt::Debug for AdapterRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Visit")
+        f.debug_struct("AdapterRequest")
             .field("head", &self.head)
             .finish_non_exhaustive()
     }
 }
 
-/// The door whose protocol a request speaks.
-pub(crate) fn door(gateway: &Gateway, head: &Parts) -> Option<Arc<dyn Door>> {
-    let mut doors = gateway.doors().iter();
-    doors.find(|door| door.recognises(head)).cloned()
-}
-
-/// Lets a request in through a door of its own.
+/// Passes a request to its adapter, and records metrics and the trace span.
 pub(crate) async fn receive(
-    (door, gateway): (Arc<dyn Door>, Gateway),
+    (adapter, gateway): (Arc<dyn ProtocolAdapter>, GatewayState),
     head: Parts,
     id: HeaderValue,
     (unread, exchange): (Unread, Arc<Exchange>),
@@ -289,7 +284,7 @@ pub(crate) async fn receive(
     let began = Instant::now();
     let span = span::begin(&head, &id, None);
     let asked = Arc::clone(&exchange);
-    let visit = Visit {
+    let request = AdapterRequest {
         head,
         id: id.clone(),
         gateway: gateway.clone(),
@@ -300,7 +295,7 @@ pub(crate) async fn receive(
         signer: None,
         who: None,
     };
-    let answer = async { door.answer(visit).await }.instrument(span.clone());
+    let answer = async { adapter.handle(request).await }.instrument(span.clone());
     let answer = match AssertUnwindSafe(answer).catch_unwind().await {
         Ok(answer) => answer,
         Err(panic) => return refused((&gateway, &id), &Failure::panicked(&*panic)),
@@ -309,7 +304,7 @@ pub(crate) async fn receive(
         gateway.metrics().refused(code);
         problem::tell(code, &id);
         if code == "invalid_credentials" {
-            Box::pin(recognition::note_guess(&gateway, asked.client())).await;
+            Box::pin(verify::note_guess(&gateway, asked.client())).await;
         }
     }
     span::end(&span, answer.response.status(), answer.problem.as_deref());
@@ -321,7 +316,7 @@ pub(crate) async fn receive(
     answer.response.map(Body::from)
 }
 
-fn refused((gateway, id): (&Gateway, &HeaderValue), failure: &Failure) -> Response {
+fn refused((gateway, id): (&GatewayState, &HeaderValue), failure: &Failure) -> Response {
     gateway.metrics().refused(failure.code());
     problem::tell(failure.code(), id);
     failure.response()

@@ -6,8 +6,8 @@
 //! Reading heads a second time, or giving hyper room for any number of headers, would cost every
 //! request; looking at what begins an answer costs two comparisons.
 
-mod instead;
-mod strange;
+mod preauth_head;
+mod replacement;
 mod stream;
 mod timers;
 
@@ -23,11 +23,11 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead as _, ReadBuf};
 use tokio::time::Sleep;
 
-use crate::Gateway;
-use crate::exchange::{Client, Exchange};
-use crate::strangers;
-use instead::{BARE_BYTES_MAX, Instead};
-use strange::StrangeHead;
+use crate::http::exchange::{Client, Exchange};
+use crate::http::preauth;
+use crate::http::state::GatewayState;
+use preauth_head::PreAuthHead;
+use replacement::{BARE_BYTES_MAX, Replacement};
 use stream::Next;
 pub(crate) use stream::Stream;
 use timers::{HeadTimer, Pace};
@@ -42,20 +42,20 @@ const ONE_PIECE_BYTES_MAX: usize = 1024;
 const LINGER_MAX: Duration = Duration::from_secs(10);
 const LINGER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The same for a stranger, who could keep the node busy with it.
-const LINGER_STRANGE_BYTES_MAX: usize = 256 * 1024;
+/// The same for an unauthenticated client, who could keep the node busy with it.
+const LINGER_PREAUTH_BYTES_MAX: usize = 256 * 1024;
 
 /// The connection.
 pub(crate) struct Connection {
     stream: TokioIo<Stream>,
-    gateway: Gateway,
+    gateway: GatewayState,
     exchange: Arc<Exchange>,
     /// Whether hyper has flushed all that it had to say: the next bytes begin an answer, or another
     /// piece of a stream.
     is_flushed: bool,
-    instead: Option<Box<Instead>>,
+    instead: Option<Box<Replacement>>,
     head: HeadTimer,
-    strange: StrangeHead,
+    preauth_head: PreAuthHead,
     /// The pace at which the client takes an answer that did not fit into the socket.
     pace: Option<Box<Pace>>,
     linger: Option<Box<Linger>>,
@@ -68,7 +68,7 @@ struct Linger {
 }
 
 impl Connection {
-    pub(crate) fn new(stream: Stream, client: Client, gateway: Gateway) -> Self {
+    pub(crate) fn new(stream: Stream, client: Client, gateway: GatewayState) -> Self {
         let head = HeadTimer::new(gateway.config());
         Self {
             stream: TokioIo::new(stream),
@@ -77,7 +77,7 @@ impl Connection {
             is_flushed: true,
             instead: None,
             head,
-            strange: StrangeHead::default(),
+            preauth_head: PreAuthHead::default(),
             pace: None,
             linger: None,
         }
@@ -92,8 +92,8 @@ impl Connection {
     /// written.
     fn takes_over(&mut self, bytes: &[u8]) -> bool {
         if self.is_flushed && bytes.len() <= BARE_BYTES_MAX {
-            let is_too_large = self.strange.is_too_large();
-            let instead = Instead::of(bytes, &self.gateway, is_too_large).map(Box::new);
+            let is_too_large = self.preauth_head.is_too_large();
+            let instead = Replacement::of(bytes, &self.gateway, is_too_large).map(Box::new);
             self.instead = instead.or(self.instead.take());
         }
         self.is_flushed = false;
@@ -118,8 +118,8 @@ impl Connection {
     /// Ready when the client has taken too long for its next request.
     fn poll_head(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let mut head_max = self.gateway.config().head_read_max;
-        if self.exchange.client().stranger().is_some() {
-            head_max = head_max.min(strangers::HEAD_READ_MAX);
+        if self.exchange.client().preauth().is_some() {
+            head_max = head_max.min(preauth::HEAD_READ_MAX);
         }
         self.head.poll(cx, head_max)
     }
@@ -168,8 +168,8 @@ impl Connection {
             let until = Box::pin(tokio::time::sleep(LINGER_MAX));
             Box::new(Linger { bytes: 0, until })
         });
-        let most = match self.exchange.client().stranger() {
-            Some(_) => LINGER_STRANGE_BYTES_MAX,
+        let most = match self.exchange.client().preauth() {
+            Some(_) => LINGER_PREAUTH_BYTES_MAX,
             None => LINGER_BYTES_MAX,
         };
         let mut bytes = [0; 8 * 1024];
@@ -205,8 +205,11 @@ impl Read for Connection {
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         let is_serving = this.exchange.is_serving();
-        let read = match this.exchange.client().stranger() {
-            Some(_) if !is_serving => this.strange.poll_read(cx, this.stream.inner_mut(), buffer),
+        let read = match this.exchange.client().preauth() {
+            Some(_) if !is_serving => {
+                this.preauth_head
+                    .poll_read(cx, this.stream.inner_mut(), buffer)
+            }
             _ => Pin::new(&mut this.stream).poll_read(cx, buffer),
         };
         if let Poll::Ready(read) = read {
@@ -263,7 +266,7 @@ impl Write for Connection {
             self.is_flushed = true;
             self.pace = None;
             self.head.start();
-            self.strange = StrangeHead::default();
+            self.preauth_head = PreAuthHead::default();
             // So that the timer wakes this task: hyper reads on when there is something to read.
             if !self.exchange.is_serving() {
                 let _ = self.poll_head(cx);

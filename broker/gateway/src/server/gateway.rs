@@ -1,124 +1,74 @@
-//! The state that all HTTP connections of a node share.
+//! [`Gateway`]: a route table and protocol adapters in front of the service.
 
 use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_service::Service;
-use millrace_trust::sigv4::DayKeys;
+use http::{Request, Response};
+use millrace_model::BoxFuture;
+use millrace_service::{Principal, Service};
 use prometheus_client::registry::Registry;
 
-use crate::config::GatewayConfig;
-use crate::metrics::Metrics;
-use crate::strangers::Strangers;
-use crate::visit::Door;
-use crate::{openapi, routes};
+use crate::http::config::GatewayConfig;
+use crate::http::metrics::Metrics;
+use crate::http::router::Router;
+use crate::http::state::GatewayState;
+use crate::server::adapter::ProtocolAdapter;
 
-/// HTTP at one node, shared by all of its connections. Cheap to clone.
+/// The HTTP front end of a node, shared by all of its connections. Cheap to clone.
 #[derive(Clone)]
 pub struct Gateway {
-    parts: Arc<Parts>,
-    /// Whether other protocols are served, too.
-    has_doors: bool,
-}
-
-struct Parts {
-    service: Service,
-    config: GatewayConfig,
-    doors: Vec<Arc<dyn Door>>,
-    metrics: Metrics,
-    /// None where nobody needs a token.
-    strangers: Option<Strangers>,
-    day_keys: DayKeys,
-    /// Makes the description of all routes: a handler cannot call that function directly, since the
-    /// route table refers to the handler.
-    description: fn() -> Bytes,
+    pub(crate) state: GatewayState,
+    pub(crate) router: &'static Router,
+    pub(crate) adapters: Arc<[Arc<dyn ProtocolAdapter>]>,
 }
 
 impl Gateway {
-    /// HTTP in front of `service`. It adds its metrics to `registry`, which holds those of the
-    /// other rooms, and serves them all.
-    #[must_use]
-    pub fn new(service: Service, config: GatewayConfig, registry: Registry) -> Self {
-        Self::with_doors(service, config, registry, Vec::new())
-    }
-
-    /// The same, with other protocols on the same port.
-    #[must_use]
-    pub fn with_doors(
+    /// Adds the gateway's metrics to `registry`, and serves all of them.
+    pub(crate) fn with_router(
+        router: &'static Router,
         service: Service,
         config: GatewayConfig,
         registry: Registry,
-        doors: Vec<Arc<dyn Door>>,
+        adapters: Vec<Arc<dyn ProtocolAdapter>>,
     ) -> Self {
-        let actions = doors.iter().flat_map(|door| door.actions());
-        let wants_tokens = config.tokens.is_some();
-        let parts = Parts {
-            service,
-            strangers: wants_tokens.then(|| Strangers::new(config.connections_max)),
-            metrics: Metrics::new(registry, routes::all(), actions, config.providers.clone()),
-            day_keys: DayKeys::default(),
-            description: openapi::text,
-            config,
-            doors,
-        };
+        let actions = adapters.iter().flat_map(|adapter| adapter.actions());
+        let metrics = Metrics::new(registry, router.labels(), actions, config.providers.clone());
         Self {
-            parts: Arc::new(parts),
-            has_doors: true,
+            state: GatewayState::new(service, config, metrics),
+            router,
+            adapters: adapters.into(),
         }
     }
 
-    /// The same without other protocols, which have a port of their own.
+    /// The same gateway without its adapters, for when they have a port of their own.
     #[must_use]
-    pub fn without_doors(&self) -> Self {
+    pub fn without_adapters(&self) -> Self {
         Self {
-            parts: Arc::clone(&self.parts),
-            has_doors: false,
+            adapters: Arc::default(),
+            ..self.clone()
         }
     }
 
-    /// The service that handles requests.
-    pub(crate) fn service(&self) -> &Service {
-        &self.parts.service
-    }
-
-    /// The description of all routes.
-    pub(crate) fn description(&self) -> Bytes {
-        (self.parts.description)()
-    }
-
-    pub(crate) fn config(&self) -> &GatewayConfig {
-        &self.parts.config
-    }
-
-    /// Other protocols.
-    pub(crate) fn doors(&self) -> &[Arc<dyn Door>] {
-        match self.has_doors {
-            true => &self.parts.doors,
-            false => &[],
-        }
-    }
-
-    /// The limits for clients that have not shown yet who they are; `None` if the node does not
-    /// ask.
-    pub(crate) fn strangers(&self) -> Option<&Strangers> {
-        self.parts.strangers.as_ref()
-    }
-
-    /// The keys of those who signed requests lately.
-    pub(crate) fn day_keys(&self) -> &DayKeys {
-        &self.parts.day_keys
-    }
-
-    pub(crate) fn metrics(&self) -> &Metrics {
-        &self.parts.metrics
+    /// Handles a request as `principal`, without authentication. A streamed response has no body.
+    pub fn call(
+        &self,
+        principal: Principal,
+        request: Request<Bytes>,
+    ) -> BoxFuture<'static, Response<Bytes>> {
+        let (router, state) = (self.router, self.state.clone());
+        Box::pin(async move {
+            let result = router.dispatch(&state, principal, request, |_| true).await;
+            let response = result.unwrap_or_else(|failure| failure.response());
+            response.map(|body| body.whole().cloned().unwrap_or_default())
+        })
     }
 }
 
 impl fmt::Debug for Gateway {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Gateway")
-            .field("config", &self.parts.config)
+            .field("state", &self.state)
             .finish_non_exhaustive()
     }
 }

@@ -1,4 +1,4 @@
-//! Tells by its first bytes which protocol a client without TLS speaks.
+//! Detects HTTP/2 on a connection without TLS by its preface.
 
 use std::io::{self, ErrorKind};
 

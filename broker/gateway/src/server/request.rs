@@ -1,5 +1,5 @@
-//! What every request goes through, whatever it wants: an id, a bound on how many there are, a
-//! guard against panics, and a count of what came of it.
+//! The steps that every request passes: request id, routing, authentication, admission, panic guard
+//! and metrics.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -14,19 +14,22 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Vers
 use http_body_util::BodyExt as _;
 use millrace_service::{Permit, Principal, ServiceError, Who};
 
-use crate::body::{Broken, Unread};
-use crate::call::{Call, bad_name};
-use crate::config::GatewayConfig;
-use crate::exchange::Exchange;
-use crate::options::{self, Cors};
-use crate::params::Params;
-use crate::paths::{self, Found};
+use crate::auth::token::{self, Caller, Proof};
+use crate::auth::{cookie, cross_origin, verify};
+use crate::http::body::{Broken, Unread};
+use crate::http::call::{Call, bad_name};
+use crate::http::config::GatewayConfig;
+use crate::http::exchange::Exchange;
+use crate::http::options::{self, Cors};
+use crate::http::params::Params;
+use crate::http::route::{Handled, Route};
+use crate::http::router::Found;
+use crate::http::state::GatewayState;
+use crate::http::{encoding, host, preauth, span};
 use crate::problem::{self, Failure};
 use crate::response::{Body, Charged, Response};
-use crate::route::{Handled, Route};
-use crate::token::{self, Asker, Proof};
-use crate::visit::{self, Door};
-use crate::{Gateway, cookie, encoding, foreign, host, recognition, span, strangers};
+use crate::server::adapter::{self, ProtocolAdapter};
+use crate::server::gateway::Gateway;
 
 /// The header that names a request in answers and logs.
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -46,7 +49,7 @@ const SMALL_BYTES_MAX: usize = 16 * 1024;
 
 /// Answers a request that came over the connection of `exchange`.
 pub(crate) fn answer<B>(
-    gateway: Gateway,
+    gateway: &Gateway,
     exchange: Arc<Exchange>,
     request: Request<B>,
 ) -> impl Future<Output = Response> + Send + use<B>
@@ -57,23 +60,23 @@ where
     let (head, body) = request.into_parts();
     let body = body.map_err(Into::into).boxed();
     let reply = Reply {
-        id: request_id(&gateway, &head.headers),
+        id: request_id(&gateway.state, &head.headers),
         unread: Unread::new(body, &head.headers),
-        cors: Cors::of(gateway.config(), &head.headers),
+        cors: Cors::of(gateway.state.config(), &head.headers),
         takes_gzip: encoding::takes_gzip(&head.headers),
         is_of_page: cookie::is_of_page(&head.headers),
-        gateway,
+        gateway: gateway.state.clone(),
         exchange,
     };
     let found = host::check(head.version, &head.headers)
         .and_then(|()| token::check_once(&head.headers))
-        .map(|()| paths::find(&head.method, head.uri.path()));
-    if let Some(door) = guest(&reply.gateway, found.as_ref().ok(), &head) {
-        return Either::Right(Either::Left(Box::pin(visit(reply, door, head))));
+        .map(|()| gateway.router.find(&head.method, head.uri.path()));
+    if let Some(adapter) = find_adapter(gateway, found.as_ref().ok(), &head) {
+        return Either::Right(Either::Left(Box::pin(delegate(reply, adapter, head))));
     }
     let response = match found {
-        Ok(Found::Route(route, params)) => match asker(&reply, &head) {
-            Ok(asker) => return Either::Left(enter(reply, route, params, (head, asker))),
+        Ok(Found::Route(route, params)) => match caller(&reply, &head) {
+            Ok(caller) => return Either::Left(enter(reply, route, params, (head, caller))),
             Err(failure) => reply.refused(&failure),
         },
         Ok(Found::Options(allow, takes_events)) => {
@@ -89,9 +92,13 @@ where
     Either::Right(Either::Right(reply.finish(response)))
 }
 
-/// The door of another protocol, if the request has no route here. Links of SNS lead to `/` with a
-/// query, which our front page does not have.
-fn guest(gateway: &Gateway, found: Option<&Found>, head: &Parts) -> Option<Arc<dyn Door>> {
+/// The adapter of another protocol, if the request has no route here. Links of SNS lead to `/` with
+/// a query, which our front page does not have.
+fn find_adapter(
+    gateway: &Gateway,
+    found: Option<&Found>,
+    head: &Parts,
+) -> Option<Arc<dyn ProtocolAdapter>> {
     let is_ours = match found {
         Some(Found::NoPath | Found::NoMethod(_)) => false,
         Some(Found::Route(..)) => head.uri.path() != "/" || head.uri.query().is_none(),
@@ -100,15 +107,16 @@ fn guest(gateway: &Gateway, found: Option<&Found>, head: &Parts) -> Option<Arc<d
     if is_ours {
         return None;
     }
-    visit::door(gateway, head)
+    let mut adapters = gateway.adapters.iter();
+    adapters.find(|it| it.recognises(head)).cloned()
 }
 
-async fn visit(reply: Reply, door: Arc<dyn Door>, head: Parts) -> Response {
-    let response = match foreign::check_guest(reply.gateway.config(), &head) {
+async fn delegate(reply: Reply, adapter: Arc<dyn ProtocolAdapter>, head: Parts) -> Response {
+    let response = match cross_origin::check_adapter(reply.gateway.config(), &head) {
         Ok(()) => {
             let carried = (reply.unread.clone(), Arc::clone(&reply.exchange));
-            visit::receive(
-                (door, reply.gateway.clone()),
+            adapter::receive(
+                (adapter, reply.gateway.clone()),
                 head,
                 reply.id.clone(),
                 carried,
@@ -121,26 +129,26 @@ async fn visit(reply: Reply, door: Arc<dyn Door>, head: Parts) -> Response {
 }
 
 /// Finds out who asks, and refuses web pages that may not use the broker.
-fn asker(reply: &Reply, head: &Parts) -> Result<Asker, Failure> {
+fn caller(reply: &Reply, head: &Parts) -> Result<Caller, Failure> {
     let client = reply.exchange.client();
     // HTTP/1 has refused a head that is too large before it was whole.
-    if head.version == Version::HTTP_2 && client.stranger().is_some() {
+    if head.version == Version::HTTP_2 && client.preauth().is_some() {
         let bytes = head
             .headers
             .iter()
             .map(|(name, value)| name.as_str().len() + value.len());
-        if bytes.sum::<usize>() > strangers::HEAD_BYTES_MAX {
+        if bytes.sum::<usize>() > preauth::HEAD_BYTES_MAX {
             let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
             return Err(unreadable(reply.gateway.config(), status));
         }
     }
     let is_open = token::is_open(head.uri.path());
-    let asker = token::asker(&reply.gateway, client, head, is_open)?;
-    if let Asker::Known(who) = &asker {
-        recognition::recognize(client, *who);
+    let caller = token::caller(&reply.gateway, client, head, is_open)?;
+    if let Caller::Known(who) = &caller {
+        verify::recognize(client, *who);
     }
-    foreign::check(reply.gateway.config(), head)?;
-    Ok(asker)
+    cross_origin::check(reply.gateway.config(), head)?;
+    Ok(caller)
 }
 
 /// Takes a request through its route. The request goes to its handler at once: hyper moves the
@@ -149,18 +157,18 @@ fn enter(
     reply: Reply,
     route: &'static Route,
     params: Params,
-    (head, asker): (Parts, Asker),
+    (head, caller): (Parts, Caller),
 ) -> impl Future<Output = Response> + Send {
     let began = Instant::now();
     let span = span::begin(&head, &reply.id, Some(route));
-    let handled = span::follow(span, handle(&reply, route, params, (head, asker)));
+    let handled = span::follow(span, handle(&reply, route, params, (head, caller)));
     let is_read = route.method == Method::GET;
     async move {
         let answer = AssertUnwindSafe(handled).catch_unwind().await;
         let result = answer.unwrap_or_else(|panic| Err(Failure::panicked(&*panic)));
         let result = result.and_then(|response| reply.charged(response, is_read));
         let response = result.unwrap_or_else(|failure| reply.refused(&failure));
-        let metrics = reply.gateway.metrics().route(route);
+        let metrics = reply.gateway.metrics().route(route.index);
         metrics.answered(response.status(), began.elapsed());
         reply.finish(response).await
     }
@@ -170,13 +178,13 @@ fn handle(
     reply: &Reply,
     route: &'static Route,
     params: Params,
-    (head, asker): (Parts, Asker),
+    (head, caller): (Parts, Caller),
 ) -> Handled {
     let gateway = &reply.gateway;
-    let admitted = match &asker {
-        Asker::Known(who) => admit(gateway, route).map(|permit| (*who, permit)),
-        // No stranger takes room from others.
-        Asker::Unsure(_) => Ok((Who::Anybody, Permit::default())),
+    let admitted = match &caller {
+        Caller::Known(who) => admit(gateway, route).map(|permit| (*who, permit)),
+        // No unauthenticated client takes room from others.
+        Caller::Unsure(_) => Ok((Who::Anybody, Permit::default())),
     };
     let (who, permit) = match admitted {
         Ok(admitted) => admitted,
@@ -195,17 +203,17 @@ fn handle(
         exchange: Arc::clone(&reply.exchange),
         permit,
     };
-    match asker {
-        Asker::Known(_) => match call.enter() {
+    match caller {
+        Caller::Known(_) => match call.enter() {
             Ok(()) => (route.handler)(call),
             Err(failure) => Box::pin(ready(Err(failure))),
         },
-        Asker::Unsure(proof) => Box::pin(enter_unsure(route, call, proof)),
+        Caller::Unsure(proof) => Box::pin(enter_unsure(route, call, proof)),
     }
 }
 
 /// Lets a request in, if its route holds requests back when there are too many.
-fn admit(gateway: &Gateway, route: &Route) -> Result<Permit, ServiceError> {
+fn admit(gateway: &GatewayState, route: &Route) -> Result<Permit, ServiceError> {
     match route.is_held_back {
         true => gateway.service().admit(),
         false => Ok(Permit::default()),
@@ -218,7 +226,7 @@ async fn enter_unsure(
     mut call: Call,
     proof: Proof,
 ) -> Result<Response, Failure> {
-    call.principal.who = recognition::authenticate(&mut call, route.takes, &proof).await?;
+    call.principal.who = verify::authenticate(&mut call, route.takes, &proof).await?;
     // A large body that was read for its signature keeps its room until the answer.
     if call.permit.bytes() <= SMALL_BYTES_MAX {
         call.permit = admit(&call.gateway, route)?;
@@ -229,7 +237,7 @@ async fn enter_unsure(
 
 /// What an answer takes from its request, whatever it says.
 struct Reply {
-    gateway: Gateway,
+    gateway: GatewayState,
     exchange: Arc<Exchange>,
     id: HeaderValue,
     unread: Unread,
@@ -267,11 +275,11 @@ impl Reply {
     /// The answer as it goes out. The unread body of the request is discarded first. If that fails,
     /// the answer gets `Connection: close`.
     async fn finish(self, mut response: Response) -> Response {
-        if let Some(stranger) = self.exchange.client().stranger() {
-            Box::pin(stranger.wait()).await;
+        if let Some(preauth) = self.exchange.client().preauth() {
+            Box::pin(preauth.wait()).await;
         }
         if encoding::is_large(&response) {
-            let encoded = encoding::encoded(&self.gateway, response, self.takes_gzip);
+            let encoded = encoding::encoded(self.gateway.service(), response, self.takes_gzip);
             response = Box::pin(encoded).await;
         }
         let headers = response.headers_mut();
@@ -282,8 +290,7 @@ impl Reply {
         if let Some(cors) = self.cors {
             cors.tell(headers);
         }
-        let is_read =
-            recognition::discard(&self.gateway, self.exchange.client(), &self.unread).await;
+        let is_read = verify::discard(&self.gateway, self.exchange.client(), &self.unread).await;
         if !is_read {
             self.exchange.leave_unread();
         }
@@ -317,10 +324,10 @@ pub(crate) fn unreadable(config: &GatewayConfig, status: StatusCode) -> Failure 
     let head = config.head_bytes_max;
     match status {
         StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => {
-            let stranger = strangers::HEAD_BYTES_MAX;
+            let preauth = preauth::HEAD_BYTES_MAX;
             let detail = format!(
                 "a request may have {HEADERS_MAX} headers, and {head} bytes before its body, or \
-                 {stranger} as long as no good token came over its connection: send less"
+                 {preauth} as long as no good token came over its connection: send less"
             );
             Failure::new("headers_too_large", detail)
         }
@@ -338,7 +345,7 @@ pub(crate) fn unreadable(config: &GatewayConfig, status: StatusCode) -> Failure 
 }
 
 /// The client's own id if it is a sane one, else a new one: the node's start and a count.
-fn request_id(gateway: &Gateway, headers: &HeaderMap) -> HeaderValue {
+fn request_id(gateway: &GatewayState, headers: &HeaderMap) -> HeaderValue {
     let own = headers.get(X_REQUEST_ID);
     let sane = |id: &&HeaderValue| {
         let bytes = id.as_bytes();

@@ -16,10 +16,12 @@ use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::acceptor::Acceptor;
-use crate::connection::{Connection, Stream};
-use crate::exchange::{Client, Exchange, Serving};
-use crate::{Gateway, certificate, opening, request};
+use crate::auth::certificate;
+use crate::http::exchange::{Client, Exchange, Serving};
+use crate::server::acceptor::Acceptor;
+use crate::server::connection::{Connection, Stream};
+use crate::server::gateway::Gateway;
+use crate::server::{preface, request};
 
 /// Serves clients on `listener` until `shutdown` is ready; then takes no more of them, answers long
 /// polls, and lets what is in flight finish, for [`crate::GatewayConfig::stop_max`] at most.
@@ -50,15 +52,15 @@ async fn run(
         }),
         graceful: Arc::clone(&graceful),
     };
-    let connections_max = gateway.config().connections_max;
+    let connections_max = gateway.state.config().connections_max;
     let acceptor = Acceptor::start(listener, connections_max, move |stream, permit| {
         clients.serve(stream, permit);
     })?;
     shutdown.await;
     acceptor.stop();
-    gateway.service().stop();
+    gateway.state.service().stop();
     let graceful = Arc::into_inner(graceful).expect("the thread that shared it has ended");
-    let finished = tokio::time::timeout(gateway.config().stop_max, graceful.shutdown()).await;
+    let finished = tokio::time::timeout(gateway.state.config().stop_max, graceful.shutdown()).await;
     if finished.is_err() {
         tracing::warn!("requests were still in flight when the time to stop was over");
     }
@@ -69,7 +71,7 @@ async fn run(
 /// a client that closes its half behind a request is answered. Without `pipeline_flush`: while it
 /// has unread input it does not flush the answer to a head that it cannot read (hyper 1.12).
 fn protocol(gateway: &Gateway) -> http1::Builder {
-    let config = gateway.config();
+    let config = gateway.state.config();
     let mut protocol = http1::Builder::new();
     protocol.max_buf_size(config.head_bytes_max);
     protocol.half_close(true);
@@ -78,7 +80,7 @@ fn protocol(gateway: &Gateway) -> http1::Builder {
 
 /// HTTP/2 with its bounds. A client that is silent is asked now and then whether it is still there.
 fn http2(gateway: &Gateway) -> http2::Builder<TokioExecutor> {
-    let config = gateway.config();
+    let config = gateway.state.config();
     let head = u32::try_from(config.head_bytes_max).unwrap_or(u32::MAX);
     let mut protocol = http2::Builder::new(TokioExecutor::new());
     protocol
@@ -105,7 +107,7 @@ struct Clients {
 impl Clients {
     /// Serves a client in a task of its own, which holds its permit.
     fn serve(&self, stream: std::net::TcpStream, permit: OwnedSemaphorePermit) {
-        let config = self.protocols.gateway.config();
+        let config = self.protocols.gateway.state.config();
         let stream = match configure(stream, config.unread_max) {
             Ok(stream) => stream,
             Err(error) => return tracing::warn!(%error, "a connection could not be set up"),
@@ -113,11 +115,11 @@ impl Clients {
         let address = stream.peer_addr().ok();
         // A socket of IPv6 shows clients of IPv4 in a form of its own.
         let address = address.map(|address| address.ip().to_canonical());
-        let strangers = self.protocols.gateway.strangers();
-        let stranger = strangers.zip(address).map(|(all, it)| all.enter(it));
+        let preauth_limits = self.protocols.gateway.state.preauth_limits();
+        let preauth = preauth_limits.zip(address).map(|(all, it)| all.enter(it));
         let mut client = Client {
             address,
-            stranger: stranger.clone(),
+            preauth: preauth.clone(),
             ..Client::default()
         };
         let (watcher, protocols) = (self.graceful.watcher(), Arc::clone(&self.protocols));
@@ -136,8 +138,8 @@ impl Clients {
             }
             drop(permit);
         });
-        if let Some(stranger) = stranger {
-            stranger.served_by(task.abort_handle());
+        if let Some(preauth) = preauth {
+            preauth.served_by(task.abort_handle());
         }
     }
 }
@@ -153,21 +155,21 @@ impl Protocols {
     /// Finds out what a client speaks: with TLS the two sides agree on it, without TLS the first
     /// bytes tell. The connection, and whether it is one of HTTP/2.
     async fn begin(&self, stream: TcpStream, client: &mut Client) -> io::Result<(Stream, bool)> {
-        let config = self.gateway.config();
+        let config = self.gateway.state.config();
         if let Some(tls) = &config.tls {
-            if let Some(stranger) = client.stranger() {
-                Box::pin(stranger.wait()).await;
+            if let Some(preauth) = client.preauth() {
+                Box::pin(preauth.wait()).await;
             }
             // Boxed: it is larger than a connection without TLS.
             let stream = Box::pin(tls.accept(stream)).await?;
-            client.login = certificate::log_in(&self.gateway, &stream);
+            client.login = certificate::log_in(&self.gateway.state, &stream);
             let is_http2 = stream.is_http2();
             return Ok((Stream::Secured(Box::new(stream)), is_http2));
         }
         let is_http2 = tokio::select! {
-            is_http2 = opening::is_http2(&stream) => is_http2?,
+            is_http2 = preface::is_http2(&stream) => is_http2?,
             () = tokio::time::sleep(config.idle_max) => return Err(ErrorKind::TimedOut.into()),
-            () = self.gateway.service().stopped() => return Err(ErrorKind::ConnectionAborted.into()),
+            () = self.gateway.state.service().stopped() => return Err(ErrorKind::ConnectionAborted.into()),
         };
         Ok((Stream::Plain(stream), is_http2))
     }
@@ -179,11 +181,11 @@ impl Protocols {
         client: Client,
         watcher: Watcher,
     ) -> impl Future<Output = hyper::Result<()>> + Send + use<> {
-        let stream = Connection::new(stream, client, self.gateway.clone());
+        let stream = Connection::new(stream, client, self.gateway.state.clone());
         let (gateway, exchange) = (self.gateway.clone(), stream.exchange());
         let service = service_fn(move |request| {
             let serving = Serving::begin(&exchange);
-            let answer = request::answer(gateway.clone(), Arc::clone(&exchange), request);
+            let answer = request::answer(&gateway, Arc::clone(&exchange), request);
             answer.map(|answer| {
                 drop(serving);
                 Ok::<_, Infallible>(answer)
@@ -202,7 +204,7 @@ impl Protocols {
         let (gateway, connection) = (self.gateway.clone(), Arc::clone(&client.connection));
         let service = service_fn(move |request| {
             let exchange = Arc::new(Exchange::with(client.clone()));
-            let answer = request::answer(gateway.clone(), exchange, request);
+            let answer = request::answer(&gateway, exchange, request);
             answer.map(Ok::<_, Infallible>)
         });
         let stream = TokioIo::new(stream);

@@ -437,7 +437,7 @@ async fn an_account_holds_as_many_bytes_as_it_may() {
 async fn no_account_has_the_number_that_others_call_the_default_one() {
     let door = Door::with(closed());
     let (broker, path) = (operator(&door, ""), format!("/v1/accounts/{SHOP}"));
-    let service = door.gateway.service();
+    let service = door.gateway.state.service();
     let [number, other] = [SHOP, "333333333333"].map(|it| it.parse().expect("a number"));
     service.call_default_account(number).expect("it is free");
     let refused = broker.put(&path, &json!({})).await.expect(400);

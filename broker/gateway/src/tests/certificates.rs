@@ -9,7 +9,8 @@ use millrace_trust::{Authority, ClientTls, Secured, ServerFiles, ServerTls, new_
 use tokio::net::{TcpListener, TcpStream};
 
 use super::rig::Door;
-use crate::{GatewayConfig, certificate};
+use crate::GatewayConfig;
+use crate::auth::certificate;
 
 /// The server's end of a connection whose client has shown a certificate.
 async fn agree(server: &ServerTls, authority: &Path, own: &Path) -> Secured {
@@ -61,7 +62,7 @@ async fn a_certificate_that_is_revoked_while_its_client_comes_in_makes_no_user()
             tls: Some(Arc::new(tls)),
             ..GatewayConfig::default()
         });
-        let login = certificate::log_in(&door.gateway, &stream);
+        let login = certificate::log_in(&door.gateway.state, &stream);
         assert_eq!(login.is_some(), is_let_in);
     }
     fs::remove_dir_all(&folder).expect("removed");

@@ -14,9 +14,9 @@ use tokio::time::timeout;
 use super::rig::{Door, JSON, Setting};
 use super::sockets::{LIVE, Server, answer, server};
 use crate::GatewayConfig;
-use crate::body::{Body, Unread};
-use crate::call::Call;
-use crate::paths::{self, Found};
+use crate::http::body::{Body, Unread};
+use crate::http::call::Call;
+use crate::http::router::Found;
 
 const MIB: usize = 1024 * 1024;
 
@@ -107,6 +107,7 @@ async fn messages_that_find_no_room_go_back_to_their_queue() {
     .expect(200);
     let taken = door
         .gateway
+        .state
         .service()
         .answers()
         .try_take(2 * MIB - 1024)
@@ -191,7 +192,7 @@ async fn a_storm_of_connections_waits_for_nobody() {
 async fn a_long_poll_that_waits_holds_little() {
     let door = Door::new().with_orders().await;
     let path = "/v1/queues/work/receive";
-    let Found::Route(route, params) = paths::find(&Method::POST, path) else {
+    let Found::Route(route, params) = door.gateway.router.find(&Method::POST, path) else {
         panic!("a route");
     };
     let request = Request::post(path)
@@ -199,8 +200,8 @@ async fn a_long_poll_that_waits_holds_little() {
         .expect("a request");
     let (head, body) = request.into_parts();
     let call = Call {
-        gateway: door.gateway.clone(),
-        service: door.gateway.service().clone(),
+        gateway: door.gateway.state.clone(),
+        service: door.gateway.state.service().clone(),
         principal: Principal::new(Who::Anybody, None),
         known: &route.query,
         params,

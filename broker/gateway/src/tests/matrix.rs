@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::rig::{Answer, Door};
 use super::strangers::{TOKEN, closed};
 use super::users::{ask, path};
-use crate::route::Route;
+use crate::http::route::Route;
 use crate::routes;
 
 /// What each route needs, with the names of [`path`] and the bodies of [`ask`].

@@ -33,7 +33,7 @@ async fn a_stream_acks_a_message_only_after_it_was_handed_out() {
     sent(&door, 1).await;
     let request = Request::get("/v1/queues/work/stream?auto_ack=true").header("host", "x");
     let request = request.body(Full::new(Bytes::new())).expect("a request");
-    let answer = crate::request::answer(door.gateway.clone(), Arc::default(), request).await;
+    let answer = crate::server::request::answer(&door.gateway, Arc::default(), request).await;
     let mut body = answer.into_body();
     for begin in ["retry: ", "id: 1\ndata: "] {
         let piece = body.frame().await.expect("a piece").expect("no error");
@@ -55,7 +55,7 @@ async fn a_late_ack_does_not_prolong_the_silence_of_a_stream() {
         visibility_seconds: None,
         acks: false,
     };
-    let service = door.gateway.service();
+    let service = door.gateway.state.service();
     let stream = service.stream(Principal::BROKER, "work", request).await;
     let mut stream = stream.expect("a stream");
     let first = stream.next(std::future::pending).await.expect("no error");
@@ -185,7 +185,7 @@ async fn long_polls_end_when_the_node_stops() {
     let wait = json!({"wait_seconds": 30});
     let poll = door.post("/v1/queues/work/receive", &wait);
     let began = tokio::time::Instant::now();
-    let stop = async { door.gateway.service().stop() };
+    let stop = async { door.gateway.state.service().stop() };
     let (answer, ()) = tokio::join!(poll, stop);
     assert_eq!(answer.expect(200).json(), json!({"messages": []}));
     assert_eq!(began.elapsed().as_secs(), 0);

@@ -33,6 +33,7 @@ mod policies;
 mod quotas;
 mod rig;
 mod room;
+mod router;
 mod schemas;
 mod sessions;
 mod signatures;

@@ -58,7 +58,8 @@ fn calls(document: &Value) -> Vec<(String, String, Vec<String>)> {
 // Long polls pass on a clock that jumps.
 #[tokio::test(start_paused = true)]
 async fn a_whole_number_of_any_body_may_have_a_fraction_of_zero() {
-    let document: Value = serde_json::from_slice(&crate::openapi::text()).expect("JSON");
+    let document: Value =
+        serde_json::from_slice(&crate::openapi::text(crate::routes::all())).expect("JSON");
     let door = Door::new();
     let mut seen = 0;
     for (method, path, bodies) in calls(&document) {

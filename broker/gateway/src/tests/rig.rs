@@ -18,12 +18,14 @@ use serde_json::{Value, json};
 
 use super::ledger::MemoryLedger;
 use super::planner::TestPlanner;
-use crate::body::Broken;
-use crate::{Gateway, GatewayConfig, request};
+use crate::http::body::Broken;
+use crate::server::request;
+use crate::{Gateway, GatewayConfig};
 
 /// What every door serves as its description.
-static DOCUMENT: LazyLock<Value> =
-    LazyLock::new(|| serde_json::from_slice(&crate::openapi::text()).expect("JSON"));
+static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
+    serde_json::from_slice(&crate::openapi::text(crate::routes::all())).expect("JSON")
+});
 
 /// A door with its ledger and its clock.
 pub(super) struct Door {
@@ -137,7 +139,7 @@ impl Door {
             limits,
             &mut registry,
         );
-        let gateway = Gateway::new(service, config, registry);
+        let gateway = Gateway::new(service, config, registry, Vec::new());
         Self {
             gateway,
             ledger,
@@ -196,7 +198,7 @@ impl Door {
             request.uri().path().to_owned(),
         );
         let exchange = Arc::default();
-        let response = request::answer(self.gateway.clone(), exchange, request).await;
+        let response = request::answer(&self.gateway, exchange, request).await;
         let (head, body) = response.into_parts();
         let answer = Answer {
             status: head.status.as_u16(),

@@ -55,6 +55,7 @@ async fn messages_of_a_client_that_leaves_before_there_is_room_for_them_go_back(
     let all = (2 << 20) - 1024;
     let taken = door
         .gateway
+        .state
         .service()
         .answers()
         .try_take(all)

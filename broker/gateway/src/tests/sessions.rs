@@ -8,7 +8,10 @@ use super::strangers::{TOKEN, closed};
 /// A node of a cluster that wants tokens.
 fn node() -> Door {
     let door = Door::with(closed());
-    door.gateway.service().share_secrets(["that of all nodes"]);
+    door.gateway
+        .state
+        .service()
+        .share_secrets(["that of all nodes"]);
     door
 }
 
@@ -78,7 +81,11 @@ async fn a_session_counts_at_all_nodes_for_half_a_day() {
     assert_eq!(browser.status(&one).await, 401);
     assert_eq!(browser.status(&two).await, 200, "by its own clock");
     let stranger = Door::with(closed());
-    stranger.gateway.service().share_secrets(["another one"]);
+    stranger
+        .gateway
+        .state
+        .service()
+        .share_secrets(["another one"]);
     assert_eq!(browser.status(&stranger).await, 401);
 }
 
@@ -135,7 +142,10 @@ async fn what_cannot_become_a_session_is_refused() {
     // On a broker that wants no token, anything counts as one.
     let open = Door::new();
     assert_eq!(begin(&open, TOKEN).await.code(), "secrets_missing");
-    open.gateway.service().share_secrets(["that of all nodes"]);
+    open.gateway
+        .state
+        .service()
+        .share_secrets(["that of all nodes"]);
     assert_eq!(begin(&open, &"x".repeat(2_900)).await.status, 201);
     let long = begin(&open, &"x".repeat(2_901)).await;
     assert_eq!(long.code(), "invalid_header");

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::matrix::{compare, may};
 use super::rig::{Answer, Door};
 use super::users::{EVENT, body, door, kind, path};
-use crate::route::Route;
+use crate::http::route::Route;
 
 /// The id and the secret with which a client signs.
 struct AccessKey {
@@ -22,7 +22,10 @@ struct AccessKey {
 impl AccessKey {
     /// A key of ann, who has these policies.
     async fn make(door: &Door, policies: &[&str]) -> Self {
-        door.gateway.service().share_secrets(["that of all nodes"]);
+        door.gateway
+            .state
+            .service()
+            .share_secrets(["that of all nodes"]);
         let ann = json!({ "policies": policies });
         let put = door.put("/v1/users/ann", &ann).await;
         assert!(put.status < 300, "{put:?}");
@@ -37,7 +40,7 @@ impl AccessKey {
     }
 
     async fn ask(&self, door: &Door, method: &str, path: &str, body: &str) -> Answer {
-        let now = door.gateway.service().clock().now().0 - self.late * 60_000;
+        let now = door.gateway.state.service().clock().now().0 - self.late * 60_000;
         let date = Timestamp(now).to_string()[..19].replace(['-', ':'], "") + "Z";
         let (place, query) = path.split_once('?').unwrap_or((path, ""));
         let signed = [("host", "localhost"), ("x-amz-date", &*date)];
@@ -83,7 +86,7 @@ async fn what_was_signed_cannot_be_changed_nor_used_with_another_secret() {
     key.secret = secret;
     key.ask(&door, "POST", send, EVENT).await.expect(200);
     // The old secrets of the nodes are gone, and with them all keys that follow from them.
-    door.gateway.service().share_secrets(["another one"]);
+    door.gateway.state.service().share_secrets(["another one"]);
     key.ask(&door, "POST", send, EVENT).await.expect(401);
     assert_eq!(door.receive().await.len(), 3);
 }
@@ -146,7 +149,7 @@ async fn signed_acks_are_taken_whatever_else_the_node_does() {
     });
     let key = AccessKey::make(&door, &["administrator"]).await;
     door.put("/v1/queues/work", &json!({})).await.expect(201);
-    let _busy = door.gateway.service().admit().expect("room for one");
+    let _busy = door.gateway.state.service().admit().expect("room for one");
     let (send, ack) = ("/v1/queues/work/messages", "/v1/queues/work/ack");
     let refused = key.ask(&door, "POST", send, EVENT).await.expect(429);
     assert_eq!(refused.code(), "overloaded");

@@ -11,7 +11,8 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::rig::{Door, Setting};
-use crate::{GatewayConfig, listen, serve};
+use crate::serve;
+use crate::{GatewayConfig, listen};
 
 pub(super) struct Server {
     pub(super) door: Door,

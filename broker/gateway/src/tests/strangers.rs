@@ -14,8 +14,9 @@ use tokio::time::Instant;
 use super::docs;
 use super::rig::Door;
 use super::sockets::{LIVE, Server, answer, behind};
-use crate::exchange::{Client, Exchange};
-use crate::{GatewayConfig, request};
+use crate::GatewayConfig;
+use crate::http::exchange::{Client, Exchange};
+use crate::server::request;
 
 pub(super) const TOKEN: &str = "0123456789abcdef";
 
@@ -47,7 +48,7 @@ async fn ask(door: &Door, from: &str, token: &str) -> u16 {
     };
     let exchange = Arc::new(Exchange::with(client));
     let request = request.body(Full::default()).expect("a request");
-    let answer = request::answer(door.gateway.clone(), exchange, request).await;
+    let answer = request::answer(&door.gateway, exchange, request).await;
     answer.status().as_u16()
 }
 

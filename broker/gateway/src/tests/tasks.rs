@@ -79,7 +79,7 @@ async fn a_backtest_that_was_cancelled_holds_up_no_other() {
 async fn only_so_many_can_follow_tasks_at_one_time() {
     let door = door().await;
     let path = compared(&door, "defer").await;
-    let service = door.gateway.service();
+    let service = door.gateway.state.service();
     door.put("/v1/users/ann", &json!({})).await.expect(201);
     let token = token(&door, &["viewer"]).await;
     let ann = service.authenticate(token.as_bytes()).await.expect("ann");
@@ -110,7 +110,7 @@ async fn a_backtest_that_meets_a_bug_fails_and_makes_room_for_others() {
 #[tokio::test(start_paused = true)]
 async fn a_redo_that_meets_a_bug_fails_and_others_go_on() {
     let door = door().await;
-    let service = door.gateway.service().clone();
+    let service = door.gateway.state.service().clone();
     let following = tokio::spawn(service.follow_redos());
     let path = format!("{SUBSCRIPTION}/redo");
     for (order, state) in [("panic", "failed"), ("park", "done")] {

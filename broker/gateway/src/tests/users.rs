@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::docs;
 use super::rig::{Answer, Door};
-use crate::route::Route;
+use crate::http::route::Route;
 use crate::routes;
 
 /// What everybody may ask.
@@ -86,7 +86,10 @@ const BODIES: &[(&str, &str)] = &[
 /// A broker with a topic, a queue, a subscription and a user.
 pub(super) async fn door() -> Door {
     let door = Door::with(docs::served());
-    door.gateway.service().share_secrets(["that of all nodes"]);
+    door.gateway
+        .state
+        .service()
+        .share_secrets(["that of all nodes"]);
     let things = [
         ("/v1/topics/orders", json!({})),
         ("/v1/queues/work", json!({})),

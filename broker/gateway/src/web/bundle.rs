@@ -1,4 +1,4 @@
-//! The console without its broker: it shows what `millrace doctor bundle` has written.
+//! Serves the console from a diagnostic bundle (`millrace doctor bundle`), without a broker.
 
 use std::convert::Infallible;
 use std::io;
@@ -15,17 +15,18 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 use tokio::net::TcpListener;
 
-use crate::metrics::FORMATS;
+use crate::http::metrics::FORMATS;
+use crate::http::{accept, host, json as answers, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::{accept, console, host, json as answers, rfc3339};
+use crate::web::console;
 
 /// A request that reaches further back than this, in milliseconds, gets the history of the day.
 const HOUR_MS: u64 = 3_600_000 + 60_000;
 
 /// What a broker looked like, in place of the broker.
 #[derive(Debug)]
-pub struct Picture {
+pub struct DiagnosticBundle {
     taken_at: Timestamp,
     /// The answer of `GET /v1/cluster`.
     cluster: Value,
@@ -35,7 +36,7 @@ pub struct Picture {
     metrics: String,
 }
 
-impl Picture {
+impl DiagnosticBundle {
     /// Reads a bundle; `None` if it is none.
     #[must_use]
     pub fn read(mut bundle: Value) -> Option<Self> {
@@ -228,7 +229,7 @@ mod tests {
                 "history": {"hour": past(30), "day": past(600)},
             },
         });
-        let picture = Picture::read(bundle).unwrap();
+        let picture = DiagnosticBundle::read(bundle).unwrap();
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -295,7 +296,7 @@ mod tests {
                 "{missing}"
             );
         }
-        assert!(Picture::read(json!({"taken_at": "2026-01-01T01:00:00Z"})).is_none());
+        assert!(DiagnosticBundle::read(json!({"taken_at": "2026-01-01T01:00:00Z"})).is_none());
         assert!(
             ["localhost", "127.0.0.1:80", "[::1]:80", "[::1]"]
                 .into_iter()

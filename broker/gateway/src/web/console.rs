@@ -4,8 +4,8 @@
 use http::HeaderMap;
 use millrace_console::{INDEX, MEDIA_TYPES};
 
-use crate::call::Call;
-use crate::files::{self, File};
+use crate::http::call::Call;
+use crate::http::files::{self, File};
 use crate::problem::Failure;
 use crate::response::Response;
 

@@ -1,7 +1,8 @@
 //! `GET /docs/`: the documentation. Everybody may read it.
 
-use crate::call::Call;
-use crate::files::{self, File};
+use crate::http::call::Call;
+use crate::http::config::DocsFile;
+use crate::http::files::{self, File};
 use crate::problem::Failure;
 use crate::response::{JSON, Response};
 
@@ -31,21 +32,6 @@ const ENDINGS: [&str; 5] = ["html", "js", "css", "svg", "json"];
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
      img-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
      require-trusted-types-for 'script'; trusted-types 'none'";
-
-/// Finds a file of the documentation by its name. The program gives it to the gateway, so that a
-/// new word in the documentation does not compile the gateway again.
-pub type Docs = fn(&str) -> Option<DocsFile>;
-
-/// A file of the documentation.
-#[derive(Clone, Copy, Debug)]
-pub struct DocsFile {
-    /// The name, with an ending: `html`, `js`, `css`, `svg` or `json`.
-    pub name: &'static str,
-    /// The content.
-    pub bytes: &'static [u8],
-    /// Another text has another digest, of letters and digits.
-    pub digest: &'static str,
-}
 
 /// Leads to the documentation.
 pub(crate) async fn lead(call: Call) -> Result<Response, Failure> {

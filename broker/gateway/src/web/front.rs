@@ -5,11 +5,11 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderValue};
 use serde_json::json;
 
-use crate::call::Call;
+use crate::http::accept;
+use crate::http::call::Call;
 use crate::problem::Failure;
-use crate::response::JSON;
-use crate::response::Response;
-use crate::{accept, console, docs};
+use crate::response::{JSON, Response};
+use crate::web::{console, docs};
 
 /// The media types of the page; the first is the default.
 pub(crate) const FORMS: &[&str] = &[

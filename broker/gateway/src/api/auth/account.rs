@@ -1,62 +1,17 @@
-//! `/v1/accounts`, and the account that a request is about.
+//! `/v1/accounts`.
 
-use http::{HeaderMap, HeaderName, StatusCode};
-use millrace_model::account::Account;
+use http::StatusCode;
 use millrace_model::user::AccountConfig;
-use millrace_service::ServiceError;
 
-use crate::call::{Call, bad_name};
+use crate::api::catalog::named;
+use crate::api::catalog::view::{ADDED, View};
+use crate::http::call::Call;
+use crate::http::{etag, json};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::view::{ADDED, View};
-use crate::{etag, json, named};
-
-/// The header that names the account.
-const ACCOUNT: HeaderName = HeaderName::from_static("millrace-account");
 
 /// An account as answers show it.
 pub(crate) type AccountView<'a> = View<'a, AccountConfig>;
-
-/// The account that a header names.
-///
-/// # Errors
-/// `invalid_account`.
-pub(crate) fn asked(headers: &HeaderMap) -> Result<Option<Account>, ServiceError> {
-    let Some(value) = headers.get(ACCOUNT) else {
-        return Ok(None);
-    };
-    let account = value.to_str().unwrap_or_default().parse::<Account>();
-    account
-        .map(Some)
-        .map_err(|error| invalid(error.to_string()))
-}
-
-fn invalid(detail: impl Into<String>) -> ServiceError {
-    ServiceError::problem(ACCOUNT.as_str(), "invalid_account", detail)
-}
-
-impl Call {
-    /// Selects the account of the request: the prefix of the first name in the path, or else the
-    /// header, or else the caller's own account. Every routed request passes here before its
-    /// handler.
-    ///
-    /// # Errors
-    /// `invalid_name`, `invalid_account`, `rate_limited`, `quota_exceeded`.
-    pub(crate) fn enter(&mut self) -> Result<(), Failure> {
-        let asked = asked(&self.head.headers)?;
-        let named = self.params.take_account(self.head.uri.path());
-        if let Some(param) = named.and_then(|_| self.params.with_account(self.head.uri.path())) {
-            return Err(bad_name(param, "a name has at most one account in front"));
-        }
-        if named.is_some() && asked.is_some() && named != asked {
-            let detail = "the path names another account than the header: leave one of them out";
-            return Err(invalid(detail).into());
-        }
-        let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
-        self.service = service.enter(self.principal, named.or(asked), connection)?;
-        Ok(())
-    }
-}
 
 /// Lists accounts.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {

@@ -8,12 +8,12 @@ use millrace_model::{Name, Revision};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::page::Page;
+use crate::http::call::Call;
+use crate::http::page::Page;
+use crate::http::query::{Kind, LIMIT, Param, SEQUENCE_MAX};
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
-use crate::query::{Kind, LIMIT, Param, SEQUENCE_MAX};
 use crate::response::Response;
-use crate::{json, rfc3339};
 
 /// The parameters of the trail.
 pub(crate) const LIST: &[Param] = &[

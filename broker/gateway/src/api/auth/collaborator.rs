@@ -3,11 +3,12 @@
 use http::StatusCode;
 use millrace_model::user::CollaboratorConfig;
 
-use crate::call::Call;
+use crate::api::catalog::named;
+use crate::api::catalog::view::{ADDED, View};
+use crate::http::call::Call;
+use crate::http::{etag, json};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::view::{ADDED, View};
-use crate::{etag, json, named};
 
 /// A collaborator as answers show it.
 pub(crate) type CollaboratorView<'a> = View<'a, CollaboratorConfig>;

@@ -8,11 +8,12 @@ use millrace_service::ServiceError;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::call::Call;
+use crate::api::catalog::named;
+use crate::api::catalog::view::{ADDED, View};
+use crate::http::call::Call;
+use crate::http::{etag, json};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::view::{ADDED, View};
-use crate::{etag, json, named};
 
 /// A policy as answers show it.
 pub(crate) type PolicyView<'a> = View<'a, PolicyConfig>;

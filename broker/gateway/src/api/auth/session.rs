@@ -1,15 +1,16 @@
-//! `/v1/session`: a browser shows its token once, and keeps it in a [`crate::cookie`].
+//! `/v1/session`: a browser shows its token once, and keeps it in a [`crate::auth::cookie`].
 
 use http::StatusCode;
 use http::header::SET_COOKIE;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::cookie::{LIFETIME_SECONDS, TOKEN_BYTES_MAX};
+use crate::auth::cookie::{self, LIFETIME_SECONDS, TOKEN_BYTES_MAX};
+use crate::auth::token;
+use crate::http::call::Call;
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::{cookie, json, rfc3339, token};
 
 /// A session that has begun.
 #[derive(Serialize, ToSchema)]

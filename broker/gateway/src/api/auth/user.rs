@@ -9,13 +9,14 @@ use millrace_service::ServiceError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::call::{Call, bad_name};
-use crate::page::Page;
+use crate::api::catalog::named;
+use crate::api::catalog::view::{ADDED, View};
+use crate::http::call::{Call, bad_name};
+use crate::http::page::Page;
+use crate::http::query::{Kind, Param};
+use crate::http::{etag, json, rfc3339};
 use crate::problem::Failure;
-use crate::query::{Kind, Param};
 use crate::response::Response;
-use crate::view::{ADDED, View};
-use crate::{etag, json, named, rfc3339};
 
 /// A user as answers show it.
 pub(crate) type UserView<'a> = View<'a, UserConfig>;

@@ -1,5 +1,6 @@
 //! `POST /v1/dry-run`: runs configuration requests against a copy of the catalog.
 
+use std::iter::empty;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,11 +14,15 @@ use serde_json::value::RawValue;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use crate::call::Call;
+use crate::http::call::Call;
+use crate::http::config::GatewayConfig;
+use crate::http::json;
+use crate::http::metrics::Metrics;
+use crate::http::route::Route;
+use crate::http::router::Router;
+use crate::http::state::GatewayState;
 use crate::problem::{Failure, ProblemDocument};
 use crate::response::Response;
-use crate::route::Route;
-use crate::{Gateway, GatewayConfig, json};
 
 const ACCOUNT: &str = "millrace-account";
 
@@ -77,7 +82,7 @@ pub(crate) struct DryRunResult {
 }
 
 /// Checks configuration requests with the caller's rights, and changes nothing.
-pub(crate) async fn run(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn run(mut call: Call, router: &'static Router) -> Result<Response, Failure> {
     call.query()?;
     let text = json::read_up_to(&mut call, limit::DRY_RUN_BYTES_MAX).await?;
     let tree = Census::of(&text).tree_bytes().min(TREE_CHARGE_BYTES_MAX);
@@ -89,9 +94,10 @@ pub(crate) async fn run(mut call: Call) -> Result<Response, Failure> {
             limit::DRY_RUN_REQUESTS_MAX
         )));
     }
-    // A gateway of its own, so that no handler can reach the real service.
+    // Separate state, so that no handler can reach the real service.
     let service = call.service().dry_run().await?;
-    let copy = Gateway::new(service, GatewayConfig::default(), Registry::default());
+    let metrics = Metrics::new(Registry::default(), empty(), empty(), None);
+    let copy = GatewayState::new(service, GatewayConfig::default(), metrics);
     let deadline = Instant::now() + Duration::from_secs(limit::DRY_RUN_SECONDS_MAX);
     let mut results = Vec::with_capacity(requests.len());
     for request in &requests {
@@ -103,7 +109,11 @@ pub(crate) async fn run(mut call: Call) -> Result<Response, Failure> {
         }
         let before = copy.service().revision();
         let result = match request.to_http(call.head.headers.get(ACCOUNT)) {
-            Ok(request) => copy.dispatch(call.principal, request, configures).await,
+            Ok(request) => {
+                router
+                    .dispatch(&copy, call.principal, request, configures)
+                    .await
+            }
             Err(failure) => Err(failure),
         };
         results.push(DryRunResult {

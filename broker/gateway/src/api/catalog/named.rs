@@ -7,11 +7,11 @@ use millrace_model::catalog::Named;
 use millrace_service::Put;
 use serde::Serialize;
 
-use crate::call::Call;
+use crate::api::catalog::view::{Kind, View};
+use crate::http::call::Call;
+use crate::http::{etag, json, page};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::view::{Kind, View};
-use crate::{etag, json, page};
 
 /// A page of a list.
 pub(crate) fn list<C: Kind + Serialize>(things: &[Arc<Named<C>>], limit: u32) -> Response {

@@ -12,11 +12,11 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::call::Call;
+use crate::http::call::Call;
+use crate::http::query::{Kind, Param};
+use crate::http::{json, page, rfc3339};
 use crate::problem::Failure;
-use crate::query::{Kind, Param};
 use crate::response::{Response, WASM};
-use crate::{json, page, rfc3339};
 
 /// The header with the signature of a component.
 const SIGNATURE: &str = "plugin-signature";

@@ -4,13 +4,13 @@ use http::StatusCode;
 use millrace_model::QueueConfig;
 
 use super::secrets;
-use crate::call::Call;
-use crate::moving::MoveView;
+use crate::api::catalog::view::{self, View};
+use crate::api::cluster::moving::MoveView;
+use crate::http::call::Call;
+use crate::http::query::{Kind, Param};
+use crate::http::{etag, json, page};
 use crate::problem::Failure;
-use crate::query::{Kind, Param};
 use crate::response::Response;
-use crate::view::View;
-use crate::{etag, json, page, view};
 
 /// A queue as answers show it.
 pub(crate) type QueueView<'a> = View<'a, QueueConfig>;

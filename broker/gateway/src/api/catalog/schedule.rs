@@ -4,11 +4,11 @@ use http::StatusCode;
 use millrace_model::schedule::ScheduleConfig;
 use millrace_service::Scheduled;
 
-use crate::call::Call;
+use crate::api::catalog::view::{self, View};
+use crate::http::call::Call;
+use crate::http::{etag, json, page};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::view::View;
-use crate::{etag, json, page, view};
 
 /// A schedule as answers show it.
 pub(crate) type ScheduleView<'a> = View<'a, ScheduleConfig>;

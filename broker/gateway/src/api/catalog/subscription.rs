@@ -4,13 +4,13 @@ use http::StatusCode;
 use millrace_model::SubscriptionConfig;
 use millrace_service::Subscribed;
 
-use crate::call::Call;
+use crate::api::catalog::usage::ParkedCount;
+use crate::api::catalog::view::{self, View};
+use crate::http::call::Call;
+use crate::http::query::Query;
+use crate::http::{etag, json, page};
 use crate::problem::Failure;
-use crate::query::Query;
 use crate::response::Response;
-use crate::usage::ParkedCount;
-use crate::view::View;
-use crate::{etag, json, page, view};
 
 /// A subscription as answers show it.
 pub(crate) type SubscriptionView<'a> = View<'a, SubscriptionConfig>;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use http::StatusCode;
 use millrace_model::TopicConfig;
 
-use crate::call::Call;
+use crate::api::catalog::view::{self, View};
+use crate::http::call::Call;
+use crate::http::query::{Kind, Param};
+use crate::http::{etag, json, page};
 use crate::problem::Failure;
-use crate::query::{Kind, Param};
 use crate::response::Response;
-use crate::view::View;
-use crate::{etag, json, page, view};
 
 /// A topic as answers show it.
 pub(crate) type TopicView<'a> = View<'a, TopicConfig>;

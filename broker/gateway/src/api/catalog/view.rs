@@ -14,11 +14,11 @@ use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::{Ref, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
-use crate::json::deprecated::ShownQueueFields;
-use crate::moving::MoveView;
-use crate::rfc3339;
-use crate::shape::Shape;
-use crate::usage::{Counters, SubscriptionCounters, TopicCounters};
+use crate::api::catalog::usage::{Counters, SubscriptionCounters, TopicCounters};
+use crate::api::cluster::moving::MoveView;
+use crate::http::json::deprecated::ShownQueueFields;
+use crate::http::rfc3339;
+use crate::http::shape::Shape;
 
 /// The members that the broker adds to a configuration.
 pub(crate) const ADDED: &[&str] = &["name", "version", "created_at", "updated_at"];

@@ -8,8 +8,8 @@ use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use millrace_service::Backup;
 
-use crate::call::Call;
-use crate::exchange::{Exchange, Serving};
+use crate::http::call::Call;
+use crate::http::exchange::{Exchange, Serving};
 use crate::problem::Failure;
 use crate::response::{BYTES, Body, Response};
 

@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::page::{self, Page};
-use crate::plugin_log::LineView;
+use crate::api::observe::plugin_log::LineView;
+use crate::http::call::Call;
+use crate::http::page::{self, Page};
+use crate::http::query::{AFTER_SEQUENCE, Kind, LIMIT, Param, SEQUENCE_MAX};
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
-use crate::query::{AFTER_SEQUENCE, Kind, LIMIT, Param, SEQUENCE_MAX};
 use crate::response::Response;
-use crate::{json, rfc3339};
 
 /// A parked event as answers show it.
 #[derive(Serialize, ToSchema)]
@@ -39,7 +39,7 @@ pub(crate) struct ParkedView<'a> {
     #[schema(nullable = false)]
     fuel: Option<u64>,
     /// The event.
-    #[schema(value_type = crate::shape::CloudEvent)]
+    #[schema(value_type = crate::http::shape::CloudEvent)]
     event: &'a RawValue,
     /// What the plugin wrote while it ran for the event, as far as the nodes still have it. Only
     /// for a single event.

@@ -11,11 +11,11 @@ use millrace_service::ServiceError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::call::Call;
+use crate::http::call::Call;
+use crate::http::query::{Kind, LIMIT, Param};
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
-use crate::query::{Kind, LIMIT, Param};
 use crate::response::Response;
-use crate::{json, rfc3339};
 
 /// The parameters of the list.
 pub(crate) const LIST: &[Param] = &[

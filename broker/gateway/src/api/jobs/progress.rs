@@ -6,11 +6,11 @@ use bytes::Bytes;
 use futures::stream;
 use millrace_service::{Looking, Principal, Service, ServiceError};
 
-use crate::call::Call;
-use crate::exchange::{Exchange, Serving};
+use crate::http::call::Call;
+use crate::http::exchange::{Exchange, Serving};
+use crate::http::sse::{event, headed};
 use crate::problem::Failure;
 use crate::response::{Body, Response};
-use crate::streaming::{event, headed};
 
 /// Something of a subscription that changes until it is over.
 pub(crate) trait Followed: PartialEq + Send + Sync + Sized + 'static {

@@ -7,11 +7,11 @@ use millrace_service::RedriveOrder;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::page::Page;
+use crate::http::call::Call;
+use crate::http::page::Page;
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::{json, rfc3339};
 
 /// What a redrive does.
 #[derive(Default, Deserialize, ToSchema)]

@@ -4,7 +4,7 @@ use millrace_model::letter::{Death, Letter};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::rfc3339;
+use crate::http::rfc3339;
 
 /// Where a dead letter comes from.
 #[derive(Serialize, ToSchema)]

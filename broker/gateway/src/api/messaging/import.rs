@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::call::Call;
+use crate::api::messaging::decode;
+use crate::http::call::Call;
+use crate::http::json;
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::{intake, json};
 
 /// Messages of a queue elsewhere.
 #[derive(Deserialize, ToSchema)]
@@ -46,7 +47,7 @@ pub(crate) struct ImportedMessage<'a> {
     /// Where it comes from, if it is a dead letter.
     dead_letter: Option<ImportedLetter>,
     /// The event.
-    #[schema(value_type = crate::shape::CloudEvent)]
+    #[schema(value_type = crate::http::shape::CloudEvent)]
     #[serde(borrow)]
     event: &'a RawValue,
 }
@@ -106,7 +107,7 @@ pub(crate) struct ImportedParked<'a> {
     /// The plugin version that failed, as `name@version`.
     plugin: Option<String>,
     /// The event.
-    #[schema(value_type = crate::shape::CloudEvent)]
+    #[schema(value_type = crate::http::shape::CloudEvent)]
     #[serde(borrow)]
     event: &'a RawValue,
 }
@@ -198,7 +199,7 @@ fn counted<T>(items: Vec<T>) -> Result<impl Iterator<Item = (usize, T)>, Failure
 }
 
 fn entry<T>(body: &Bytes, sequence: u64, event: &RawValue, state: T) -> ImportEntry<T> {
-    let event = intake::structured(body.slice_ref(event.get().as_bytes()));
+    let event = decode::structured(body.slice_ref(event.get().as_bytes()));
     ImportEntry {
         sequence,
         event: event.map_err(|refused| refused.denied),

@@ -1,24 +1,22 @@
-//! Queues: their configuration, and the life of a message in them.
+//! The path of an event: publish, send, receive, settle, and the other message operations.
 
-mod config;
-mod dead_letters;
-mod letter;
+mod dead_letter;
+pub(crate) mod decode;
+pub(crate) mod import;
+mod maintenance;
 mod peek;
+pub(crate) mod publish;
 mod receive;
-pub(crate) mod redrives;
 mod rewind;
-mod secrets;
 mod send;
 mod settle;
 mod stream;
 mod transaction;
 
-pub(crate) use config::{DELETE, QueueView, delete, list, put, show};
-pub(crate) use dead_letters::{MovedAnswer, PurgedAnswer, RedriveBody, cancel, purge, redrive};
+pub(crate) use maintenance::{MovedAnswer, PurgedAnswer, RedriveBody, cancel, purge, redrive};
 pub(crate) use peek::{PEEK, PeekedMessage, peek};
 pub(crate) use receive::{ReceiveAnswer, ReceiveBody, receive};
 pub(crate) use rewind::{RewindAnswer, RewindBody, rewind};
-pub use secrets::seal_push_headers;
 pub(crate) use send::send;
 pub(crate) use settle::{
     AckAnswer, AckBody, ExtendAnswer, ExtendBody, NackAnswer, NackBody, RejectAnswer, RejectBody,

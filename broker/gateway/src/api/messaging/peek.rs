@@ -6,13 +6,13 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::letter::LetterView;
-use crate::call::Call;
-use crate::page::{self, Page};
+use super::dead_letter::LetterView;
+use crate::http::call::Call;
+use crate::http::page::{self, Page};
+use crate::http::query::{AFTER_SEQUENCE, Kind, LIMIT, Param};
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
-use crate::query::{AFTER_SEQUENCE, Kind, LIMIT, Param};
 use crate::response::Response;
-use crate::{json, rfc3339};
 
 /// The parameters of a peek.
 pub(crate) const PEEK: &[Param] = &[
@@ -54,7 +54,7 @@ pub(crate) struct PeekedMessage<'a> {
     #[schema(nullable = false, deprecated)]
     dead_letter_source: Option<&'a str>,
     /// The event.
-    #[schema(value_type = crate::shape::CloudEvent)]
+    #[schema(value_type = crate::http::shape::CloudEvent)]
     event: &'a RawValue,
 }
 

@@ -2,8 +2,8 @@
 
 mod answer;
 
-use crate::call::Call;
-use crate::intake;
+use crate::api::messaging::decode;
+use crate::http::call::Call;
 use crate::problem::Failure;
 use crate::response::Response;
 
@@ -16,9 +16,9 @@ pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
     let topic = service.topic_for_events(call.principal, call.param("topic"));
     let topic = topic.await?;
     let place = ["/topics/", topic.name.as_str()].concat();
-    let intake = intake::read(&mut call, &place).await?;
-    let (events, options) = (intake.events, intake.options);
+    let decoded = decode::read(&mut call, &place).await?;
+    let (events, options) = (decoded.events, decoded.options);
     let published = service.publish(&topic, events, options, explain, &mut call.permit);
     let published = service.redact_published(call.principal, &topic, published.await?);
-    respond(&published, intake.is_batch, answer::of_topic)
+    respond(&published, decoded.is_batch, answer::of_topic)
 }

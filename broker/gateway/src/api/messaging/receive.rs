@@ -11,12 +11,12 @@ use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use super::letter::LetterView;
-use crate::call::Call;
-use crate::exchange::{Exchange, LOOK_MAX};
+use super::dead_letter::LetterView;
+use crate::http::call::Call;
+use crate::http::exchange::{Exchange, LOOK_MAX};
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::{json, rfc3339};
 
 /// The body of a receive.
 #[derive(Deserialize, ToSchema)]
@@ -85,7 +85,7 @@ pub(crate) struct ReceivedMessage {
     #[schema(required = false, nullable = false, deprecated)]
     dead_letter_source: Option<String>,
     /// The event.
-    event: crate::shape::CloudEvent,
+    event: crate::http::shape::CloudEvent,
 }
 
 /// Leases messages.

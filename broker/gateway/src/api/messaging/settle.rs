@@ -8,8 +8,8 @@ use millrace_service::Settling;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::json;
+use crate::http::call::Call;
+use crate::http::json;
 use crate::problem::Failure;
 use crate::response::Response;
 

@@ -10,12 +10,12 @@ use millrace_model::limit;
 use millrace_service::{MessageStream, Received, ServiceError, StreamRequest};
 
 use super::receive::write_message;
-use crate::call::Call;
-use crate::exchange::{Exchange, Serving};
+use crate::http::call::Call;
+use crate::http::exchange::{Exchange, Serving};
+use crate::http::query::{Kind, Param};
+use crate::http::sse::{event, headed};
 use crate::problem::Failure;
-use crate::query::{Kind, Param};
 use crate::response::{Body, EVENTS, Response};
-use crate::streaming::{event, headed};
 
 /// The media type of the stream.
 pub(crate) const FORMS: &[&str] = &[EVENTS];

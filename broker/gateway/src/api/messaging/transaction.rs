@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::call::Call;
+use crate::api::messaging::decode;
+use crate::http::call::Call;
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::{intake, json, rfc3339};
 
 /// The events of a transaction.
 #[derive(Deserialize, ToSchema)]
@@ -31,7 +32,7 @@ pub(crate) struct PreparedEvent<'a> {
     /// Where the event goes when the transaction is committed.
     to: Destination,
     /// The event.
-    #[schema(value_type = crate::shape::CloudEvent)]
+    #[schema(value_type = crate::http::shape::CloudEvent)]
     #[serde(borrow)]
     event: &'a RawValue,
 }
@@ -74,7 +75,7 @@ pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
     for (at, PreparedEvent { to, event }) in body.messages.into_iter().take(most).enumerate() {
         let text = Bytes::copy_from_slice(event.get().as_bytes());
         let place = format!("/messages/{at}/event");
-        let event = intake::structured(text).map_err(|refused| refused.denied.below(&place))?;
+        let event = decode::structured(text).map_err(|refused| refused.denied.below(&place))?;
         messages.push((to, Incoming::new(event)));
     }
     let (service, queue) = (call.service(), call.param("queue"));

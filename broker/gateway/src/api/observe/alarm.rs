@@ -11,13 +11,14 @@ use millrace_service::Episode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::history::Value;
+use crate::api::catalog::named;
+use crate::api::catalog::view::{ADDED, View};
+use crate::api::observe::history::Value;
+use crate::http::call::Call;
+use crate::http::query::{Kind, Param};
+use crate::http::{etag, json, rfc3339};
 use crate::problem::Failure;
-use crate::query::{Kind, Param};
 use crate::response::Response;
-use crate::view::{ADDED, View};
-use crate::{etag, json, named, rfc3339};
 
 /// An alarm as answers show it.
 pub(crate) type AlarmView<'a> = View<'a, AlarmConfig>;

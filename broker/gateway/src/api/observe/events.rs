@@ -8,13 +8,13 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::explained::DecisionView;
-use crate::page::{self, Page};
+use crate::api::observe::explained::DecisionView;
+use crate::http::call::Call;
+use crate::http::page::{self, Page};
+use crate::http::query::{Kind, LIMIT, Param, Query, SEQUENCE_MAX, invalid};
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
-use crate::query::{Kind, LIMIT, Param, Query, SEQUENCE_MAX, invalid};
 use crate::response::Response;
-use crate::{json, rfc3339};
 
 /// The parameters of the list, `limit` and `after` apart: at most one of them says where it begins.
 const BEGINNINGS: [Param; 3] = [
@@ -55,7 +55,7 @@ pub(crate) struct EventView<'a> {
     #[schema(format = DateTime)]
     accepted_at: String,
     /// The event.
-    #[schema(value_type = crate::shape::CloudEvent)]
+    #[schema(value_type = crate::http::shape::CloudEvent)]
     event: &'a RawValue,
     /// What each subscription decided; only with `?explain=true`.
     #[serde(skip_serializing_if = "Vec::is_empty")]

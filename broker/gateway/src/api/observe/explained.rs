@@ -5,7 +5,7 @@ use millrace_service::{Place, Told, Whereabouts};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::plugin_log::LineView;
+use crate::api::observe::plugin_log::LineView;
 
 /// What one subscription decided about an event.
 #[derive(Serialize, ToSchema)]

@@ -1,4 +1,4 @@
-//! What operators ask: health, metrics, and the description of this very interface.
+//! `GET /livez`, `/readyz` and `/metrics`.
 
 use http::StatusCode;
 use millrace_model::Problem;
@@ -6,11 +6,11 @@ use millrace_service::ServiceError;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::metrics::FORMATS;
+use crate::http::call::Call;
+use crate::http::metrics::FORMATS;
+use crate::http::{accept, json};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::{accept, json};
 
 /// Health.
 #[derive(Serialize, ToSchema)]
@@ -43,10 +43,4 @@ pub(crate) async fn metrics(call: Call) -> Result<Response, Failure> {
     let format = accept::choose(&call.head.headers, FORMATS);
     let text = call.gateway.metrics().text(format)?;
     Ok(accept::answer(text, FORMATS[format]))
-}
-
-/// Describes this interface.
-pub(crate) async fn description(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    Ok(json::raw(StatusCode::OK, call.gateway.description()))
 }

@@ -12,11 +12,11 @@ use millrace_service::HistoryRequest;
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
 
-use crate::call::Call;
+use crate::http::call::Call;
+use crate::http::query::{Kind, Param, Query, invalid};
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
-use crate::query::{Kind, Param, Query, invalid};
 use crate::response::Response;
-use crate::{json, rfc3339};
 
 /// Longest time between two points, in seconds: the length of the whole history.
 const STEP_MAX: u64 = 14 * 86_400;

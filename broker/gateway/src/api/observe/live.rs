@@ -11,13 +11,13 @@ use millrace_service::{Looking, Principal, Service};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::exchange::{Exchange, Serving};
-use crate::history::{Value, words};
+use crate::api::observe::history::{Value, words};
+use crate::http::call::Call;
+use crate::http::exchange::{Exchange, Serving};
+use crate::http::query::{Kind, Param};
+use crate::http::{accept, json, rfc3339, sse};
 use crate::problem::Failure;
-use crate::query::{Kind, Param};
 use crate::response::{Body, EVENTS, JSON, Response};
-use crate::{accept, json, rfc3339, streaming};
 
 /// The parameters.
 pub(crate) const LIVE: &[Param] = &[Param {
@@ -67,7 +67,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         return Ok(json::answer(StatusCode::OK, &first));
     }
     if call.head.method == Method::HEAD {
-        return Ok(streaming::headed(Body::default()));
+        return Ok(sse::headed(Body::default()));
     }
     let live = Live {
         _place: call.service().begin_looking(call.principal)?,
@@ -81,7 +81,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         let piece = live.next().await?;
         Some((piece, live))
     });
-    Ok(streaming::headed(Body::Stream(Box::pin(pieces))))
+    Ok(sse::headed(Body::Stream(Box::pin(pieces))))
 }
 
 /// Looks at things for one client.
@@ -161,7 +161,7 @@ impl Live {
                 Ok(view) => return Some(event("sample", &view)),
                 Err(failure) => {
                     self.is_over = true;
-                    return Some(streaming::event("problem", &failure.text()));
+                    return Some(sse::event("problem", &failure.text()));
                 }
             }
         }
@@ -170,5 +170,5 @@ impl Live {
 }
 
 fn event(name: &str, view: &LiveView) -> Bytes {
-    streaming::event(name, &json::text(view, 0))
+    sse::event(name, &json::text(view, 0))
 }

@@ -11,11 +11,11 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
-use super::{FORMATS, OPENMETRICS, classic};
-use crate::accept;
-use crate::call::Call;
+use crate::http::accept;
+use crate::http::call::Call;
+use crate::http::metrics::{FORMATS, OPENMETRICS, classic};
+use crate::http::query::{Kind, Param, Query};
 use crate::problem::Failure;
-use crate::query::{Kind, Param, Query};
 use crate::response::Response;
 
 /// Objects when nobody says how many.

@@ -7,11 +7,11 @@ use millrace_service::LogRequest;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::call::Call;
+use crate::http::call::Call;
+use crate::http::query::{Kind, LIMIT, Param, invalid};
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
-use crate::query::{Kind, LIMIT, Param, invalid};
 use crate::response::Response;
-use crate::{json, rfc3339};
 
 /// The parameters of a log.
 pub(crate) const READ: &[Param] = &[

@@ -8,13 +8,13 @@ use millrace_service::{Principal, Service, ServiceError};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::cursor::ObstacleView;
-use crate::page::Page;
+use crate::api::jobs::cursor::ObstacleView;
+use crate::api::jobs::progress::{self, Followed};
+use crate::http::call::Call;
+use crate::http::page::Page;
+use crate::http::{accept, json, rfc3339};
 use crate::problem::Failure;
-use crate::progress::{self, Followed};
 use crate::response::{EVENTS, JSON, Response};
-use crate::{accept, json, rfc3339};
 
 /// A backtest that goes on, or went on, by itself.
 #[derive(Serialize, ToSchema)]

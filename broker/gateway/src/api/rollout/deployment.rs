@@ -12,12 +12,12 @@ use millrace_service::{Deployed, Ended, Principal, Service, ServiceError, Which}
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::page::Page;
+use crate::api::jobs::progress::{self, Followed};
+use crate::http::call::Call;
+use crate::http::page::Page;
+use crate::http::{accept, etag, json, rfc3339};
 use crate::problem::Failure;
-use crate::progress::{self, Followed};
 use crate::response::{EVENTS, JSON, Response};
-use crate::{accept, etag, json, rfc3339};
 
 /// The body of a promotion or rollback.
 #[derive(Default, Deserialize, ToSchema)]

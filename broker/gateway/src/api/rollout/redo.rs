@@ -11,11 +11,11 @@ use millrace_service::{RedoOrder, Redone};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::cursor::ObstacleView;
+use crate::api::jobs::cursor::ObstacleView;
+use crate::http::call::Call;
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::{json, rfc3339};
 
 /// What a redo does.
 #[derive(Deserialize, ToSchema)]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millrace_trust::text;
 
-use crate::call::Call;
+use crate::http::call::Call;
 use crate::problem::Failure;
 
 /// A JSON body as UTF-8 without a byte order mark, in at most `limit` bytes.

@@ -8,7 +8,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 
-use crate::Providers;
+use crate::provider::Providers;
 
 /// When the keys of each provider were fetched.
 #[derive(Debug)]

@@ -11,8 +11,6 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
-use crate::route::Route;
-
 /// Classes of statuses, by the first digit.
 const CLASSES: [&str; 4] = ["2xx", "3xx", "4xx", "5xx"];
 
@@ -20,7 +18,7 @@ const CLASSES: [&str; 4] = ["2xx", "3xx", "4xx", "5xx"];
 /// something.
 #[derive(Debug)]
 pub(super) struct Routes {
-    routes: Vec<(&'static Route, RouteMetrics)>,
+    routes: Vec<((&'static str, &'static str), RouteMetrics)>,
     /// What is asked in other protocols. Those do not go by methods, and most requests are posted.
     actions: BTreeMap<&'static str, RouteMetrics>,
     /// For actions that no door has named.
@@ -52,10 +50,9 @@ impl RouteMetrics {
 impl Routes {
     /// All routes, at zero.
     pub(super) fn new(
-        routes: &'static [Route],
+        routes: impl Iterator<Item = (&'static str, &'static str)>,
         actions: impl Iterator<Item = &'static str>,
     ) -> Self {
-        let routes = routes.iter();
         Self {
             routes: routes.map(|it| (it, RouteMetrics::default())).collect(),
             actions: actions.map(|it| (it, RouteMetrics::default())).collect(),
@@ -64,8 +61,8 @@ impl Routes {
     }
 
     /// The metrics of a route.
-    pub(super) fn of(&self, route: &Route) -> &RouteMetrics {
-        &self.routes[route.index].1
+    pub(super) fn of(&self, index: usize) -> &RouteMetrics {
+        &self.routes[index].1
     }
 
     /// The metrics of an action of another protocol.
@@ -76,7 +73,7 @@ impl Routes {
     /// Labels and metrics of those routes that have counted something.
     fn shown(&self) -> impl Iterator<Item = ([(&'static str, &'static str); 2], &RouteMetrics)> {
         let routes = self.routes.iter();
-        let routes = routes.map(|(route, metrics)| (route.method.as_str(), route.path, metrics));
+        let routes = routes.map(|((method, path), metrics)| (*method, *path, metrics));
         let actions = self.actions.iter();
         let actions = actions.map(|(action, metrics)| ("POST", *action, metrics));
         let shown = routes.chain(actions);

@@ -1,4 +1,4 @@
-//! [`Register`]: the connections of strangers, in the order in which they came.
+//! [`Register`]: the unauthenticated connections, oldest first.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,10 +7,10 @@ use tokio::task::AbortHandle;
 
 use super::network::Network;
 
-/// Most strangers from one network at one time.
+/// Most unauthenticated clients from one network at one time.
 const OF_A_NETWORK_MAX: usize = 1_000;
 
-/// The connections of strangers.
+/// The connections of unauthenticated clients.
 #[derive(Debug)]
 pub(super) struct Register {
     most: usize,
@@ -69,7 +69,7 @@ impl Register {
         }
     }
 
-    /// Notes that a connection has ended, or is none of a stranger any more.
+    /// Notes that a connection has ended, or is none of an unauthenticated client any more.
     pub(super) fn leave(&self, number: u64) {
         self.lock().remove(number);
     }

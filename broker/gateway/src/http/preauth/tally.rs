@@ -1,4 +1,4 @@
-//! [`Tally`]: what strangers from each network have cost in this minute.
+//! [`Tally`]: unauthenticated requests and failed logins per network in the current minute.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,7 +11,7 @@ use super::network::Network;
 /// Most wrong tokens from one network within [`WINDOW`] that are looked at without a pause.
 const GUESSES_MAX: u32 = 20;
 
-/// Most answers to strangers from one network within [`WINDOW`] that go out at once.
+/// Most answers to unauthenticated clients from one network within [`WINDOW`] that go out at once.
 const ANSWERS_MAX: u32 = 1_000;
 
 /// After this time, all networks begin anew. Waiting longer after each failure, as for passwords,
@@ -21,7 +21,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// Most networks that are remembered; with one more, all begin anew.
 const NETWORKS_MAX: usize = 10_000;
 
-/// What strangers from each network have cost in this minute.
+/// What unauthenticated clients from each network have cost in this minute.
 #[derive(Debug)]
 pub(super) struct Tally(Mutex<Minute>);
 

@@ -1,4 +1,4 @@
-//! Reads the request heads of strangers (unauthenticated clients), which have a lower size limit.
+//! Reads the request heads of unauthenticated clients, which have a lower size limit.
 
 use std::io;
 use std::pin::Pin;
@@ -8,7 +8,7 @@ use hyper::rt::ReadBufCursor;
 use tokio::io::{AsyncRead as _, ReadBuf};
 
 use super::Stream;
-use crate::strangers::HEAD_BYTES_MAX;
+use crate::http::preauth::HEAD_BYTES_MAX;
 
 /// So many bytes are read at a time.
 const STEP_BYTES: usize = 4 * 1024;
@@ -18,11 +18,11 @@ const NONSENSE: &[u8] = b"\0\r\n\r\n";
 
 /// How much of a head has come.
 #[derive(Default)]
-pub(super) struct StrangeHead {
+pub(super) struct PreAuthHead {
     bytes: usize,
 }
 
-impl StrangeHead {
+impl PreAuthHead {
     /// Whether more came than allowed.
     pub(super) fn is_too_large(&self) -> bool {
         self.bytes > HEAD_BYTES_MAX

@@ -1,9 +1,10 @@
-//! Answers of ours in place of those that hyper gives by itself.
+//! Replaces hyper's own bare error responses with problem documents.
 
 use http::StatusCode;
 
+use crate::http::state::GatewayState;
 use crate::problem::PROBLEM_JSON;
-use crate::{Gateway, request};
+use crate::server::request;
 
 /// No answer of hyper's own is longer, in bytes. Nearly all of our answers are longer.
 pub(super) const BARE_BYTES_MAX: usize = 160;
@@ -12,15 +13,15 @@ pub(super) const BARE_BYTES_MAX: usize = 160;
 const EMPTY: &str = "\r\ncontent-length: 0\r\n";
 
 /// An answer in place of hyper's.
-pub(super) struct Instead {
+pub(super) struct Replacement {
     bytes: Vec<u8>,
     written: usize,
 }
 
-impl Instead {
+impl Replacement {
     /// The answer in place of `bytes`, if they are one of hyper's own. `is_too_large` says that the
-    /// head exceeded the limit for strangers, which hyper does not know.
-    pub(super) fn of(bytes: &[u8], gateway: &Gateway, is_too_large: bool) -> Option<Self> {
+    /// head exceeded the limit for unauthenticated clients, which hyper does not know.
+    pub(super) fn of(bytes: &[u8], gateway: &GatewayState, is_too_large: bool) -> Option<Self> {
         let (head, status) = bare(bytes)?;
         if !is_too_large {
             return Some(ours(gateway, head, status));
@@ -55,7 +56,7 @@ fn bare(bytes: &[u8]) -> Option<(&str, StatusCode)> {
 }
 
 /// The problem, under hyper's `head` (version, status, close and date).
-fn ours(gateway: &Gateway, head: &str, status: StatusCode) -> Instead {
+fn ours(gateway: &GatewayState, head: &str, status: StatusCode) -> Replacement {
     let failure = request::unreadable(gateway.config(), status);
     gateway.metrics().refused(failure.code());
     let id = gateway.service().entropy().request_id();
@@ -67,5 +68,5 @@ fn ours(gateway: &Gateway, head: &str, status: StatusCode) -> Instead {
     );
     let mut bytes = head.replacen(EMPTY, &lines, 1).into_bytes();
     bytes.extend(body);
-    Instead { bytes, written: 0 }
+    Replacement { bytes, written: 0 }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-use crate::GatewayConfig;
+use crate::http::config::GatewayConfig;
 
 /// Slowest pace at which a client may take an answer, in bytes a second, after
 /// [`GatewayConfig::unread_max`]: an answer holds room that other clients wait for.

@@ -10,7 +10,7 @@ use millrace_model::{Event, Problem, limit};
 use millrace_service::ServiceError;
 
 use super::data;
-use crate::config::HeaderEncoding;
+use crate::http::config::HeaderEncoding;
 
 /// The event of a request in binary mode.
 ///

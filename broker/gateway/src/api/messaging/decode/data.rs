@@ -7,7 +7,7 @@ use millrace_model::{Data, limit};
 use millrace_service::ServiceError;
 use serde_json::value::RawValue;
 
-use crate::json;
+use crate::http::json;
 
 /// The data of a body: JSON and text where its media type says so and the body is so, else bytes as
 /// they are.

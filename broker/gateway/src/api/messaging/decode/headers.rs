@@ -1,17 +1,14 @@
 //! What a request asks for beside its events: deduplication, delay, and the trace that it belongs
 //! to.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName};
 use millrace_model::{DeduplicationKey, digest, limit};
 use millrace_service::Options;
-use serde::de::IgnoredAny;
 
 use super::trace::Trace;
-use crate::call::Call;
+use crate::http::call::Call;
 use crate::problem::Failure;
 
 /// What the headers of a publish or send ask for.
@@ -106,17 +103,4 @@ fn delay_ms(headers: &HeaderMap) -> Result<Option<u64>, Failure> {
 
 fn invalid(name: &HeaderName, detail: &str) -> Failure {
     Failure::new("invalid_header", format!("{name} {detail}")).at(name.as_str())
-}
-
-/// Whether the JSON text may have a member of that name, even a null one. If so, the caller must
-/// serialize the event again instead of appending the member.
-pub(super) fn mentions(text: &[u8], name: &str) -> bool {
-    let is_written = text.windows(name.len()).any(|part| part == name.as_bytes());
-    // A name may be written with escapes, which few events have at all.
-    is_written || (text.contains(&b'\\') && has_member(text, name))
-}
-
-fn has_member(text: &[u8], name: &str) -> bool {
-    let members = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(text);
-    members.is_ok_and(|members| members.contains_key(name))
 }

@@ -1,5 +1,5 @@
-//! What a publish or send brings: events in any of the forms of the CloudEvents HTTP binding, or a
-//! plain body.
+//! Decodes the events of a publish or send: any mode of the CloudEvents HTTP binding, or a plain
+//! body.
 
 mod batch;
 mod binary;
@@ -16,13 +16,13 @@ use millrace_model::depth;
 use millrace_model::{Data, Event, limit};
 use millrace_service::{Incoming, Options, Refused, ServiceError};
 
-use crate::call::Call;
-use crate::json;
+use crate::http::call::Call;
+use crate::http::json;
 use crate::problem::Failure;
 use headers::Instructions;
 
 /// All events of a request, in order.
-pub(crate) struct Intake {
+pub(crate) struct Decoded {
     pub(crate) events: Vec<Result<Incoming, Refused>>,
     /// Whether the request was a batch: then each event has its own result.
     pub(crate) is_batch: bool,
@@ -44,7 +44,7 @@ enum Form {
 /// # Errors
 /// When nothing of the request can be taken. What is wrong with one event of a batch is told by its
 /// result.
-pub(crate) async fn read(call: &mut Call, place: &str) -> Result<Intake, Failure> {
+pub(crate) async fn read(call: &mut Call, place: &str) -> Result<Decoded, Failure> {
     let form = form(call)?;
     let code = match form {
         Form::Batch => "batch_too_large",
@@ -72,7 +72,7 @@ pub(crate) async fn read(call: &mut Call, place: &str) -> Result<Intake, Failure
             vec![finish(event.map_err(Refused::from))]
         }
     };
-    Ok(Intake {
+    Ok(Decoded {
         events,
         is_batch: form == Form::Batch,
         options: instructions.options,

@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::binary::content_type;
 use super::{Instructions, data};
-use crate::call::Call;
-use crate::rfc3339;
+use crate::http::call::Call;
+use crate::http::rfc3339;
 
 /// The `type` of an event that came as a plain body (`docs/reference/api.md`, Events).
 const KIND: &str = "millrace.message";

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::trace::Trace;
 use super::{Instructions, Refused, batch, binary, json, structured, traced};
-use crate::config::HeaderEncoding;
+use crate::http::config::HeaderEncoding;
 
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 

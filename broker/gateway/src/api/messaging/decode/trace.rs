@@ -1,11 +1,12 @@
 //! The trace that a request belongs to (W3C Trace Context), which its events carry on as the
 //! attributes of the CloudEvents extension for distributed tracing.
 
+use std::collections::BTreeMap;
+
 use http::{HeaderMap, HeaderName};
 use millrace_model::event::Attribute;
 use millrace_model::{Event, limit};
-
-use super::headers::mentions;
+use serde::de::IgnoredAny;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
@@ -132,6 +133,19 @@ fn is_member(text: &str) -> bool {
         .iter()
         .all(|part| part.len() <= STATE_PART_BYTES_MAX);
     begins && fit && key.bytes().all(is_key) && value.bytes().all(is_value)
+}
+
+/// Whether the JSON text may have a member of that name, even a null one. If so, the caller must
+/// serialize the event again instead of appending the member.
+fn mentions(text: &[u8], name: &str) -> bool {
+    let is_written = text.windows(name.len()).any(|part| part == name.as_bytes());
+    // A name may be written with escapes, which few events have at all.
+    is_written || (text.contains(&b'\\') && has_member(text, name))
+}
+
+fn has_member(text: &[u8], name: &str) -> bool {
+    let members = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(text);
+    members.is_ok_and(|members| members.contains_key(name))
 }
 
 #[cfg(test)]

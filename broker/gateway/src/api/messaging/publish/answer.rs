@@ -9,7 +9,7 @@ use millrace_service::{EventResult, Published};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::json;
+use crate::http::json;
 use crate::problem::{Failure, ProblemDocument};
 use crate::response::Response;
 

@@ -9,11 +9,12 @@ use millrace_trust::seal;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::call::Call;
+use crate::api::catalog::named;
+use crate::api::catalog::view::{ADDED, View};
+use crate::http::call::Call;
+use crate::http::{etag, json};
 use crate::problem::Failure;
 use crate::response::Response;
-use crate::view::{ADDED, View};
-use crate::{etag, json, named};
 
 /// A notifier as answers show it.
 pub(crate) type NotifierView<'a> = View<'a, NotifierConfig>;

@@ -8,13 +8,13 @@ use serde::Serialize;
 use serde_json::Number;
 use utoipa::ToSchema;
 
-use crate::call::Call;
-use crate::history::Value;
-use crate::page::Page;
+use crate::api::observe::history::Value;
+use crate::http::call::Call;
+use crate::http::page::Page;
+use crate::http::query::{Kind, LIMIT, Param, SEQUENCE_MAX};
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
-use crate::query::{Kind, LIMIT, Param, SEQUENCE_MAX};
 use crate::response::Response;
-use crate::{json, rfc3339};
 
 const ALARM: Param = Param {
     name: "alarm",

@@ -1,0 +1,10 @@
+//! Health, metrics, history, alarms, retained events and plugin logs.
+
+pub(crate) mod alarm;
+pub(crate) mod events;
+pub(crate) mod explained;
+pub(crate) mod health;
+pub(crate) mod history;
+pub(crate) mod live;
+pub(crate) mod object_metrics;
+pub(crate) mod plugin_log;

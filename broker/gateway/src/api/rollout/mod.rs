@@ -1,0 +1,6 @@
+//! Plugin rollout: trials, backtests, deployments and reprocessing.
+
+pub(crate) mod backtest;
+pub(crate) mod deployment;
+pub(crate) mod redo;
+pub(crate) mod trial;
