@@ -27,7 +27,7 @@ use bytes::Bytes;
 use http::Method;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
-use millrace_gateway::{Answer, Visit};
+use millrace_gateway::{AdapterRequest, AdapterResponse};
 use millrace_service::ServiceError;
 use millrace_trust::tc3;
 
@@ -175,9 +175,9 @@ pub(crate) fn is_asked(head: &Parts, body: &[u8]) -> bool {
 /// Answers a request whose body was `read`.
 pub(crate) async fn answer(
     settings: Arc<Settings>,
-    mut visit: Visit,
+    mut visit: AdapterRequest,
     read: Result<Bytes, ServiceError>,
-) -> Answer {
+) -> AdapterResponse {
     let id = visit.id.clone();
     let asked = match &read {
         Ok(body) => Asked::read(&visit.head, body),

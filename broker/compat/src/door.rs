@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
-use millrace_gateway::{Answer, Door, Visit};
+use millrace_gateway::{AdapterRequest, AdapterResponse, ProtocolAdapter};
 use millrace_model::{Account, BoxFuture};
 use millrace_service::{Principal, Who};
 use serde_json::{Map, Value, json};
@@ -50,7 +50,7 @@ impl Doors {
     }
 }
 
-impl Door for Doors {
+impl ProtocolAdapter for Doors {
     fn actions(&self) -> Vec<&'static str> {
         let all = sqs::ACTIONS.iter().chain(sns::ACTIONS);
         let all = all.chain(identity::ACTIONS);
@@ -65,7 +65,7 @@ impl Door for Doors {
             || recognise::may_be(head)
     }
 
-    fn answer(&self, visit: Visit) -> BoxFuture<'static, Answer> {
+    fn handle(&self, visit: AdapterRequest) -> BoxFuture<'static, AdapterResponse> {
         Box::pin(answer(Arc::clone(&self.settings), visit))
     }
 }
@@ -102,7 +102,7 @@ fn is_certificate(head: &Parts) -> bool {
     head.method == Method::GET && sns::is_certificate(head.uri.path())
 }
 
-async fn certificate(visit: &Visit) -> Answer {
+async fn certificate(visit: &AdapterRequest) -> AdapterResponse {
     let found = sns::certificate(visit.service(), visit.head.uri.path()).await;
     let is_found = found.is_some();
     let mut response = Response::new(Bytes::from(found.unwrap_or_default()));
@@ -112,7 +112,7 @@ async fn certificate(visit: &Visit) -> Answer {
     } else {
         *response.status_mut() = StatusCode::NOT_FOUND;
     }
-    Answer {
+    AdapterResponse {
         action: None,
         problem: None,
         response,
@@ -120,19 +120,19 @@ async fn certificate(visit: &Visit) -> Answer {
 }
 
 /// The response of SQS to a request that names no operation.
-fn unknown_operation() -> Answer {
+fn unknown_operation() -> AdapterResponse {
     let mut response = Response::new(Bytes::from_static(b"<UnknownOperationException/>\n"));
     *response.status_mut() = StatusCode::NOT_FOUND;
     let kind = HeaderValue::from_static("text/xml");
     response.headers_mut().insert(CONTENT_TYPE, kind);
-    Answer {
+    AdapterResponse {
         action: None,
         problem: Some("not_found".to_owned()),
         response,
     }
 }
 
-async fn answer(settings: Arc<Settings>, mut visit: Visit) -> Answer {
+async fn answer(settings: Arc<Settings>, mut visit: AdapterRequest) -> AdapterResponse {
     if event_grid::is_asked(&visit.head) {
         return event_grid::answer(visit).await;
     }
@@ -333,7 +333,7 @@ fn write(
     action: Option<&'static Action>,
     done: Result<Output, Fault>,
     request: &HeaderValue,
-) -> Answer {
+) -> AdapterResponse {
     let id = request.to_str().unwrap_or("");
     let (status, problem) = match &done {
         Ok(_) => (StatusCode::OK, None),
@@ -374,7 +374,7 @@ fn write(
     if let Some(error) = error.and_then(|error| HeaderValue::try_from(error).ok()) {
         headers.insert(ERROR, error);
     }
-    Answer {
+    AdapterResponse {
         action: action.map(|action| action.name),
         problem,
         response,

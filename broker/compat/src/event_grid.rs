@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, StatusCode};
-use millrace_gateway::{Answer, Visit, status};
+use millrace_gateway::{AdapterRequest, AdapterResponse, status};
 use millrace_service::{Principal, ServiceError};
 use serde_json::json;
 
@@ -65,7 +65,7 @@ pub(crate) fn is_asked(head: &Parts) -> bool {
 }
 
 /// Answers a request.
-pub(crate) async fn answer(mut visit: Visit) -> Answer {
+pub(crate) async fn answer(mut visit: AdapterRequest) -> AdapterResponse {
     let path = visit.head.uri.path().to_owned();
     let asked = Asked::read(&path);
     let done = match (&asked, visit.principal(b"").await) {
@@ -87,7 +87,7 @@ pub(crate) async fn answer(mut visit: Visit) -> Answer {
     *response.status_mut() = status;
     let media_type = HeaderValue::from_static("application/json; charset=utf-8");
     response.headers_mut().insert(CONTENT_TYPE, media_type);
-    Answer {
+    AdapterResponse {
         action: asked.map(|asked| asked.action),
         problem,
         response,
@@ -101,7 +101,7 @@ fn error(denied: &ServiceError) -> serde_json::Value {
 }
 
 async fn run(
-    visit: &mut Visit,
+    visit: &mut AdapterRequest,
     principal: Principal,
     asked: &Asked<'_>,
 ) -> Result<Bytes, ServiceError> {
@@ -120,7 +120,7 @@ async fn run(
 
 /// Publishes events. The first one that is refused is told; others may have been accepted.
 async fn publish(
-    visit: &mut Visit,
+    visit: &mut AdapterRequest,
     principal: Principal,
     topic: &str,
 ) -> Result<Bytes, ServiceError> {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use millrace_cli::output;
-use millrace_gateway::Picture;
+use millrace_gateway::DiagnosticBundle;
 use tokio::net::TcpListener;
 
 #[derive(Debug, Args)]
@@ -31,7 +31,9 @@ pub(crate) struct ConsoleArgs {
 pub(crate) fn run(args: &ConsoleArgs) -> Result<()> {
     let file = args.bundle.display();
     let text = millrace_trust::text::read(&args.bundle)?;
-    let bundle = serde_json::from_str(&text).ok().and_then(Picture::read);
+    let bundle = serde_json::from_str(&text)
+        .ok()
+        .and_then(DiagnosticBundle::read);
     let no_bundle = || anyhow!("{file} is not a bundle from `millrace doctor bundle`");
     let picture = bundle.ok_or_else(no_bundle)?;
     millrace_cli::start(async {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::header::HOST;
-use millrace_gateway::Visit;
+use millrace_gateway::AdapterRequest;
 use millrace_model::{DeduplicationKey, digest, document};
 use millrace_service::{Principal, Service};
 use serde::de::DeserializeOwned;
@@ -49,7 +49,7 @@ const INVOCATION: &str = "amz-sdk-invocation-id";
 
 impl Place {
     /// Copies these parts from the head of a request.
-    pub(crate) fn new(settings: &Settings, visit: &Visit) -> Self {
+    pub(crate) fn new(settings: &Settings, visit: &AdapterRequest) -> Self {
         let head = &visit.head;
         let host = head.headers.get(HOST).and_then(|host| host.to_str().ok());
         let authority = head.uri.authority().map(http::uri::Authority::as_str);
@@ -73,7 +73,7 @@ impl Place {
 
 /// A request with what actions need of it.
 pub(crate) struct Call {
-    pub(crate) visit: Visit,
+    pub(crate) visit: AdapterRequest,
     pub(crate) settings: Arc<Settings>,
     /// Where the client asks.
     pub(crate) asked: Place,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
-use millrace_gateway::Answer;
+use millrace_gateway::AdapterResponse;
 use serde_json::{Map, Value, json};
 
 use super::call::{Action, Api, Output};
@@ -15,7 +15,7 @@ pub(super) fn write(
     action: Option<&'static Action>,
     done: Result<Output, Fault>,
     id: &HeaderValue,
-) -> Answer {
+) -> AdapterResponse {
     let problem = done.as_ref().err().map(|fault| fault.problem.clone());
     let id = id.to_str().unwrap_or_default();
     let body = match api {
@@ -29,7 +29,7 @@ pub(super) fn write(
         Api::Cmq | Api::Tdmq => "application/json",
     });
     response.headers_mut().insert(CONTENT_TYPE, media_type);
-    Answer {
+    AdapterResponse {
         action: action.map(|action| action.name),
         problem,
         response,

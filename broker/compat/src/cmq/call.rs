@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_gateway::Visit;
+use millrace_gateway::AdapterRequest;
 use millrace_model::{BoxFuture, Name, Timestamp};
 use millrace_service::{Charge, Principal, Service, Who};
 use serde::Serialize;
@@ -75,7 +75,7 @@ impl Output {
 
 /// A request with what actions need of it.
 pub(super) struct Call {
-    pub(super) visit: Visit,
+    pub(super) visit: AdapterRequest,
     pub(super) settings: Arc<Settings>,
     /// Who asks.
     pub(super) principal: Principal,

@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
-use millrace_gateway::Visit;
+use millrace_gateway::AdapterRequest;
 use millrace_service::{Principal, Service, ServiceError, Who};
 use millrace_trust::sigv4::{Request, Wrong};
 use millrace_trust::{qcloud, tc3};
@@ -21,7 +21,7 @@ const SECRET_ID: &str = "AKID";
 /// # Errors
 /// 10030, 10450, or what keeps the node from telling.
 pub(super) async fn principal(
-    visit: &mut Visit,
+    visit: &mut AdapterRequest,
     parameters: &Parameters,
     body: &[u8],
 ) -> Result<Principal, Fault> {
@@ -43,7 +43,7 @@ pub(super) async fn principal(
 
 /// Verifies a TC3 signature, which covers headers and body, and returns the signer.
 async fn new_signer(
-    visit: &Visit,
+    visit: &AdapterRequest,
     read: Result<tc3::Authorization<'_>, Wrong>,
     body: &[u8],
 ) -> Result<Who, Fault> {
@@ -70,7 +70,11 @@ async fn new_signer(
 }
 
 /// Verifies a signature of the older kind, which covers the parameters, and returns the signer.
-async fn old_signer(visit: &Visit, key: &str, parameters: &Parameters) -> Result<Who, Fault> {
+async fn old_signer(
+    visit: &AdapterRequest,
+    key: &str,
+    parameters: &Parameters,
+) -> Result<Who, Fault> {
     let (head, service) = (&visit.head, visit.service());
     if !key.starts_with(SECRET_ID) {
         let advice = "create a SecretId and SecretKey with `millrace key create USER --access-key`";

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::time::Instant;
 
 use bytes::Bytes;
-use millrace_gateway::Visit;
+use millrace_gateway::AdapterRequest;
 use millrace_model::{Name, Receipt, Refusal, limit};
 use millrace_service::{Principal, ReceiveRequest, ServiceError, Settling};
 use serde::Deserialize;
@@ -30,7 +30,12 @@ struct Locks {
 }
 
 /// A number of the query.
-fn number(visit: &Visit, name: &str, least: u64, most: u64) -> Result<Option<u32>, ServiceError> {
+fn number(
+    visit: &AdapterRequest,
+    name: &str,
+    least: u64,
+    most: u64,
+) -> Result<Option<u32>, ServiceError> {
     let query = visit.head.uri.query().unwrap_or_default().as_bytes();
     let mut parameters = form_urlencoded::parse(query);
     let Some((_, text)) = parameters.find(|(own, _)| own == name) else {
@@ -46,7 +51,7 @@ fn number(visit: &Visit, name: &str, least: u64, most: u64) -> Result<Option<u32
 
 /// `receive`.
 pub(super) async fn receive(
-    visit: &Visit,
+    visit: &AdapterRequest,
     principal: Principal,
     queue: &Name,
 ) -> Result<Bytes, ServiceError> {
@@ -85,7 +90,7 @@ pub(super) async fn receive(
 
 /// `acknowledge`, `release`, `reject` and `renewLock`.
 pub(super) async fn settle(
-    visit: &mut Visit,
+    visit: &mut AdapterRequest,
     principal: Principal,
     queue: &Name,
     action: &str,

@@ -71,7 +71,7 @@ impl Listeners {
             tracing::info!(%address, "serving the compatibility APIs on a separate address");
         }
         vec![
-            start(self.main, gateway.without_doors()),
+            start(self.main, gateway.without_adapters()),
             start(others, gateway.clone()),
         ]
     }

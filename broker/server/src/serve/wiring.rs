@@ -8,7 +8,7 @@ use anyhow::Context;
 use millrace_cli::failure::Usage;
 use millrace_cluster::{Cluster, ClusterOptions};
 use millrace_compat::{Doors, Settings};
-use millrace_gateway::{Docs, DocsFile, Door, Gateway, GatewayConfig, Providers};
+use millrace_gateway::{Docs, DocsFile, Gateway, GatewayConfig, ProtocolAdapter, Providers};
 use millrace_model::board::Board;
 use millrace_model::report::FailingPushes;
 use millrace_model::{FormatVersion, ReplicatedLog};
@@ -255,7 +255,7 @@ fn front(
         is_local,
         ..defaults
     };
-    let gateway = Gateway::with_doors(service.clone(), settings, registry, doors(config));
+    let gateway = Gateway::new(service.clone(), settings, registry, doors(config));
     (service, gateway, (pusher, notifications))
 }
 
@@ -277,7 +277,7 @@ fn docs(name: &str) -> Option<DocsFile> {
 }
 
 /// The protocols of others that are served as well.
-fn doors(config: &Config) -> Vec<Arc<dyn Door>> {
+fn doors(config: &Config) -> Vec<Arc<dyn ProtocolAdapter>> {
     let settings = Settings {
         account: config.aws_account.clone(),
         public_url: config.public_url.clone(),
