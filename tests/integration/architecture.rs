@@ -70,7 +70,11 @@ fn each_heavy_dependency_is_named_in_one_manifest() {
 #[test]
 fn numbers_of_the_rules_never_wrap_in_a_release() {
     let text = fs::read_to_string(repository().join("Cargo.toml")).expect("there");
-    for prefix in ["millrace-machine = ", "millrace-model = "] {
+    for prefix in [
+        "millrace-event = ",
+        "millrace-machine = ",
+        "millrace-model = ",
+    ] {
         let profile = |line: &&str| line.starts_with(prefix) && line.contains("codegen-units");
         let line = text.lines().find(profile).expect("a profile of its own");
         assert!(line.contains("overflow-checks = true"), "{line}");

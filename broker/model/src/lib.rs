@@ -2,7 +2,7 @@
 //! and the traits through which the crates call each other ([`ports`]).
 //!
 //! This crate has no IO, clock, randomness or async runtime. The rules of topics and queues are in
-//! `millrace-machine`.
+//! `millrace-machine`. Events, filters and JSON helpers are re-exported from `millrace-event`.
 
 pub mod access;
 pub mod account;
@@ -13,17 +13,11 @@ pub mod board;
 pub mod catalog;
 pub mod command;
 pub mod cursor;
-pub mod decimal;
 pub mod decision;
 pub mod deployment;
-pub mod depth;
 pub mod digest;
-pub mod document;
 mod encoding;
-pub mod event;
-pub mod exact;
 pub mod fault;
-pub mod filter;
 pub mod finding;
 mod future;
 pub mod histogram;
@@ -40,7 +34,6 @@ pub mod outcome;
 pub mod plugin;
 pub mod plugin_log;
 pub mod ports;
-pub mod problem;
 pub mod push;
 pub mod query;
 pub mod queue;
@@ -56,7 +49,6 @@ pub mod space;
 mod stamp;
 pub mod state;
 pub mod subscription;
-pub mod time;
 pub mod topic;
 pub mod totals;
 pub mod trace;
@@ -65,7 +57,6 @@ pub mod transaction;
 pub mod trial;
 pub mod user;
 pub mod version;
-pub mod whole;
 
 pub use account::Account;
 pub use batch::{Batch, Item, Proposal};
@@ -82,6 +73,8 @@ pub use id::{
 };
 pub use kind::{Marks, QueueKind};
 pub use labels::Labels;
+pub use millrace_event::json::{decimal, depth, document, exact, whole};
+pub use millrace_event::{event, filter, problem, time};
 pub use name::Name;
 pub use notification::Notification;
 pub use outcome::Outcome;

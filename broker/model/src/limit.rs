@@ -6,6 +6,7 @@ mod push;
 mod queue;
 mod work;
 
+pub use millrace_event::limit::*;
 pub use push::*;
 pub use queue::*;
 pub use work::*;
@@ -23,35 +24,11 @@ pub const LABEL_KEY_BYTES_MAX: usize = 256;
 /// KiB at most.
 pub const LABELS_BYTES_MAX: usize = 64 * 1024;
 
-/// Largest event as stored: the CloudEvents JSON text, in bytes. Escaping can double the text of an
-/// event, and its attributes or the fields of an SNS notification come on top.
-pub const STORED_EVENT_BYTES_MAX: usize = 2 * EVENT_BYTES_MAX + 64 * 1024;
-
-/// Largest event as published, in bytes (`docs/reference/api.md`, Events).
-pub const EVENT_BYTES_MAX: usize = 1024 * 1024;
-
 /// Largest request body of a publish or send, in bytes (`docs/reference/api.md`, Events).
 pub const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Most events in one request (`docs/reference/api.md`, Events).
 pub const REQUEST_EVENTS_MAX: usize = 1_000;
-
-/// Most extension attributes of one event (`docs/reference/api.md`, Events).
-pub const EXTENSIONS_MAX: usize = 64;
-
-/// Longest name of an extension attribute, in bytes. CloudEvents advises 20; producers exceed it.
-pub const EXTENSION_NAME_BYTES_MAX: usize = 64;
-
-/// Longest CloudEvents attribute value, in bytes. The specification sets none; 64 KiB of context in
-/// total is what intermediaries must forward, so one attribute may take a quarter of it.
-pub const ATTRIBUTE_BYTES_MAX: usize = 16 * 1024;
-
-/// Deepest nesting of objects and arrays in the JSON data of an event. Most readers of JSON stop at
-/// 128 levels, and every answer that shows an event puts some around its data.
-pub const DATA_LEVELS_MAX: usize = 120;
-
-/// Longest `deduplicationid` of an event, in bytes: that of SQS.
-pub const DEDUPLICATION_ID_BYTES_MAX: usize = 128;
 
 /// Longest `Idempotency-Key`, in bytes. Stripe and the IETF draft both stop at 255.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
@@ -276,12 +253,6 @@ pub const PARK_DETAIL_BYTES_MAX: usize = 1_024;
 /// Most destinations that one subscription declares.
 pub const DESTINATIONS_MAX: usize = 256;
 
-/// Most problems that are reported of one document: enough to work with, and a bound on the answer.
-pub const PROBLEMS_MAX: usize = 32;
-
-/// Deepest nesting of a schema or a plugin's configuration. Commands and rows add some levels.
-pub const DOCUMENT_LEVELS_MAX: usize = 100;
-
 /// Largest configuration document of one plugin binding, in bytes.
 pub const PLUGIN_CONFIG_BYTES_MAX: usize = 256 * 1024;
 
@@ -401,9 +372,6 @@ pub const DECISIONS_KEPT_MAX: usize = 1_000;
 /// Longest reason of a decision that a topic keeps.
 pub const DECISION_REASON_BYTES_MAX: usize = 256;
 
-/// Highest priority of a message: RabbitMQ 4.3 has as many.
-pub const PRIORITY_MAX: u64 = 31;
-
 /// Most entries of [`crate::QueueConfig::retry_seconds`].
 pub const RETRIES_MAX: usize = 32;
 
@@ -455,7 +423,6 @@ pub const NEWS_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const MOVE_QUEUES_MAX: usize = 64;
 
 const _: () = assert!(IDLE_SECONDS_MIN >= 2 * WAIT_SECONDS_MAX as u64);
-const _: () = assert!(FILTER_TERM_BYTES_MAX <= ATTRIBUTE_BYTES_MAX);
 const _: () = assert!(EVENT_BYTES_MAX <= REQUEST_BYTES_MAX);
 const _: () = assert!(STORED_EVENT_BYTES_MAX as u64 <= RECEIVE_BYTES_MAX);
 const _: () = assert!(RECEIVE_ALONG_BYTES_MAX < RECEIVE_BYTES_MAX);

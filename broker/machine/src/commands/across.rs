@@ -9,7 +9,7 @@ use millrace_model::{
     Decision, Decisions, Fault, GroupId, PayloadRef, Refusal, Revision, Tables, TopicId, limit,
 };
 
-use super::publish::place;
+use super::payloads::place;
 use crate::machine::Machine;
 use crate::outbox::Outgoing;
 use crate::parked::Parked;

@@ -7,7 +7,8 @@ use millrace_model::{
 };
 
 use super::across::Parted;
-use super::publish::{is_new, place, take_payloads};
+use super::payloads::{place, take_payloads};
+use super::publish::is_new;
 use crate::deduplication::Deduplications;
 use crate::machine::Machine;
 

@@ -6,7 +6,7 @@ use millrace_model::query::EventsWanted;
 use millrace_model::state::Size;
 use millrace_model::{Fault, Outcome, PayloadRef, Refusal, SubscriptionId, Tables, TopicId, limit};
 
-use super::publish::take_payloads;
+use super::payloads::take_payloads;
 use crate::machine::Machine;
 use crate::recall;
 

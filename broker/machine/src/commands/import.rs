@@ -11,7 +11,7 @@ use millrace_model::{
     SubscriptionId, Tables, Timestamp, limit,
 };
 
-use super::publish::place;
+use super::payloads::place;
 use crate::deduplication::Deduplications;
 use crate::keys;
 use crate::machine::Machine;

@@ -14,6 +14,7 @@ use millrace_model::{
 
 use super::across::{self, Parted};
 use super::close::refuse_closed;
+use super::payloads::{place, take_payloads};
 use crate::deduplication::{Deduplications, EventResult, whole};
 use crate::machine::Machine;
 use crate::queue::Arrival;
@@ -327,23 +328,6 @@ impl Machine<dyn Tables> {
 /// Whether an event was accepted now, and not before.
 pub(crate) fn is_new(result: &EventResult) -> bool {
     result.as_ref().is_ok_and(|accepted| !accepted.is_duplicate)
-}
-
-/// Takes the next `count` payloads.
-pub(crate) fn take_payloads<'a>(
-    rest: &mut &'a [PayloadRef],
-    count: u32,
-) -> Result<&'a [PayloadRef], Fault> {
-    let taken = rest.split_off(..count as usize);
-    taken.ok_or_else(|| Fault::new("apply a plan", "it names more payloads than came with it"))
-}
-
-/// The payload of an ordinal.
-pub(crate) fn place(places: &[PayloadRef], ordinal: u32) -> Result<PayloadRef, Fault> {
-    let place = places.get(ordinal as usize);
-    place
-        .copied()
-        .ok_or_else(|| Fault::new("apply a plan", "it names a payload that is not there"))
 }
 
 /// A count of things of one event, which limits keep small.

@@ -12,7 +12,7 @@ use millrace_model::{
 };
 
 use super::across::Parted;
-use super::publish::take_payloads;
+use super::payloads::take_payloads;
 use crate::keys;
 use crate::machine::Machine;
 use crate::redos::LastRedo;

@@ -5,7 +5,7 @@ use millrace_model::outcome::ParkedRedriven;
 use millrace_model::{Fault, Outcome, PayloadRef, Refusal, Tables, Timestamp, TopicId, row};
 
 use super::across::Placed;
-use super::publish::{place, take_payloads};
+use super::payloads::{place, take_payloads};
 use crate::keys;
 use crate::machine::Machine;
 use crate::parked::Parked;

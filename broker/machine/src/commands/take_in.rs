@@ -4,7 +4,7 @@ use millrace_model::command::{Carried, CarriedTo, Deliver, Park};
 use millrace_model::totals::Entrance;
 use millrace_model::{Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Tables, Timestamp};
 
-use super::publish::place;
+use super::payloads::place;
 use crate::keys;
 use crate::machine::Machine;
 use crate::parked::Parked;

@@ -1,33 +1,5 @@
 //! Limits on the work of parsing, compiling and evaluating input (`docs/reference/limits.md`).
 
-/// Longest message or JSON Pointer in an error or a log line, in bytes. Both can quote input.
-pub const QUOTED_BYTES_MAX: usize = 1_024;
-
-/// Most JSON values in a request of SQS, SNS or CMQ, and in a JSON document inside one of its
-/// parameters. A full batch with all attributes has about 500.
-pub const PARAMETER_VALUES_MAX: usize = 10_000;
-
-/// Most tags or keys in one filter. The tags of an event are limited by the size of the attribute.
-pub const FILTER_TERMS_MAX: usize = 256;
-
-/// Longest tag or key of a filter, and longest `routingkey` of an event, in bytes: a short string
-/// of AMQP.
-pub const FILTER_TERM_BYTES_MAX: usize = 255;
-
-/// Most conditions in one `match` filter, the values of every `anything-but` counted. SNS stops at
-/// 150 combinations of values, since it multiplies them out; here each condition is tried on its
-/// own.
-pub const FILTER_CONDITIONS_MAX: usize = 256;
-
-/// Most wildcards in one `wildcard` of a `match` filter.
-pub const FILTER_WILDCARDS_MAX: usize = 16;
-
-/// Deepest nesting of objects in a `match` filter, `$or` counted.
-pub const FILTER_DEPTH_MAX: usize = 16;
-
-/// Longest property path of a new `match` filter, in bytes, with a dot between its names.
-pub const FILTER_PATH_BYTES_MAX: usize = 1_024;
-
 /// Most steps that filters take for one event, over its chain of topics. A step is about one
 /// comparison of a short value.
 pub const EVENT_FILTER_STEPS_MAX: u64 = 100_000_000;

@@ -1,4 +1,4 @@
-//! One thing that is wrong in a document that a client sent.
+//! Validation errors in documents that clients send.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

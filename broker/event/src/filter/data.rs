@@ -4,6 +4,7 @@
 //! So the rest of the data (a huge number, very deep nesting) cannot hide a value from a filter,
 //! and no memory is allocated for it.
 
+mod message;
 mod text;
 
 use std::cmp::Ordering;
@@ -13,7 +14,7 @@ use std::ops::Range;
 use crate::event::{Data, Event, media_type};
 use crate::filter::condition::Leaf;
 use crate::filter::data::text::Text;
-use crate::filter::{Filter, Scope, message};
+use crate::filter::{Filter, Scope};
 
 /// Deepest nesting of objects and arrays that is searched. Deeper values are skipped, but no
 /// accepted event has any.

@@ -5,7 +5,7 @@
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use crate::document;
+use crate::json::document;
 
 /// The value of JSON text; nothing when the text is not JSON, or is nested too deeply.
 pub(super) fn value(text: &[u8]) -> Option<Value> {

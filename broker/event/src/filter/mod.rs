@@ -1,4 +1,4 @@
-//! Filters: which events a subscription takes, told from attributes and data alone.
+//! Filters: select the events of a subscription by their attributes and data.
 
 mod budget;
 mod clause;
@@ -7,7 +7,6 @@ mod data;
 mod fold;
 mod index;
 mod keys;
-mod message;
 mod number;
 mod policy;
 mod tags;
@@ -18,7 +17,7 @@ mod wildcard;
 pub use budget::{Budget, Exhausted};
 pub use data::{Places, Values};
 pub use index::Index;
-pub(crate) use wildcard::Wildcard;
+pub use wildcard::Wildcard;
 
 use std::borrow::Borrow;
 
@@ -47,7 +46,7 @@ pub struct FilterConfig {
     pub keys: Option<Vec<String>>,
     /// An SNS filter policy.
     #[serde(default, rename = "match", skip_serializing_if = "Option::is_none")]
-    #[serde(deserialize_with = "crate::document::optional")]
+    #[serde(deserialize_with = "crate::json::document::optional")]
     pub policy: Option<Value>,
     /// What `match` looks at; `attributes` when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]

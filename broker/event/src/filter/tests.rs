@@ -331,7 +331,7 @@ proptest! {
     }
 }
 
-/// `cargo test --release -p millrace-model --lib -- --ignored --nocapture speed`
+/// `cargo test --release -p millrace-event --lib -- --ignored --nocapture speed`
 #[test]
 #[ignore = "a figure for people, not a check"]
 fn speed_of_asking_filters() {

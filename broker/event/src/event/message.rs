@@ -10,13 +10,13 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{Attribute, Data, Event, media_type};
-use crate::depth;
+use crate::json::depth;
 use crate::limit;
 
 /// The `type` of an event that came as a message and tells nothing else of itself.
 pub const MESSAGE: &str = "millrace.message";
 
-/// The `type` of an event whose data is a notification of SNS ([`crate::Notification`]).
+/// The `type` of an event whose data is an SNS notification.
 pub const NOTIFICATION: &str = "millrace.notification";
 
 /// The extension with the attributes that are no extensions of their own.

@@ -7,7 +7,7 @@
 use serde_json::Value;
 
 use super::{after_string, is_kept};
-use crate::document;
+use crate::json::document;
 
 /// How the JSON text of a literal begins.
 const LITERAL: &str = "\"\\u0000";

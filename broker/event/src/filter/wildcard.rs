@@ -1,11 +1,11 @@
-//! Texts in which `*` stands for any text, the empty one too.
+//! Patterns in which `*` matches any text, including the empty string.
 
 use crate::filter::budget::Cost;
 use crate::limit;
 
 /// A pattern, taken apart at its wildcards.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Wildcard {
+pub struct Wildcard {
     /// The part before the first wildcard.
     first: Box<str>,
     /// The parts between wildcards, in order.
@@ -19,7 +19,7 @@ impl Wildcard {
     ///
     /// # Errors
     /// What is wrong with it, for people.
-    pub(crate) fn parse(pattern: &str) -> Result<Self, String> {
+    pub fn parse(pattern: &str) -> Result<Self, String> {
         let mut parts = split(pattern)?.into_iter().map(Into::into);
         let first = parts.next().unwrap_or_default();
         let last = parts.next_back();
@@ -58,7 +58,7 @@ impl Wildcard {
 
     /// Whether the pattern may match a text with the prefix `begin` and the suffix `end`. The parts
     /// between wildcards are ignored, so false positives are possible.
-    pub(crate) fn may_have_ends(&self, begin: &str, end: &str) -> bool {
+    pub fn may_have_ends(&self, begin: &str, end: &str) -> bool {
         let Some(last) = &self.last else {
             let rest = self.first.strip_prefix(begin);
             return rest.is_some_and(|rest| rest.ends_with(end));
@@ -69,7 +69,7 @@ impl Wildcard {
 
     /// Whether the pattern matches `text`. Each part is searched after the first match of the part
     /// before. No backtracking is needed, so the work is bounded by the length of the text.
-    pub(crate) fn matches(&self, text: &str) -> bool {
+    pub fn matches(&self, text: &str) -> bool {
         let Some(last) = &self.last else {
             return *text == *self.first;
         };

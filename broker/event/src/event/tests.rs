@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn read(text: &str) -> Result<Event, Vec<crate::Problem>> {
+fn read(text: &str) -> Result<Event, Vec<crate::problem::Problem>> {
     Event::from_json(Bytes::copy_from_slice(text.as_bytes()))
 }
 
@@ -317,7 +317,7 @@ proptest! {
     }
 }
 
-/// `cargo test --release -p millrace-model -- --ignored --nocapture speed`
+/// `cargo test --release -p millrace-event -- --ignored --nocapture speed`
 #[test]
 #[ignore = "a figure for people, not a check"]
 fn speed_of_reading_an_event_of_one_kibibyte() {

@@ -1,5 +1,5 @@
-//! Whole numbers in the configurations and bodies that clients send: `30`, `30.0` and `3e1` are the
-//! same number, as `type: integer` of JSON Schema has it.
+//! Integers in the configurations and bodies that clients send: `30`, `30.0` and `3e1` are the
+//! same number, as with `type: integer` in JSON Schema.
 
 use std::fmt;
 use std::marker::PhantomData;

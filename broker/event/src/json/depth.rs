@@ -1,4 +1,4 @@
-//! How deep JSON is nested, and how many values it has.
+//! Measures the nesting depth and the number of values of JSON text.
 //!
 //! Consumers get several events, unchanged, in one JSON document. An event that is nested too
 //! deeply would make the whole document unreadable for most JSON parsers, and filters and schemas
@@ -6,7 +6,7 @@
 
 use crate::limit;
 
-/// Levels that the answer to a receive puts around the data of an event.
+/// Levels that a receive response puts around the data of an event.
 const ENVELOPE_LEVELS: usize = 4;
 
 // serde_json, and with it each filter, schema and client in Rust, reads 127 levels.

@@ -1,4 +1,4 @@
-//! The attributes of a message as filters look at them.
+//! Reads SQS and SNS message attributes for filters.
 
 use std::borrow::Cow;
 

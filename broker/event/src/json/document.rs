@@ -1,4 +1,4 @@
-//! Free JSON, where a configuration has a place for it.
+//! Arbitrary JSON inside a configuration.
 //!
 //! Text from clients and plugins becomes a [`Value`] only through this module. The reader of
 //! `Value` itself takes a member named `$serde_json::private::RawValue` for JSON in a string, and
@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
-use crate::depth;
+use crate::json::depth;
 use crate::limit;
 use crate::problem::Problem;
 
@@ -150,31 +150,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::command::{CatalogCommand, Expect};
-    use crate::name::Name;
-    use crate::topic::TopicConfig;
 
     #[test]
     fn values_are_read_as_they_were_written() {
         let all = json!({"a": [null, true, -1, u64::MAX, 0.5, "\"", {}], "b": {"c": []}});
         assert_eq!(value(all.to_string().as_bytes()).ok(), Some(all));
-    }
-
-    #[test]
-    fn a_command_that_replicas_could_not_read_is_noticed() {
-        let put = |levels: usize| CatalogCommand::PutTopic {
-            name: Name::new("t").expect("a name"),
-            config: TopicConfig {
-                schema: Some(JsonDocument(
-                    (0..levels).fold(json!(1), |it, _| json!([it])),
-                )),
-                ..TopicConfig::default()
-            },
-            among: Vec::new(),
-            expect: Expect::Any,
-        };
-        assert!(put(limit::DOCUMENT_LEVELS_MAX).check_readable().is_ok());
-        assert!(put(126).check_readable().is_err());
     }
 
     #[test]

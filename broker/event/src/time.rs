@@ -1,4 +1,4 @@
-//! Points in time as the broker keeps them.
+//! Timestamps with millisecond precision.
 
 use std::fmt;
 
@@ -55,17 +55,25 @@ impl fmt::Display for Timestamp {
 }
 
 /// Times as RFC 3339, in configurations: for `with` of serde.
-pub(crate) mod text {
+pub mod text {
     use serde::de::{Error, Unexpected};
     use serde::{Deserialize, Deserializer, Serializer};
 
     use super::Timestamp;
 
-    pub(crate) fn serialize<S: Serializer>(time: &Timestamp, to: S) -> Result<S::Ok, S::Error> {
+    /// Writes the time as RFC 3339.
+    ///
+    /// # Errors
+    /// Those of the serializer.
+    pub fn serialize<S: Serializer>(time: &Timestamp, to: S) -> Result<S::Ok, S::Error> {
         to.collect_str(time)
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Timestamp, D::Error> {
+    /// Reads an RFC 3339 time.
+    ///
+    /// # Errors
+    /// The value is not such a time.
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Timestamp, D::Error> {
         let text = String::deserialize(from)?;
         let wanted = "a time as in 2026-12-31T23:00:00Z";
         let wrong = || D::Error::invalid_value(Unexpected::Str(&text), &wanted);
@@ -73,18 +81,19 @@ pub(crate) mod text {
     }
 
     /// The same for an optional time.
-    pub(crate) mod optional {
+    pub mod optional {
         use super::{Deserializer, Serializer, Timestamp};
 
-        #[expect(clippy::ref_option, reason = "serde passes it so")]
-        pub(crate) fn serialize<S: Serializer>(
+        /// As [`super::serialize()`].
+        pub fn serialize<S: Serializer>(
             time: &Option<Timestamp>,
             to: S,
         ) -> Result<S::Ok, S::Error> {
             super::serialize(&time.unwrap_or_default(), to)
         }
 
-        pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        /// As [`super::deserialize()`].
+        pub fn deserialize<'de, D: Deserializer<'de>>(
             from: D,
         ) -> Result<Option<Timestamp>, D::Error> {
             super::deserialize(from).map(Some)

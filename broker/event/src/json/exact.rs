@@ -1,4 +1,4 @@
-//! Whether the numbers of a document are stored as they were sent.
+//! Checks that the numbers of a document can be stored without rounding.
 //!
 //! Documents are kept as values whose numbers are integers of 64 bits or doubles. A number that is
 //! neither would come back as another one, and a filter would match its neighbours.
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use crate::depth;
+use crate::json::depth;
 use crate::problem::{self, Problem};
 
 /// Digits that tell each double from all others: past them a number is meant to be more exact than
