@@ -11,9 +11,9 @@ use crate::forward::{self, Reply, Request};
 use crate::group::Group;
 use crate::leadership::Leader;
 use crate::members::{GroupChange, GroupChangeError};
+use crate::membership::handshake::{self, Purpose};
 use crate::node::Node;
 use crate::request::{ASK_AGAIN, with_leader};
-use crate::standing::hello::{self, Purpose};
 use crate::types::Member;
 use crate::version;
 
@@ -158,19 +158,19 @@ async fn change_once(
 
 /// Checks that the node to be added answers at its address, and gets its incarnation.
 async fn probe(node: &Node, new: u64, address: String) -> Result<Member, ChangeError> {
-    let standing = node.standing();
-    let hello = standing.hello(new, None, Purpose::Greeting);
+    let membership = node.membership();
+    let hello = membership.hello(new, None, Purpose::Greeting);
     let unreachable =
         |reason: String| ChangeError::Unreachable(format!("node {new} at {address}: {reason}"));
-    let greeted = hello::greet(&address, &hello, &standing.encryption).await;
+    let greeted = handshake::greet(&address, &hello, &membership.encryption).await;
     let (_, welcome) = greeted.map_err(|error| unreachable(error.to_string()))?;
     let other = welcome
         .cluster
-        .filter(|_| welcome.cluster != standing.own.cluster_now());
+        .filter(|_| welcome.cluster != membership.own.cluster_now());
     if other.is_some() {
         return Err(unreachable("it belongs to another cluster".to_owned()));
     }
-    standing.formats.check_newcomer(new, &welcome.versions)?;
+    membership.formats.check_newcomer(new, &welcome.versions)?;
     let incarnation = welcome.incarnation;
     Ok(Member {
         address,

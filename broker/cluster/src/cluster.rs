@@ -29,15 +29,15 @@ use crate::group::Group;
 use crate::identity::IdentityFile;
 use crate::leadership::Leader;
 use crate::members;
+use crate::membership::MembershipView;
 use crate::metrics::Metrics;
 use crate::node::{self, Node};
 use crate::options::ClusterOptions;
 use crate::peer::peers::Peers;
 use crate::peer_port::PeerPort;
-use crate::standing::Standing;
 use crate::{
-    arrivals, backup, balance, carrier, catalog, change, formation, mover, purge, relayed, removed,
-    request, room, spill, succession, ticker, version, witness,
+    arrivals, backup, balance, catalog, change, formation, mover, node_reports, outbox_relay,
+    purge, relayed, removed, request, room, spill, succession, ticker, version,
 };
 
 /// Longest time that a leader that stops takes to hand over one group.
@@ -50,7 +50,7 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 /// that awaits them.
 pub struct Cluster {
     pub(crate) node: Arc<Node>,
-    pub(crate) standing: Arc<Standing>,
+    pub(crate) membership: Arc<MembershipView>,
     /// Whether peers can connect to it.
     pub(crate) listens: bool,
     /// The tasks in the background. They end with the node.
@@ -89,13 +89,13 @@ impl Cluster {
         let mut identity = IdentityFile::open(&options.dir, options.node, max, groups)?;
         let (log, tables) = node::open(&options, identity.was_opened())?;
         identity.opened(log.is_new())?;
-        let standing = Arc::new(Standing::new(identity, &options));
-        let peers = Arc::new(Peers::new(Arc::clone(&standing)));
+        let membership = Arc::new(MembershipView::new(identity, &options));
+        let peers = Arc::new(Peers::new(Arc::clone(&membership)));
         let node = Arc::new(Node::start(options, log, tables, peers).await?);
         node.note_version()?;
         let mut cluster = Self {
             node,
-            standing,
+            membership,
             listens: false,
             tasks: std::sync::Mutex::new(JoinSet::new()),
         };
@@ -107,20 +107,20 @@ impl Cluster {
 
     /// Whether the list of first members names no other node.
     fn is_first_alone(&self) -> bool {
-        let mut list = self.standing.founding.list.keys();
-        list.all(|node| *node == self.standing.own.node)
+        let mut list = self.membership.founding.list.keys();
+        list.all(|node| *node == self.membership.own.node)
     }
 
     /// Whether the node has peers, or may get some.
     async fn has_peers(&self) -> Result<bool, Fault> {
         let (members, _) = self.node.meta().members().await?;
-        let founders = self.standing.own.founders();
-        let was_added = self.standing.own.cluster_now().is_some() && founders.is_empty();
+        let founders = self.membership.own.founders();
+        let was_added = self.membership.own.cluster_now().is_some() && founders.is_empty();
         let has_others = founders
             .keys()
             .chain(&members)
-            .any(|node| *node != self.standing.own.node);
-        Ok(was_added || has_others || !self.standing.founding.list.is_empty())
+            .any(|node| *node != self.membership.own.node);
+        Ok(was_added || has_others || !self.membership.founding.list.is_empty())
     }
 
     /// Listens for peers, unless the node is alone and was not given a list.
@@ -160,7 +160,7 @@ impl Cluster {
         for home in node.data() {
             for to in node.data().iter().filter(|to| to.id() != home.id()) {
                 let (home, to) = (Arc::clone(home), Arc::clone(to));
-                tasks.spawn(carrier::run(Arc::clone(node), home, to));
+                tasks.spawn(outbox_relay::run(Arc::clone(node), home, to));
             }
             if node.data().len() > 1 {
                 tasks.spawn(mover::run(Arc::clone(node), Arc::clone(home)));
@@ -171,7 +171,7 @@ impl Cluster {
             Arc::clone(node.meta()),
             node.data().to_vec(),
         ));
-        let is_new = self.standing.own.cluster_now().is_none();
+        let is_new = self.membership.own.cluster_now().is_none();
         tasks.spawn(version::run(Arc::clone(node), is_new));
         tasks.spawn(removed::run(Arc::clone(node)));
     }
@@ -184,22 +184,23 @@ impl Cluster {
 
     /// Forms the cluster, or goes on with it.
     async fn begin(&self) -> Result<(), Fault> {
-        let has_cluster = self.standing.own.cluster_now().is_some();
-        let founders = self.standing.own.founders();
+        let has_cluster = self.membership.own.cluster_now().is_some();
+        let founders = self.membership.own.founders();
         if has_cluster && !founders.is_empty() {
-            formation::form(&self.node, &self.standing, founders).await?;
+            formation::form(&self.node, &self.membership, founders).await?;
         } else if !has_cluster && self.is_first_alone() {
             let own = self
-                .standing
+                .membership
                 .founding
                 .list
-                .get(&self.standing.own.node)
+                .get(&self.membership.own.node)
                 .cloned();
             let address = own.unwrap_or_else(|| self.node.options().peer_listen.to_string());
-            formation::alone(&self.node, &self.standing, &address).await?;
+            formation::alone(&self.node, &self.membership, &address).await?;
         } else if !has_cluster {
-            let (node, standing) = (Arc::clone(&self.node), Arc::clone(&self.standing));
-            self.lock_tasks().spawn(formation::together(node, standing));
+            let (node, membership) = (Arc::clone(&self.node), Arc::clone(&self.membership));
+            self.lock_tasks()
+                .spawn(formation::together(node, membership));
         }
         self.recover().await?;
         version::raise_alone(&self.node).await;
@@ -213,7 +214,7 @@ impl Cluster {
         const PATIENCE: Duration = Duration::from_secs(600);
         for group in self.node.groups() {
             let (_, voters) = group.members().await?;
-            if !voters.iter().eq([&self.standing.own.node]) {
+            if !voters.iter().eq([&self.membership.own.node]) {
                 continue;
             }
             // The only voter need not wait for an election timeout.
@@ -234,7 +235,7 @@ impl Cluster {
     /// only.
     async fn warn_of_list(&self) -> Result<(), Fault> {
         let (members, _) = self.node.meta().members().await?;
-        let list = &self.standing.founding.list;
+        let list = &self.membership.founding.list;
         if !members.is_empty() && !list.is_empty() && !list.keys().eq(&members) {
             tracing::warn!(
                 ?members,
@@ -260,7 +261,7 @@ impl Cluster {
 
     /// Refuses to add this node to itself, and any node that could not reach this one.
     fn check_addition(&self, new: u64) -> Result<(), ChangeError> {
-        let own = self.standing.own.node;
+        let own = self.membership.own.node;
         let itself = (new == own).then(|| {
             format!("node {own} is this node, which is a member: add a node with another number")
         });
@@ -279,8 +280,8 @@ impl Cluster {
 
     /// Which formats each member supports.
     fn formats(&self) -> Vec<NodeFormats> {
-        let members = self.standing.members.get();
-        self.standing.formats.of(members.keys().copied())
+        let members = self.membership.members.get();
+        self.membership.formats.of(members.keys().copied())
     }
 
     /// Ends the long polls: each answers with what it has.
@@ -394,9 +395,9 @@ impl ReplicatedLog for Cluster {
     fn status(&self) -> Status {
         let groups: Vec<_> = self.node.groups().map(|group| group.status()).collect();
         Status {
-            node: self.standing.own.node,
+            node: self.membership.own.node,
             reasons: self.node.reasons(&groups),
-            is_removed: self.standing.members.is_removed(),
+            is_removed: self.membership.members.is_removed(),
             storage_full: self.node.is_full(),
             groups,
             version: self.catalog().version,
@@ -436,18 +437,18 @@ impl ClusterAdmin for Cluster {
 
 impl NodeReports for Cluster {
     fn plugin_logs(&self, query: LogQuery) -> BoxFuture<'_, ByNode<NodeLog>> {
-        Box::pin(witness::logs(&self.node, query))
+        Box::pin(node_reports::logs(&self.node, query))
     }
 
     fn scores(&self, deployment: DeploymentId) -> BoxFuture<'_, ByNode<Score>> {
-        Box::pin(witness::scores(&self.node, deployment))
+        Box::pin(node_reports::scores(&self.node, deployment))
     }
 
     fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>> {
-        Box::pin(witness::backtests(&self.node, wanted))
+        Box::pin(node_reports::backtests(&self.node, wanted))
     }
 
     fn reports(&self) -> BoxFuture<'_, ByNode<Report>> {
-        Box::pin(witness::reports(&self.node))
+        Box::pin(node_reports::reports(&self.node))
     }
 }

@@ -13,9 +13,9 @@ use futures::future::join_all;
 use millrace_model::Fault;
 use millrace_transport::NoConnection;
 
+use crate::membership::MembershipView;
+use crate::membership::handshake::{self, Purpose};
 use crate::node::Node;
-use crate::standing::Standing;
-use crate::standing::hello::{self, Purpose};
 use crate::types::{ClusterId, Member};
 
 /// Wait between two rounds of greetings.
@@ -25,24 +25,28 @@ const GREET_EVERY: Duration = Duration::from_millis(300);
 ///
 /// # Errors
 /// A [`Fault`] when it cannot be written down.
-pub(crate) async fn alone(node: &Node, standing: &Standing, address: &str) -> Result<(), Fault> {
+pub(crate) async fn alone(
+    node: &Node,
+    membership: &MembershipView,
+    address: &str,
+) -> Result<(), Fault> {
     let member = Member {
         address: address.to_owned(),
-        incarnation: standing.own.incarnation,
+        incarnation: membership.own.incarnation,
     };
-    let founders = BTreeMap::from([(standing.own.node, member)]);
-    form(node, standing, founders).await
+    let founders = BTreeMap::from([(membership.own.node, member)]);
+    form(node, membership, founders).await
 }
 
 /// Greets the others until there is a cluster, formed with them or by those who took this node in.
-pub(crate) async fn together(node: Arc<Node>, standing: Arc<Standing>) {
-    let mut cluster = standing.own.cluster();
+pub(crate) async fn together(node: Arc<Node>, membership: Arc<MembershipView>) {
+    let mut cluster = membership.own.cluster();
     while cluster.borrow().is_none() {
-        greet_all(&standing).await;
-        if let Some(founders) = standing.founding.all_heard()
+        greet_all(&membership).await;
+        if let Some(founders) = membership.founding.all_heard()
             && cluster.borrow().is_none()
         {
-            if let Err(fault) = form(&node, &standing, founders).await {
+            if let Err(fault) = form(&node, &membership, founders).await {
                 tracing::error!(%fault, "the cluster cannot be formed");
             }
             continue;
@@ -54,28 +58,28 @@ pub(crate) async fn together(node: Arc<Node>, standing: Arc<Standing>) {
     }
 }
 
-async fn greet_all(standing: &Standing) {
-    let greetings = standing
+async fn greet_all(membership: &MembershipView) {
+    let greetings = membership
         .founding
         .list
         .iter()
-        .filter(|(node, _)| **node != standing.own.node)
-        .map(|(node, address)| greet(standing, *node, address));
+        .filter(|(node, _)| **node != membership.own.node)
+        .map(|(node, address)| greet(membership, *node, address));
     join_all(greetings).await;
 }
 
-async fn greet(standing: &Standing, node: u64, address: &str) {
-    let hello = standing.hello(node, None, Purpose::Greeting);
-    match hello::greet(address, &hello, &standing.encryption).await {
+async fn greet(membership: &MembershipView, node: u64, address: &str) {
+    let hello = membership.hello(node, None, Purpose::Greeting);
+    match handshake::greet(address, &hello, &membership.encryption).await {
         Ok((_, welcome)) if welcome.cluster.is_none() => {
             // Two nodes of one number: the refusal is in the log, and the cluster is not formed
             // while both are there.
-            let _ = standing.hear(node, welcome.incarnation);
+            let _ = membership.hear(node, welcome.incarnation);
         }
         // The other node is in a cluster that knows this node, and will take this node in.
         Ok(_) => {}
         Err(NoConnection::Io(error)) => tracing::trace!(node, %error, "not heard yet"),
-        Err(error) => standing.object(node, &error.to_string()),
+        Err(error) => membership.object(node, &error.to_string()),
     }
 }
 
@@ -85,11 +89,11 @@ async fn greet(standing: &Standing, node: u64, address: &str) {
 /// A [`Fault`] when that fails.
 pub(crate) async fn form(
     node: &Node,
-    standing: &Standing,
+    membership: &MembershipView,
     founders: BTreeMap<u64, Member>,
 ) -> Result<(), Fault> {
     let cluster = ClusterId::of(&founders);
-    standing.join(cluster, founders.clone())?;
+    membership.join(cluster, founders.clone())?;
     for group in node.groups() {
         group.found(&founders).await?;
     }

@@ -308,7 +308,7 @@ async fn exchange(
     let answer = sent.answer(deadline).await?;
     message::open(&answer).map_err(|error| {
         let reason = format!("an answer cannot be read: {error}");
-        peers.standing.object(leader, &reason);
+        peers.membership.object(leader, &reason);
         NoAnswer::Lost
     })
 }

@@ -218,7 +218,7 @@ fn members(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         "millrace_group_lag_entries",
         "Log entries that a member does not have yet, as the leader of the group knows.",
     );
-    let own = node.standing().own.node;
+    let own = node.membership().own.node;
     let lags = statuses.iter().flat_map(|status| {
         let own = status.members.iter().find(|member| member.node == own);
         let last = own.and_then(|member| member.match_index);

@@ -20,11 +20,11 @@ use tokio::time::Instant;
 use crate::apply::View;
 use crate::group::Group;
 use crate::leadership::Leader;
+use crate::membership::MembershipView;
 use crate::options::ClusterOptions;
 use crate::peer::peers::Peers;
 use crate::relay::Relay;
 use crate::returns::Unread;
-use crate::standing::Standing;
 use crate::waiters::{Waiters, WaitersByQueue};
 use crate::{catalog, platform, spill};
 
@@ -67,7 +67,7 @@ impl Node {
         let catalog = Arc::new(ArcSwap::from_pointee(Catalog::default()));
         let waiters = Arc::new(WaitersByQueue::default());
         let mut groups = Vec::new();
-        let data_groups = peers.standing.own.data_groups;
+        let data_groups = peers.membership.own.data_groups;
         for id in (0..=data_groups).map(GroupId) {
             let (waiters, catalog) = (Arc::clone(&waiters), Arc::clone(&catalog));
             let view = Arc::new(View::new(waiters, catalog, others(id, data_groups)));
@@ -146,8 +146,8 @@ impl Node {
     }
 
     /// Where this node stands among the others.
-    pub(crate) fn standing(&self) -> &Arc<Standing> {
-        &self.peers.standing
+    pub(crate) fn membership(&self) -> &Arc<MembershipView> {
+        &self.peers.membership
     }
 
     /// Counts of the payloads that were moved out of the log.
@@ -162,7 +162,7 @@ impl Node {
 
     /// Why this node is not ready to serve; `groups` are its groups as they stand.
     pub(crate) fn reasons(&self, groups: &[GroupStatus]) -> Vec<String> {
-        match self.standing().waits_for() {
+        match self.membership().waits_for() {
             Some(reason) => vec![reason],
             None => groups.iter().filter_map(|it| self.objection(it)).collect(),
         }
@@ -190,7 +190,7 @@ impl Node {
     /// # Errors
     /// A [`Fault`] when this node does not support it, or cannot write it down.
     pub(crate) fn note_version(&self) -> Result<(), Fault> {
-        self.standing().formats.apply(self.catalog().version)
+        self.membership().formats.apply(self.catalog().version)
     }
 
     /// All groups, group 0 first.

@@ -20,6 +20,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::group::Group;
+use crate::membership::handshake::{self, Hello, Purpose, Refused};
 use crate::node::Node;
 use crate::peer::message::{
     self, AppendReply, TransferAnswer, TransferForward, Verb, VoteAnswer, VoteForward,
@@ -27,7 +28,6 @@ use crate::peer::message::{
 use crate::peer::network::APPENDS_IN_FLIGHT_MAX;
 use crate::peer::snapshot::{Installed, SnapshotHead};
 use crate::receiving::{self, Arriving};
-use crate::standing::hello::{self, Hello, Purpose, Refused};
 use crate::state_machine::Raft;
 use crate::types::{Body, Entry, TypeConfig};
 
@@ -38,13 +38,13 @@ impl Admission for PeerPort {
     type Handler = PeerHandler;
 
     fn admit(&self, caller: &Caller, hello: &[u8]) -> Result<Admitted<PeerHandler>, String> {
-        let standing = self.0.standing();
-        let admitted = hello::decode_hello(hello, &standing.formats.versions())
+        let membership = self.0.membership();
+        let admitted = handshake::decode_hello(hello, &membership.formats.versions())
             .and_then(|hello| check_certificate(caller, hello))
-            .and_then(|hello| Ok((standing.admit(&hello)?, hello)));
+            .and_then(|hello| Ok((membership.admit(&hello)?, hello)));
         match admitted {
             Ok((welcome, hello)) => Ok(Admitted {
-                welcome: hello::encode_welcome(&welcome),
+                welcome: handshake::encode_welcome(&welcome),
                 handler: (hello.purpose != Purpose::Greeting).then(|| PeerHandler::new(&self.0)),
             }),
             Err(refused) => {
@@ -56,13 +56,13 @@ impl Admission for PeerPort {
 
     fn turned_away(&self, from: SocketAddr, reason: &str) {
         let sentence = format!("{}: {reason}", from.ip());
-        if self.0.standing().is_news(&sentence) {
+        if self.0.membership().is_news(&sentence) {
             tracing::warn!(%from, "a peer is turned away: {reason}");
         }
     }
 
     fn trouble(&self, reason: &str) {
-        self.0.standing().object(0, reason);
+        self.0.membership().object(0, reason);
     }
 }
 
@@ -340,7 +340,7 @@ async fn append_in_order(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::standing::hello::Versions;
+    use crate::membership::handshake::Versions;
     use crate::types::Incarnation;
 
     #[test]

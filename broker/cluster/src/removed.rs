@@ -39,7 +39,7 @@ pub(crate) async fn run(node: Arc<Node>) {
 }
 
 fn note(node: &Node, is_removed: bool) {
-    if !node.standing().members.set_removed(is_removed) {
+    if !node.membership().members.set_removed(is_removed) {
         return;
     }
     for group in node.groups() {
@@ -54,18 +54,18 @@ fn note(node: &Node, is_removed: bool) {
 
 /// What the leader of group 0 says; `None` when there is none that can say.
 async fn is_member(node: &Node) -> Option<bool> {
-    let standing = node.standing();
-    standing.own.cluster_now()?;
+    let membership = node.membership();
+    membership.own.cluster_now()?;
     let leader = match node.meta().leader() {
         Leader::Here | Leader::Alone => return Some(true),
         Leader::At(leader) => Some(leader),
         Leader::Unknown => None,
     };
-    let members = standing.members.get();
+    let members = membership.members.get();
     let others = members
         .keys()
         .copied()
-        .filter(|one| *one != standing.own.node);
+        .filter(|one| *one != membership.own.node);
     // The one that is believed to lead first: most often it does.
     let mut others: Vec<_> = others.collect();
     others.sort_by_key(|other| Some(*other) != leader);

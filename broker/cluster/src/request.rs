@@ -79,7 +79,7 @@ where
 
 /// What a client is told when there is no leader.
 fn no_leader(node: &Node) -> Unavailable {
-    match node.standing().waits_for() {
+    match node.membership().waits_for() {
         Some(reason) => Unavailable::NotReady(reason),
         None => Unavailable::NoQuorum,
     }

@@ -59,8 +59,11 @@ pub(crate) async fn follow(group: Arc<Group>, peers: Arc<Peers>, waiters: Arc<Wa
             waiters.wake_all();
             if matches!(now, Leader::Here | Leader::Alone) {
                 members::take_over(&group);
-                let standing = &peers.standing;
-                members::correct_address(&group, standing.founding.list.get(&standing.own.node));
+                let membership = &peers.membership;
+                members::correct_address(
+                    &group,
+                    membership.founding.list.get(&membership.own.node),
+                );
             }
         }
         let is_open = if elected == Leader::Here {
@@ -139,14 +142,14 @@ async fn flee(group: &Arc<Group>) {
 
 /// Connects to all members at once: an election that had to wait for connections would be lost.
 fn note_members(peers: &Peers, members: BTreeMap<u64, Member>) {
-    if members.is_empty() || *peers.standing.members.get() == members {
+    if members.is_empty() || *peers.membership.members.get() == members {
         return;
     }
     peers.keep(&members);
     for (node, member) in &members {
-        if *node != peers.standing.own.node {
+        if *node != peers.membership.own.node {
             peers.to(*node, member);
         }
     }
-    peers.standing.members.set(members);
+    peers.membership.members.set(members);
 }

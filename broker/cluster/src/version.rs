@@ -24,8 +24,8 @@ use crate::catalog;
 use crate::forward::{self, Reply, Request};
 use crate::group::Group;
 use crate::members::{self, GroupChange, GroupChangeError};
+use crate::membership::handshake::{self, Purpose};
 use crate::node::Node;
-use crate::standing::hello::{self, Purpose};
 use crate::types::Member;
 
 /// The time between two checks whether the version can be raised.
@@ -106,14 +106,14 @@ async fn consider(node: &Node, before: Supported, steady: Duration) -> Supported
 /// The newest version that all members support now, if it is newer than the cluster's and this node
 /// leads group 0.
 async fn common(node: &Node) -> Option<FormatVersion> {
-    let standing = node.standing();
+    let membership = node.membership();
     if !node.meta().is_leader() {
         return None;
     }
     let others = others(node).await.ok()?;
-    let mut common = standing.formats.versions().max;
+    let mut common = membership.formats.versions().max;
     for other in others {
-        let seen = standing
+        let seen = membership
             .formats
             .seen(other)
             .filter(|_| node.peers().reaches(other))?;
@@ -132,12 +132,12 @@ async fn others(node: &Node) -> Result<BTreeSet<u64>, Unavailable> {
 /// Lets all members write `to` down, this node first: from then on it adds nobody who does not
 /// support it. Then raises.
 async fn raise(node: &Node, to: FormatVersion) -> Result<(), Unavailable> {
-    let _gate = node.standing().formats.gate.lock().await;
+    let _gate = node.membership().formats.gate.lock().await;
     // At the start, `raise_alone` and `run` may both get here.
     if node.catalog().version >= to {
         return Ok(());
     }
-    node.standing().formats.record(to)?;
+    node.membership().formats.record(to)?;
     let others = others(node).await?;
     let prepared = others.iter().map(|other| prepare(node, *other, to));
     for prepared in join_all(prepared).await {
@@ -175,9 +175,9 @@ pub(crate) async fn change_members(
         // When an addition is retried for the other groups, the new node may already lead group 0.
         // It must not greet itself.
         GroupChange::Add(newcomer, member)
-            if group.id() == GroupId::CATALOG && *newcomer != node.standing().own.node =>
+            if group.id() == GroupId::CATALOG && *newcomer != node.membership().own.node =>
         {
-            let gate = node.standing().formats.gate.lock().await;
+            let gate = node.membership().formats.gate.lock().await;
             check_newcomer(node, *newcomer, member).await?;
             Some(gate)
         }
@@ -187,13 +187,15 @@ pub(crate) async fn change_members(
 }
 
 async fn check_newcomer(node: &Node, newcomer: u64, member: &Member) -> Result<(), ChangeError> {
-    let standing = node.standing();
+    let membership = node.membership();
     let known = Some(member.incarnation);
-    let hello = standing.hello(newcomer, known, Purpose::Greeting);
-    let greeted = hello::greet(&member.address, &hello, &standing.encryption).await;
+    let hello = membership.hello(newcomer, known, Purpose::Greeting);
+    let greeted = handshake::greet(&member.address, &hello, &membership.encryption).await;
     let (_, welcome) = greeted.map_err(|error| {
         let address = &member.address;
         ChangeError::Unreachable(format!("node {newcomer} at {address}: {error}"))
     })?;
-    standing.formats.check_newcomer(newcomer, &welcome.versions)
+    membership
+        .formats
+        .check_newcomer(newcomer, &welcome.versions)
 }

@@ -79,7 +79,6 @@ pub use name::Name;
 pub use notification::Notification;
 pub use outcome::Outcome;
 pub use plugin::PluginVersion;
-pub use ports as ledger;
 pub use ports::{ClusterAdmin, NodeReports, ReplicatedLog, Unavailable, router, tables, watch};
 pub use problem::Problem;
 pub use push::Push;

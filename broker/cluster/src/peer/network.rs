@@ -107,7 +107,7 @@ impl Peer {
     fn timeout(&self, action: RPCTypes, timeout: Duration) -> Error {
         Error::Timeout(Timeout {
             action,
-            id: self.peers.standing.own.node,
+            id: self.peers.membership.own.node,
             target: self.links.node,
             timeout,
         })

@@ -8,8 +8,8 @@ use millrace_model::Unavailable;
 use millrace_transport::{Greeted, Link, NoConnection};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::standing::Standing;
-use crate::standing::hello::{self, Purpose};
+use crate::membership::MembershipView;
+use crate::membership::handshake::{self, Purpose};
 use crate::types::Member;
 
 /// Most requests of clients that this node has forwarded and that are not answered yet, long polls
@@ -34,7 +34,7 @@ pub(crate) fn count(counters: &[AtomicU64; 2], answered: bool) {
 
 /// The connections to all peers.
 pub(crate) struct Peers {
-    pub(crate) standing: Arc<Standing>,
+    pub(crate) membership: Arc<MembershipView>,
     pub(crate) counters: Counters,
     /// Room for requests that are forwarded.
     forwards: Semaphore,
@@ -55,9 +55,9 @@ pub(crate) struct Links {
 }
 
 impl Peers {
-    pub(crate) fn new(standing: Arc<Standing>) -> Self {
+    pub(crate) fn new(membership: Arc<MembershipView>) -> Self {
         Self {
-            standing,
+            membership,
             counters: Counters::default(),
             forwards: Semaphore::new(FORWARDS_MAX),
             links: Mutex::default(),
@@ -80,14 +80,14 @@ impl Peers {
         if let Some(links) = links.get(&node).filter(|links| links.member == *member) {
             return Arc::clone(links);
         }
-        let new = Arc::new(Links::open(&self.standing, node, member));
+        let new = Arc::new(Links::open(&self.membership, node, member));
         links.insert(node, Arc::clone(&new));
         new
     }
 
     /// The connections to a member.
     pub(crate) fn member(&self, node: u64) -> Option<Arc<Links>> {
-        let members = self.standing.members.get();
+        let members = self.membership.members.get();
         members.get(&node).map(|member| self.to(node, member))
     }
 
@@ -122,11 +122,11 @@ impl Peers {
 }
 
 impl Links {
-    fn open(standing: &Arc<Standing>, node: u64, member: &Member) -> Self {
+    fn open(membership: &Arc<MembershipView>, node: u64, member: &Member) -> Self {
         let link = |purpose| {
-            let (standing, member) = (Arc::clone(standing), member.clone());
+            let (membership, member) = (Arc::clone(membership), member.clone());
             Link::open(format!("node {node}, {purpose:?}"), move || {
-                connect(Arc::clone(&standing), node, member.clone(), purpose)
+                connect(Arc::clone(&membership), node, member.clone(), purpose)
             })
         };
         Self {
@@ -143,20 +143,20 @@ impl Links {
 
 /// Connects to a member for one purpose, and notes what it says of itself.
 async fn connect(
-    standing: Arc<Standing>,
+    membership: Arc<MembershipView>,
     node: u64,
     member: Member,
     purpose: Purpose,
 ) -> Result<Greeted, NoConnection> {
-    let hello = standing.hello(node, Some(member.incarnation), purpose);
-    let greeted = hello::greet(&member.address, &hello, &standing.encryption).await;
+    let hello = membership.hello(node, Some(member.incarnation), purpose);
+    let greeted = handshake::greet(&member.address, &hello, &membership.encryption).await;
     if let Err(refused @ NoConnection::Refused(_)) = &greeted {
-        standing.object(node, &refused.to_string());
+        membership.object(node, &refused.to_string());
     }
     let (greeted, welcome) = greeted?;
     if let Some(why) = &greeted.unencrypted {
-        standing.object(node, &format!("talked to without encryption: {why}"));
+        membership.object(node, &format!("talked to without encryption: {why}"));
     }
-    standing.formats.see(node, welcome.versions);
+    membership.formats.see(node, welcome.versions);
     Ok(greeted)
 }

@@ -13,7 +13,7 @@ use crate::forward::{AnswerForm, Reply, Request};
 use crate::leadership::Leader;
 use crate::node::Node;
 use crate::peer::message::{self, cut, length};
-use crate::{version, witness};
+use crate::{node_reports, version};
 
 /// Longest wait of a forwarded receive, whatever the frame says.
 const WAIT_MAX: Duration = Duration::from_secs(millrace_model::limit::WAIT_SECONDS_MAX as u64);
@@ -63,20 +63,22 @@ async fn serve(node: &Node, request: Request, follows: Bytes) -> Served {
             bare(Reply::Changed(changed))
         }
         Request::Prepare { version } => {
-            node.standing().formats.record(version)?;
+            node.membership().formats.record(version)?;
             bare(Reply::Prepared)
         }
         Request::Room => {
             let lacking = node.log().lacking_bytes()?;
             bare(Reply::Room { lacking })
         }
-        Request::PluginLog(query) => bare(Reply::PluginLog(witness::own_log(node, &query))),
-        Request::Report => bare(Reply::Report(Box::new(witness::own_report(node).await))),
+        Request::PluginLog(query) => bare(Reply::PluginLog(node_reports::own_log(node, &query))),
+        Request::Report => bare(Reply::Report(Box::new(
+            node_reports::own_report(node).await,
+        ))),
         Request::Backtests(wanted) => {
-            let tasks = witness::own_backtests(node, &wanted);
+            let tasks = node_reports::own_backtests(node, &wanted);
             bare(Reply::Backtests(row::encode_json(&tasks)))
         }
-        Request::Score(deployment) => bare(Reply::Score(witness::own_score(node, deployment))),
+        Request::Score(deployment) => bare(Reply::Score(node_reports::own_score(node, deployment))),
     }
 }
 

@@ -76,7 +76,7 @@ async fn a_learner_gets_its_vote_although_the_only_voter_restarts() {
     let first = rig.start(1).await;
     rig.settle().await;
     rig.members.insert(2, address.clone());
-    let incarnation = rig.start(2).await.node.standing().own.incarnation;
+    let incarnation = rig.start(2).await.node.membership().own.incarnation;
     // The first step of an addition alone, as if the second had not come before the restart.
     for group in first.node.groups() {
         let learner = Member {

@@ -140,7 +140,7 @@ async fn a_cluster_of_new_nodes_is_raised_in_a_moment_and_takes_no_older_one() {
     .await;
     rig.raised().await;
     rig.wait("the record of the version", || {
-        new.standing.formats.versions().recorded == NEWEST
+        new.membership.formats.versions().recorded == NEWEST
     })
     .await;
     drop(new);
@@ -158,7 +158,7 @@ async fn what_is_written_down_is_needed_of_newcomers_before_it_is_raised() {
     rig.assert_closed();
     // As if this node had begun to raise the version when the other one came back as an older
     // broker.
-    rig.running[&1].standing.formats.record(NEWEST).unwrap();
+    rig.running[&1].membership.formats.record(NEWEST).unwrap();
     rig.dirs.insert(3, TempDir::new().unwrap());
     rig.members.insert(3, third.clone());
     rig.run_as([3], FIRST);

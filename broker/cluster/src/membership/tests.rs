@@ -1,4 +1,4 @@
-//! Who is let in, and who waits for the disk.
+//! Tests of peer admission.
 
 use std::sync::mpsc;
 
@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use millrace_model::FormatVersion;
 
-use super::hello::Welcome;
+use super::handshake::Welcome;
 use super::*;
 
-fn standing(node: u64, list: &[(u64, &str)]) -> (tempfile::TempDir, Standing) {
+fn membership(node: u64, list: &[(u64, &str)]) -> (tempfile::TempDir, MembershipView) {
     let dir = tempfile::tempdir().expect("a directory");
     let mut options = ClusterOptions::new(dir.path(), node);
     let list = list.iter().map(|(node, at)| (*node, (*at).to_owned()));
     options.members = list.collect();
     options.format_version_max = FormatVersion::REHEARSAL;
     let identity = IdentityFile::open(dir.path(), node, options.format_version_max, None);
-    (dir, Standing::new(identity.expect("new"), &options))
+    (dir, MembershipView::new(identity.expect("new"), &options))
 }
 
 fn reason(result: Result<Welcome, Refused>) -> String {
@@ -27,22 +27,22 @@ const LIST: &[(u64, &str)] = &[(1, "a:1"), (2, "b:2")];
 
 #[test]
 fn founders_agree_on_the_list_and_each_has_its_own_number() {
-    let ((_one, one), (_two, two)) = (standing(1, LIST), standing(2, LIST));
+    let ((_one, one), (_two, two)) = (membership(1, LIST), membership(2, LIST));
     let welcome = two
         .admit(&one.hello(2, None, Purpose::Greeting))
         .expect("admitted");
     assert_eq!((welcome.node, welcome.cluster), (2, None));
     assert_eq!(two.founding.all_heard().map(|all| all.len()), Some(2));
-    let (_third, third) = standing(1, &[(1, "a:1"), (2, "c:2")]);
+    let (_third, third) = membership(1, &[(1, "a:1"), (2, "c:2")]);
     let said = reason(two.admit(&third.hello(2, None, Purpose::Greeting)));
     assert!(
         said.contains("node 2 was told b:2, node 1 was told c:2"),
         "{said}"
     );
-    let (_again, again) = standing(1, LIST);
+    let (_again, again) = membership(1, LIST);
     let said = reason(two.admit(&again.hello(2, None, Purpose::Greeting)));
     assert!(said.contains("two nodes are started as node 1"), "{said}");
-    let (_same, same) = standing(2, LIST);
+    let (_same, same) = membership(2, LIST);
     let said = reason(two.admit(&same.hello(2, None, Purpose::Greeting)));
     assert!(said.contains("two nodes are started as node 2"), "{said}");
     let said = reason(two.admit(&one.hello(3, None, Purpose::Greeting)));
@@ -51,7 +51,7 @@ fn founders_agree_on_the_list_and_each_has_its_own_number() {
 
 #[test]
 fn a_cluster_lets_in_its_members_with_their_data_and_nobody_else() {
-    let ((_one, one), (_two, two)) = (standing(1, LIST), standing(2, LIST));
+    let ((_one, one), (_two, two)) = (membership(1, LIST), membership(2, LIST));
     one.hear(2, two.own.incarnation).expect("heard");
     let founders = one.founding.all_heard().expect("both");
     let cluster = ClusterId::of(&founders);
@@ -59,10 +59,10 @@ fn a_cluster_lets_in_its_members_with_their_data_and_nobody_else() {
     one.members.set(founders.clone());
     one.admit(&two.hello(1, None, Purpose::Control))
         .expect("a member");
-    let (_lost, lost) = standing(2, LIST);
+    let (_lost, lost) = membership(2, LIST);
     let said = reason(one.admit(&lost.hello(1, None, Purpose::Control)));
     assert!(said.contains("its disk was replaced"), "{said}");
-    let (_new, new) = standing(3, LIST);
+    let (_new, new) = membership(3, LIST);
     let said = reason(one.admit(&new.hello(1, None, Purpose::Greeting)));
     assert!(said.contains("cluster add 3="), "{said}");
     let hello = one.hello(2, Some(two.own.incarnation), Purpose::Control);
@@ -80,22 +80,22 @@ fn a_cluster_lets_in_its_members_with_their_data_and_nobody_else() {
 #[test]
 fn who_writes_the_identity_down_keeps_nobody_waiting() {
     const SOON: Duration = Duration::from_secs(20);
-    let (_dir, standing) = standing(1, &[]);
-    let standing = Arc::new(standing);
+    let (_dir, membership) = membership(1, &[]);
+    let membership = Arc::new(membership);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .build()
         .expect("a runtime");
-    let identity = lock(&standing.own.identity);
+    let identity = lock(&membership.own.identity);
 
     let (tell, told) = mpsc::channel();
-    let (writer, begun) = (Arc::clone(&standing), tell.clone());
+    let (writer, begun) = (Arc::clone(&membership), tell.clone());
     let written = runtime.spawn(async move {
         begun.send("it writes").expect("somebody listens");
         writer.formats.record(FormatVersion::REHEARSAL)
     });
     assert_eq!(told.recv_timeout(SOON), Ok("it writes"));
-    let asked = Arc::clone(&standing);
+    let asked = Arc::clone(&membership);
     runtime.spawn(async move {
         assert_eq!(asked.formats.versions().recorded, FormatVersion::MIN);
         asked.formats.apply(FormatVersion::MIN).expect("known");
@@ -108,7 +108,7 @@ fn who_writes_the_identity_down_keeps_nobody_waiting() {
     let written = runtime.block_on(written).expect("no panic");
     written.expect("written");
     assert_eq!(
-        standing.formats.versions().recorded,
+        membership.formats.versions().recorded,
         FormatVersion::REHEARSAL
     );
 }

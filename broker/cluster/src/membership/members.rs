@@ -1,4 +1,4 @@
-//! Who the members of the cluster are, as this node knows them.
+//! The current members of the cluster, as known to this node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,13 +1,13 @@
-//! Which nodes are let in: members with their known incarnation and, before there is a cluster,
-//! nodes with the same list of first members.
+//! Decides which peers may connect: members with their known incarnation and, before the cluster is
+//! formed, nodes with the same list of initial members.
 
 use std::collections::BTreeMap;
 
-use super::Standing;
-use super::hello::{Hello, Purpose, Refused, Welcome, replaced};
+use super::MembershipView;
+use super::handshake::{Hello, Purpose, Refused, Welcome, replaced};
 use crate::types::ClusterId;
 
-impl Standing {
+impl MembershipView {
     /// Whether the node that says `hello` may come in.
     ///
     /// # Errors

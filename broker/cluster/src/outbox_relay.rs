@@ -1,10 +1,10 @@
-//! Deliveries that one data group accepted for another are carried over by the first group's
-//! leader.
+//! Relays deliveries from the outbox of one data group to another group. It runs on the leader of
+//! the source group.
 //!
-//! Each pair of groups has a carrier, which sleeps until its outbox has deliveries. It commits them
-//! in the target group, at that group's leader, and then drops them from the outbox. A step with an
-//! unknown outcome is repeated, and the target group ignores duplicates. So it does not matter
-//! which node carries, or that two do for a moment.
+//! Each pair of groups has a relay task, which sleeps until its outbox has deliveries. It commits
+//! them in the target group, and then removes them from the outbox. A step with an unknown outcome
+//! is repeated, and the target group ignores duplicates. So it does not matter which node relays,
+//! or that two do for a moment.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

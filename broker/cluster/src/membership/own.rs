@@ -1,4 +1,4 @@
-//! Who this node is, and to which cluster it belongs.
+//! This node's identity and cluster id.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

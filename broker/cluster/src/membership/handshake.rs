@@ -1,8 +1,8 @@
-//! The first frames of a connection: who is there, and whether they may talk.
+//! The handshake of a peer connection.
 //!
-//! The node that connects sends a *hello*, and its peer answers with a *welcome* or a refusal. The
-//! hello begins with a header whose layout never changes (magic and versions), so that a newer or a
-//! foreign peer gets an answer that it can read. Later versions append their new fields, and older
+//! The connecting node sends a *hello*, and its peer responds with a *welcome* or a refusal. The
+//! hello begins with a header whose layout never changes (magic and versions), so that a newer or
+//! foreign peer gets a response that it can read. Later versions append their new fields, and older
 //! versions ignore these bytes.
 
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! Asks every node for what the node alone knows: the log lines of its plugins, the scores of
-//! deployments, and its own figures.
+//! Collects unreplicated data from every node: plugin logs, deployment scores, backtests and node
+//! statistics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -152,7 +152,7 @@ fn figures(group: &Group) -> GroupFigures {
 /// What all members tell of themselves, by node; `None` for one that cannot be asked.
 pub(crate) async fn reports(node: &Node) -> BTreeMap<u64, Option<Report>> {
     let here = node.options().node;
-    let members = node.standing().members.get();
+    let members = node.membership().members.get();
     let others = members.keys().copied().filter(|member| *member != here);
     let asked = others.map(|member| async move { (member, report_of(node, member).await) });
     let mut answers: BTreeMap<_, _> = join_all(asked).await.into_iter().collect();
@@ -184,7 +184,7 @@ async fn all<T>(
 ) -> BTreeMap<u64, Option<T>> {
     let here = node.options().node;
     let mut answers = BTreeMap::from([(here, Some(own))]);
-    let members = node.standing().members.get();
+    let members = node.membership().members.get();
     let others = members.keys().copied().filter(|member| *member != here);
     let asked = others.map(|member| {
         let request = &request;

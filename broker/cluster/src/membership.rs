@@ -1,10 +1,10 @@
-//! This node's knowledge of the cluster: its own identity, the first members, the present members,
-//! the formats that they support, and the reasons for refused connections.
+//! This node's view of the cluster membership: its own identity, the initial and current members,
+//! the format versions that they support, and why connections were rejected.
 
 mod admission;
 mod formats;
 mod founding;
-pub(crate) mod hello;
+pub(crate) mod handshake;
 mod members;
 mod objections;
 mod own;
@@ -20,20 +20,20 @@ use crate::options::ClusterOptions;
 use crate::types::{ClusterId, Incarnation, Member};
 use formats::Formats;
 use founding::Founding;
-use hello::{Hello, Purpose, Refused};
+use handshake::{Hello, Purpose, Refused};
 use members::Members;
 use objections::Objections;
 use own::Own;
 
-/// Where this node stands among the others.
-pub(crate) struct Standing {
-    /// Who this node is.
+/// The membership state of this node, across all groups.
+pub(crate) struct MembershipView {
+    /// This node's identity.
     pub(crate) own: Arc<Own>,
-    /// Who the first members are to be.
+    /// The initial members of a new cluster.
     pub(crate) founding: Founding,
-    /// Who the members are.
+    /// The current members.
     pub(crate) members: Members,
-    /// Which formats they support.
+    /// The format versions that they support.
     pub(crate) formats: Formats,
     /// Whether connections to the other nodes are encrypted.
     pub(crate) encryption: Encryption,
@@ -46,7 +46,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Standing {
+impl MembershipView {
     pub(crate) fn new(identity: IdentityFile, options: &ClusterOptions) -> Self {
         let own = Arc::new(Own::new(identity));
         Self {

@@ -1,4 +1,4 @@
-//! The reasons for which nodes refused this one, or this node refused others.
+//! Records why peer connections were rejected, in either direction.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -1,4 +1,4 @@
-//! Which formats this node and the others support, and which one the cluster has.
+//! The format versions that each node supports, and the version that the cluster uses.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use millrace_model::ports::{ChangeError, NodeFormats};
 use millrace_model::{Fault, FormatVersion, version};
 
-use super::hello::Versions;
+use super::handshake::Versions;
 use super::lock;
 use super::own::Own;
 

@@ -1,4 +1,4 @@
-//! The first members of a new cluster, and which of them this node has heard from.
+//! The initial members of a new cluster, and which of them have contacted this node.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::hello::Hello;
+use super::handshake::Hello;
 use super::lock;
 use super::own::Own;
 use crate::types::{Incarnation, Member};
