@@ -111,7 +111,7 @@ fn transactions_and_schedules_go_through_the_plugin_too() {
     let pulse = json!({"every_seconds": 1, "to": {"topic": "orders"},
         "event": {"type": "beat", "data": {"customer": 2}}});
     client.put("/v1/schedules/pulse", &pulse).expect(201);
-    eventually("a beat with its key", Duration::from_secs(10), || {
+    eventually("a beat with its key", Duration::from_secs(25), || {
         let received = receive(&client, "all", 1);
         received.iter().any(|it| it["event"]["partitionkey"] == "2")
     });

@@ -211,7 +211,7 @@ fn whichever_leader_dies_each_notifier_hears_of_everything_under_one_id() {
         None
     });
     let mut cluster = cluster_with(&mails);
-    let client = Client::new(&cluster.url(1));
+    let client = cluster.client(1);
     queue(&client, "orders-eu");
     let hook = json!({"webhook": {"url": endpoint.url()}});
     client.put("/v1/notifiers/ops", &hook).expect(201);
@@ -224,7 +224,7 @@ fn whichever_leader_dies_each_notifier_hears_of_everything_under_one_id() {
         let seen = endpoint.posted().len();
         let is_up = round % 2 == 0;
         let leader = cluster.wait("a leader", |cluster| cluster.leader(0));
-        let other = Client::new(&cluster.url(leader % 3 + 1));
+        let other = cluster.client(leader % 3 + 1);
         match is_up {
             true => (0..3).for_each(|number| drop(send(&other, "orders-eu", &json!(number)))),
             false => assert_eq!(drain(&other, "orders-eu").len(), 3),
@@ -246,7 +246,7 @@ fn whichever_leader_dies_each_notifier_hears_of_everything_under_one_id() {
         let next = cluster.wait("another leader", |cluster| {
             cluster.leader(0).filter(|next| *next != leader)
         });
-        let next = Client::new(&cluster.url(next));
+        let next = cluster.client(next);
         eventually("the state", PERIODS_MAX, || {
             objects(&next, "firing") == wanted
         });
@@ -260,7 +260,7 @@ fn whichever_leader_dies_each_notifier_hears_of_everything_under_one_id() {
         cluster.node(leader).spawn();
         cluster.node(leader).get_ready();
     }
-    let log = log(&Client::new(&cluster.url(1)));
+    let log = log(&cluster.client(1));
     let kinds: Vec<_> = log.iter().map(|record| &record["kind"]).collect();
     let expected = ["firing", "cleared"].into_iter().cycle().take(kills());
     assert_eq!(kinds, expected.collect::<Vec<_>>());

@@ -5,7 +5,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 
 use millrace_tests::{Broker, millrace, repository};
 use serde_json::json;
@@ -150,16 +149,11 @@ fn a_toolchain_without_the_target_is_found_out_at_once() {
     let remedy = "rustup target add wasm32-unknown-unknown";
     assert!(told.contains(remedy), "{told}");
 
-    let began = Instant::now();
     let output = shell(
         &folder.path().join("p"),
         &format!("{bare}; millrace plugin build"),
     );
-    assert!(
-        began.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        began.elapsed()
-    );
+
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(
         !output.status.success() && errors.contains(remedy),

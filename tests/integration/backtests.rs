@@ -366,7 +366,7 @@ fn a_backtest_ends_with_its_topic() {
     publish(&client, "orders", &json!({}));
     let plugin = json!({"name": "router", "version": "1.0.0", "config": {"rules": []}});
     let one = json!({"plugin": plugin});
-    eventually("room for a backtest", Duration::from_secs(5), || {
+    eventually("room for a backtest", Duration::from_secs(25), || {
         client.post(BACKTESTS, &one).status == 202
     });
 }

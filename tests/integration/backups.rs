@@ -7,12 +7,12 @@ use std::process::{Command, Output, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use millrace_tests::{Broker, Client, Cluster, Setting, millrace};
 use serde_json::{Value, json};
 
-use crate::scene::{drain, publish, queue, send, subscribe, topic};
+use crate::scene::{drain, eventually, publish, queue, send, subscribe, topic};
 
 /// How many backups are taken under load: each at another moment.
 const BACKUPS: usize = 3;
@@ -93,6 +93,15 @@ impl Published {
         }
     }
 
+    /// Waits for the first acknowledgement.
+    fn acknowledged_so_far(&self) -> BTreeSet<u64> {
+        let acknowledged = || self.acknowledged.lock().unwrap().clone();
+        eventually("a publish", Duration::from_secs(60), || {
+            !acknowledged().is_empty()
+        });
+        acknowledged()
+    }
+
     /// Lets publishers end when this is dropped, whatever fails before.
     fn until(&self) -> Until<'_> {
         self.is_over.store(false, Ordering::Relaxed);
@@ -108,24 +117,28 @@ impl Drop for Until<'_> {
     }
 }
 
-/// Everything that comes to a queue until nothing comes for a while.
+/// Waits until no delivery is on its way between groups.
+fn await_deliveries(client: &Client) {
+    eventually("empty outboxes", Duration::from_secs(60), || {
+        let metrics = client.get("/metrics").with(200).text();
+        let mut outboxes = metrics
+            .lines()
+            .filter(|it| it.starts_with("millrace_outbox_deliveries{"));
+        outboxes.all(|line| line.ends_with(" 0"))
+    });
+}
+
+/// Everything in a queue.
 fn all(client: &Client, queue: &str) -> Vec<u64> {
-    let mut found = Vec::new();
-    let mut last = Instant::now();
-    while last.elapsed() < Duration::from_secs(1) {
-        let numbers = drain(client, queue);
-        if !numbers.is_empty() {
-            last = Instant::now();
-        }
-        found.extend(numbers.iter().filter_map(Value::as_u64));
-    }
-    found
+    let batches = std::iter::repeat_with(|| drain(client, queue));
+    let numbers = batches.take_while(|batch| !batch.is_empty()).flatten();
+    numbers.filter_map(|number| number.as_u64()).collect()
 }
 
 /// Takes a backup while others publish; what must be in it, and what may be.
 fn back_up_under_load(published: &Published, url: &str, to: &Path) -> (BTreeSet<u64>, u64) {
     thread::sleep(Duration::from_millis(fastrand::u64(50..300)));
-    let before = published.acknowledged.lock().unwrap().clone();
+    let before = published.acknowledged_so_far();
     back_up(url, to);
     (before, published.next.load(Ordering::Relaxed))
 }
@@ -136,6 +149,7 @@ fn check(backup: &Path, folder: &Path, (before, after): (BTreeSet<u64>, u64)) {
     done(&["restore", text(backup), "--data", text(&data)]);
     let restored = Broker::start_in(&data);
     let client = restored.client();
+    await_deliveries(&client);
     let (near, far) = (all(&client, "near"), all(&client, "far"));
     let set: BTreeSet<u64> = near.iter().copied().collect();
     assert_eq!(set.len(), near.len(), "none comes twice");
@@ -153,14 +167,14 @@ fn check(backup: &Path, folder: &Path, (before, after): (BTreeSet<u64>, u64)) {
 }
 
 /// Takes backups through this node while others publish through all, and restores each.
-fn survives_under_load(urls: &[String], asked: &str) {
+fn survives_under_load(clients: &[Client], asked: &str) {
     let folder = tempfile::tempdir().expect("a folder");
     let published = Published::default();
     let taken: Vec<_> = thread::scope(|scope| {
         let _until = published.until();
-        for url in urls.iter().cycle().take(3) {
+        for client in clients.iter().cycle().take(3) {
             let published = &published;
-            scope.spawn(move || published.publish(&Client::new(url)));
+            scope.spawn(move || published.publish(client));
         }
         let taken = (0..BACKUPS).map(|number| {
             let backup = folder.path().join(number.to_string());
@@ -180,7 +194,7 @@ fn a_backup_under_load_has_each_event_once() {
     let mut broker = Broker::idle(&["--listen", free, "--peer-listen", free, "--groups", "2"]);
     broker.restart();
     set_up(&broker.client());
-    survives_under_load(&[broker.url().to_owned()], broker.url());
+    survives_under_load(&[broker.client()], broker.url());
 }
 
 /// Three nodes with two data groups.
@@ -191,16 +205,17 @@ fn cluster() -> Cluster {
         ..Setting::default()
     };
     let cluster = Cluster::start_on(3, setting);
-    set_up(&Client::new(&cluster.url(1)));
+    set_up(&cluster.client(1));
     cluster
 }
 
 #[test]
 fn any_node_of_a_cluster_gives_a_backup_of_all() {
     let cluster = cluster();
-    let leader = cluster.leader(1).expect("a leader");
+    let leader = cluster.wait("a leader", |cluster| cluster.leader(1));
     let follower = leader % 3 + 1;
-    survives_under_load(&cluster.urls(), &cluster.url(follower));
+    let clients = [1, 2, 3].map(|node| cluster.client(node));
+    survives_under_load(&clients, &cluster.url(follower));
 }
 
 /// Takes a backup as soon as the cluster gives one.
@@ -237,8 +252,7 @@ fn a_backup_while_a_leader_dies_is_whole_or_refused() {
                 let published = &published;
                 scope.spawn(move || published.try_to_publish(&Client::new(url)));
             }
-            thread::sleep(Duration::from_millis(200));
-            let before = published.acknowledged.lock().unwrap().clone();
+            let before = published.acknowledged_so_far();
             let mut to = folder.path().join("first");
             let mut command = Command::new(millrace());
             command.args(["backup", "--server", &asked, "--to", text(&to)]);
@@ -272,7 +286,7 @@ fn what_is_restored_has_the_same_digests() {
     }
     let folder = tempfile::tempdir().expect("a folder");
     let (backup, data) = (folder.path().join("backup"), folder.path().join("data"));
-    thread::sleep(Duration::from_millis(500));
+    await_deliveries(&client);
     back_up(broker.url(), &backup);
     assert!(broker.stop().success());
     done(&["restore", text(&backup), "--data", text(&data)]);

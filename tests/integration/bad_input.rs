@@ -246,11 +246,15 @@ fn a_refused_request_leaves_its_connection_open_or_says_that_it_closes() {
     let door = Door::open();
     let mut stream = std::net::TcpStream::connect(door.broker.address()).expect("a connection");
     let mut write = stream.try_clone().expect("a connection can be shared");
+    // Both responses end with a JSON object.
     let mut read = || {
-        std::thread::sleep(std::time::Duration::from_millis(100));
-        let mut bytes = vec![0; 64 * 1024];
-        let count = stream.read(&mut bytes).unwrap_or(0);
-        String::from_utf8_lossy(&bytes[..count]).into_owned()
+        let (mut text, mut bytes) = (String::new(), vec![0; 64 * 1024]);
+        while !text.trim_end().ends_with('}')
+            && let Ok(count @ 1..) = stream.read(&mut bytes)
+        {
+            text += &String::from_utf8_lossy(&bytes[..count]);
+        }
+        text
     };
     // As many clients send: the head first, the body a moment later.
     let head = "PUT /v1/topics/.bad HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n";

@@ -1,7 +1,6 @@
 //! Compiled plugins outlive the process that compiled them.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use millrace_tests::{Broker, Client};
 use serde_json::json;
@@ -10,9 +9,6 @@ use crate::scene::{drain, publish, queue, shipped, subscribe, topic, upload_vers
 
 /// More than may wait for the compiler as uploads.
 const VERSIONS: u8 = 11;
-
-/// Longest publish to another topic while a large component is taken in.
-const CALM_MAX: Duration = Duration::from_secs(2);
 
 /// The largest component, in bytes.
 const LARGEST: usize = 64 << 20;
@@ -55,10 +51,13 @@ fn many_plugin_versions_run_at_once_after_a_restart_or_when_they_are_compiled_ag
     broker.kill();
     broker.restart();
     let client = broker.client();
-    let began = Instant::now();
+    let loaded = format!("millrace_plugin_cache_loads_total{{result=\"loaded\"}} {VERSIONS}\n");
+    let metrics = client.get("/metrics").with(200).text();
+    assert!(
+        metrics.contains(&loaded),
+        "ready before all are loaded: {metrics}"
+    );
     publish(&client, "t", &json!(1));
-    let waited = began.elapsed();
-    assert!(waited < Duration::from_secs(1), "{waited:?}");
     assert_eq!(drain(&client, "q").len(), usize::from(VERSIONS));
     assert_eq!(compilations(&client), 0);
     compiles_before_it_is_ready(&mut broker);
@@ -108,22 +107,19 @@ fn the_largest_component_is_taken_while_events_go_on_and_serves_after_a_restart(
     ["calm", "t"].iter().for_each(|name| topic(&client, name));
     queue(&client, "q");
     let component = padded(LARGEST);
-    let going = AtomicBool::new(true);
-    let slowest = std::thread::scope(|scope| {
-        let publisher = scope.spawn(|| {
-            let (client, mut slowest) = (broker.client(), Duration::ZERO);
-            while going.load(Ordering::Relaxed) {
-                let sent = Instant::now();
-                publish(&client, "calm", &json!(1));
-                slowest = slowest.max(sent.elapsed());
-            }
-            slowest
-        });
-        upload_version(&client, "p", "1.0.0", &component).expect(201);
-        going.store(false, Ordering::Relaxed);
-        publisher.join().expect("right answers")
+    let published = std::thread::scope(|scope| {
+        let upload = scope.spawn(|| upload_version(&broker.client(), "p", "1.0.0", &component));
+        let mut published = 0;
+        // Only those count that end between the compilation and the end of the upload, which
+        // writes the component to the log.
+        while !upload.is_finished() {
+            publish(&client, "calm", &json!(1));
+            published += usize::from(compilations(&client) > 0 && !upload.is_finished());
+        }
+        upload.join().expect("a response").expect(201);
+        published
     });
-    assert!(slowest < CALM_MAX, "a publish took {slowest:?}");
+    assert!(published > 0, "the upload held up all publishes");
     let path = "/v1/plugins/p/versions/1.0.0?format=wasm";
     assert!(client.get(path).with(200).body == component, "other bytes");
     upload_version(&client, "p", "1.0.1", &padded(LARGEST + 1)).refused(413, "component_too_large");

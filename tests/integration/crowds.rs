@@ -51,7 +51,7 @@ fn clients_that_ask_for_much_and_read_nothing_cost_a_fixed_amount() {
     let grown = resident(broker.pid()).saturating_sub(before);
     assert!(grown < 400 * MIB, "{} MiB for 150 clients", grown / MIB);
     drop(crowd);
-    eventually("clients are served again", Duration::from_secs(10), || {
+    eventually("clients are served again", Duration::from_secs(25), || {
         let answer = client.post("/v1/queues/q/receive", &json!({"max": 8}));
         answer.status == 200 && answer.json()["messages"].as_array().map(Vec::len) == Some(8)
     });

@@ -90,7 +90,7 @@ fn a_flipped_bit_in_the_log_is_found_at_start() {
 #[test]
 fn a_node_that_finds_damage_while_it_runs_names_the_commands_that_help() {
     let mut cluster = Cluster::start(3);
-    let client = Client::new(&cluster.url(1));
+    let client = cluster.client(1);
     queue(&client, "q");
     send(&client, "q", &json!(MARK));
     cluster.wait_until_level();
@@ -103,7 +103,7 @@ fn a_node_that_finds_damage_while_it_runs_names_the_commands_that_help() {
     let written = file.expect("writable").write_all_at(b"?", at as u64);
     written.expect("written");
     // Only a leader reads events for a client.
-    let client = Client::new(&cluster.url(3));
+    let client = cluster.client(3);
     cluster.wait("node 3 to read the event, and to end", |cluster| {
         let _ = cluster.command(3, &["transfer", "3"]);
         client.call("GET", "/v1/queues/q/messages", &[], None).err()

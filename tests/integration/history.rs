@@ -96,12 +96,12 @@ fn the_past_outlives_the_broker() {
 #[test]
 fn a_new_leader_knows_the_past() {
     let mut cluster = Cluster::start(3);
-    let client = Client::new(&cluster.url(1));
+    let client = cluster.client(1);
     queue(&client, "q");
     (0..5).for_each(|number| drop(send(&client, "q", &json!(number))));
     assert_eq!(drain(&client, "q").len(), 5);
     for node in 1..=3 {
-        let client = Client::new(&cluster.url(node));
+        let client = cluster.client(node);
         eventually("a sample", SAMPLE_MAX, || {
             last(&client, "queue:q", "acked") == Some(5)
         });
@@ -111,7 +111,7 @@ fn a_new_leader_knows_the_past() {
     let next = cluster.wait("another leader", |cluster| {
         cluster.leader(1).filter(|next| *next != leader)
     });
-    let client = Client::new(&cluster.url(next));
+    let client = cluster.client(next);
     let (in_all, acked) = (
         last(&client, "queue:q", "in"),
         last(&client, "queue:q", "acked"),

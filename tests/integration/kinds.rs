@@ -254,7 +254,7 @@ fn what_nobody_wants_any_more_is_not_received() {
     send("2020-01-01T00:00:00Z").expect(200);
     send("2999-01-01T00:00:00Z").expect(200);
     send("soon").refused(400, "invalid_attribute");
-    crate::scene::eventually("one is gone", Duration::from_secs(5), || {
+    crate::scene::eventually("one is gone", Duration::from_secs(25), || {
         counter(&client, "q", "ready") == 1
     });
 }

@@ -53,7 +53,7 @@ fn the_doctor_finds_what_is_wrong_and_nothing_else() {
 fn the_doctor_helps_when_most_nodes_are_gone() {
     let mut cluster = Cluster::start(3);
     let url = cluster.url(1);
-    queue(&Client::new(&url), "q");
+    queue(&cluster.client(1), "q");
     cluster.node(2).kill();
     cluster.node(3).kill();
     cluster.wait("the two that are missing", |_| {
@@ -204,7 +204,7 @@ fn systemd_hears_that_the_broker_is_ready_lives_and_stops() {
 fn a_damaged_node_says_what_mends_it_and_that_does() {
     let mut cluster = Cluster::start(3);
     let url = cluster.url(1);
-    let client = Client::new(&url);
+    let client = cluster.client(1);
     queue(&client, "q");
     send(&client, "q", &json!(1));
     let (member, data) = (cluster.member(3), cluster.node(3).data().to_path_buf());

@@ -85,7 +85,7 @@ fn the_order_across_groups_holds_through_any_node() {
         ..Setting::default()
     };
     let cluster = Cluster::start_on(3, setting);
-    let clients: Vec<_> = cluster.urls().iter().map(|url| Client::new(url)).collect();
+    let clients: Vec<_> = (1..=3).map(|node| cluster.client(node)).collect();
     furnish(&clients[0]);
     publish_then_send(&clients);
 }

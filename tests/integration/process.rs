@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use millrace_tests::{Broker, Client, closed_address, millrace, raw};
 use serde_json::json;
 
-use crate::scene::{counter, queue, receive, receive_with};
+use crate::scene::{counter, eventually, queue, receive, receive_with};
 
 fn run(arguments: &[&str]) -> Output {
     let mut command = Command::new(millrace());
@@ -40,7 +40,10 @@ fn sigterm_finishes_what_is_in_flight_and_exits_with_0() {
             })
         })
         .collect();
-    std::thread::sleep(Duration::from_millis(500));
+    // Each sender has at most one without a response.
+    eventually("responses", Duration::from_secs(60), || {
+        counter(&client, "q", "ready") > 8
+    });
     let began = Instant::now();
     broker.ask_to_stop();
     let end = broker.wait_for_end(Duration::from_secs(30));

@@ -285,7 +285,7 @@ fn keys_are_fetched_through_a_proxy_with_the_token_of_a_file() {
     };
     let hang = Duration::from_secs(120);
     eventually("a fetch fails", hang, || {
-        broker.log().contains("status 401")
+        broker.log().contains("returned 401")
     });
     assert_eq!(status(json!({"is_admin": true})), 503);
     write("account", "renewed\n");

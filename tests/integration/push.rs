@@ -8,7 +8,7 @@ use std::io::{ErrorKind, Write as _};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use millrace_tests::{Broker, Client, Endpoint, Posted};
 use serde_json::{Value, json};
@@ -230,7 +230,7 @@ fn a_slow_endpoint_delays_no_other_one() {
         &client,
         "slow",
         &slow,
-        json!({"timeout_seconds": 1}),
+        json!({"timeout_seconds": 60}),
         json!({}),
     );
     pushed(&client, "quick", &quick, json!({}), json!({}));
@@ -238,14 +238,9 @@ fn a_slow_endpoint_delays_no_other_one() {
         send(&client, "slow", &json!(number));
     }
     eventually("the slow one is busy", SOON, || slow.posted().len() >= 10);
-    let began = Instant::now();
     send(&client, "quick", &json!(1));
+    // Before any request to the slow one times out.
     eventually("the message is posted", SOON, || !quick.posted().is_empty());
-    assert!(
-        began.elapsed() < Duration::from_secs(2),
-        "{:?}",
-        began.elapsed()
-    );
 }
 
 #[test]

@@ -4,15 +4,16 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use millrace_tests::Broker;
+use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    counter, drain, eventually, queue, queue_with, receive, receive_with, send, settle, subscribe,
-    topic,
+    counter, drain, eventually, outrun, queue, queue_with, receive, receive_with, send, settle,
+    subscribe, topic,
 };
 
-const SOON: Duration = Duration::from_secs(5);
+/// Shorter than the default lease and the longest poll.
+const SOON: Duration = Duration::from_secs(25);
 
 #[test]
 fn a_lease_that_ends_gives_the_message_back_and_its_receipt_is_worthless() {
@@ -23,7 +24,7 @@ fn a_lease_that_ends_gives_the_message_back_and_its_receipt_is_worthless() {
     let first = receive(&client, "q", 1);
     let mut second = Vec::new();
     eventually("the lease ends", SOON, || {
-        second = receive(&client, "q", 1);
+        second = receive_with(&client, "q", &json!({"visibility_seconds": 600}));
         !second.is_empty()
     });
     assert_eq!(second[0]["receive_count"], 2);
@@ -64,41 +65,51 @@ fn a_forged_receipt_acks_no_message_that_was_never_received() {
 fn extend_keeps_a_lease_and_nack_ends_it() {
     let broker = Broker::start();
     let client = broker.client();
-    queue_with(&client, "q", &json!({"visibility_seconds": 1}));
-    send(&client, "q", &json!("x"));
-    let leased = receive(&client, "q", 1);
-    let answer = settle(
-        &client,
-        "q",
-        "extend",
-        &leased,
-        json!({"visibility_seconds": 60}),
-    );
-    assert_eq!(answer.with(200).json()["extended"], 1);
-    std::thread::sleep(Duration::from_millis(1500));
-    assert!(receive(&client, "q", 1).is_empty(), "extended");
-    let answer = settle(&client, "q", "nack", &leased, json!({}));
-    assert_eq!(answer.with(200).json()["nacked"], 1);
-    let again = receive(&client, "q", 1);
-    assert_eq!(again[0]["receive_count"], 2);
-    let answer = settle(&client, "q", "nack", &again, json!({"delay_seconds": 1}));
-    assert_eq!(answer.with(200).json()["nacked"], 1);
-    assert!(receive(&client, "q", 1).is_empty(), "nacked with a delay");
-    eventually("the delay ends", SOON, || {
-        !receive(&client, "q", 1).is_empty()
+    let (name, seconds, leased, answer) = outrun(|seconds| {
+        let name = format!("q{seconds}");
+        queue(&client, &name);
+        send(&client, &name, &json!("x"));
+        let leased = receive_with(&client, &name, &json!({"visibility_seconds": seconds}));
+        let longer = json!({"visibility_seconds": 600});
+        let answer = settle(&client, &name, "extend", &leased, longer);
+        (name, seconds, leased, answer)
     });
+    assert_eq!(answer.with(200).json()["extended"], 1);
+    let past_the_lease = json!({"wait_seconds": seconds + 1});
+    assert!(
+        receive_with(&client, &name, &past_the_lease).is_empty(),
+        "extended"
+    );
+    let answer = settle(&client, &name, "nack", &leased, json!({}));
+    assert_eq!(answer.with(200).json()["nacked"], 1);
+    let again = receive(&client, &name, 1);
+    assert_eq!(again[0]["receive_count"], 2);
+    let began = Instant::now();
+    let answer = settle(&client, &name, "nack", &again, json!({"delay_seconds": 1}));
+    assert_eq!(answer.with(200).json()["nacked"], 1);
+    assert_delayed(&client, &name, began);
+}
+
+/// The message that was delayed for a second after `began` comes, and not before its time.
+#[track_caller]
+fn assert_delayed(client: &Client, queue: &str, began: Instant) {
+    eventually("the delay ends", SOON, || !drain(client, queue).is_empty());
+    assert!(began.elapsed() > Duration::from_millis(950), "too early");
 }
 
 #[test]
 fn delays_hold_messages_back() {
     let broker = Broker::start();
     let client = broker.client();
-    queue_with(&client, "slow", &json!({"delay_seconds": 2}));
+    queue_with(&client, "slow", &json!({"delay_seconds": 1}));
     queue(&client, "fast");
+    let began = Instant::now();
     send(&client, "slow", &json!("by the queue"));
+    assert_delayed(&client, "slow", began);
+    let began = Instant::now();
     let headers = [
         ("content-type", "application/json"),
-        ("millrace-delay-seconds", "2"),
+        ("millrace-delay-seconds", "1"),
     ];
     client
         .send(
@@ -108,12 +119,7 @@ fn delays_hold_messages_back() {
             b"\"by the sender\"",
         )
         .expect(200);
-    for name in ["slow", "fast"] {
-        assert!(receive(&client, name, 1).is_empty(), "{name}");
-    }
-    for name in ["slow", "fast"] {
-        eventually("the delay ends", SOON, || !drain(&client, name).is_empty());
-    }
+    assert_delayed(&client, "fast", began);
 }
 
 /// A queue drops what is older than its retention, also while it is delayed.
@@ -250,10 +256,10 @@ fn retention_drops_what_is_too_old() {
     let client = broker.client();
     queue_with(&client, "short", &json!({"retention_seconds": 60}));
     queue(&client, "long");
+    let began = Instant::now();
     send(&client, "short", &json!("x"));
     send(&client, "long", &json!("x"));
-    let began = Instant::now();
-    eventually("it is dropped", Duration::from_secs(90), || {
+    eventually("it is dropped", Duration::from_secs(120), || {
         std::thread::sleep(Duration::from_millis(500));
         counter(&client, "short", "ready") == 0
     });
@@ -270,23 +276,19 @@ fn a_long_poll_answers_at_the_first_message() {
     let broker = Broker::start();
     let client = broker.client();
     queue(&client, "q");
-    let began = Instant::now();
     let poll = client.clone();
     let poll = std::thread::spawn(move || {
-        let received = receive_with(&poll, "q", &json!({"max": 10, "wait_seconds": 20}));
-        (received, Instant::now())
+        receive_with(&poll, "q", &json!({"max": 10, "wait_seconds": 30}))
     });
-    std::thread::sleep(Duration::from_millis(500));
-    let sent = Instant::now();
+    eventually("the poll waits", SOON, || {
+        client
+            .get("/metrics")
+            .text()
+            .contains("\nmillrace_waiting_receives 1")
+    });
     send(&client, "q", &json!("wake up"));
-    let (received, woken) = poll.join().expect("the poll is answered");
-    assert_eq!(received.len(), 1);
-    assert!(
-        woken > sent && woken - sent < Duration::from_secs(2),
-        "{:?}",
-        woken - sent
-    );
-    assert!(began.elapsed() < Duration::from_secs(10));
+    eventually("the poll ends before its wait", SOON, || poll.is_finished());
+    assert_eq!(poll.join().expect("the poll is answered").len(), 1);
 }
 
 #[test]

@@ -102,7 +102,7 @@ fn a_redo_goes_on_after_a_crash_and_does_nothing_twice() {
             .expect(200);
     }
     client.post(REDO, &asked(&[], false)).expect(202);
-    eventually("a first step", Duration::from_secs(10), || {
+    eventually("a first step", Duration::from_secs(25), || {
         client.get(REDO).with(200).json()["processed"] != 0
     });
     broker.kill();
@@ -188,7 +188,7 @@ fn a_redo_waits_for_room_and_ends_when_somebody_says_so() {
     client.delete(REDO).refused(404, "redo_not_found");
     let waits = || {
         client.post(REDO, &asked(&[], false)).expect(202);
-        eventually("a redo without room", Duration::from_secs(10), || {
+        eventually("a redo without room", Duration::from_secs(25), || {
             client.get(REDO).with(200).json()["obstacle"]["code"] == "queue_full"
         });
     };
@@ -225,7 +225,7 @@ fn messages_in_another_data_group_are_taken_back_as_well() {
     }
     (0..3).for_each(|_| drop(publish(&client, "orders", &json!({"country": "de"}))));
     let ready = |queue: &str, count: u64| {
-        eventually("what is under way", Duration::from_secs(10), || {
+        eventually("what is under way", Duration::from_secs(25), || {
             counter(&client, queue, "ready") == count
         });
     };

@@ -38,7 +38,7 @@ fn dead_letters_go_back_at_a_set_pace() {
     client
         .post(redrives, &json!({}))
         .refused(409, "redrive_running");
-    eventually("some have moved", Duration::from_secs(5), || {
+    eventually("some have moved", Duration::from_secs(25), || {
         counter(&client, "inbox", "ready") > 2
     });
     // It goes on where it was.

@@ -102,6 +102,20 @@ pub(crate) fn counter(client: &Client, queue: &str, name: &str) -> u64 {
         .unwrap_or_else(|| panic!("no {name} in {shown}"))
 }
 
+/// Runs `steps` with a number of seconds for a lease or a delay, and returns their result if they
+/// ended within that time. After a stall of the machine they run again with a longer one.
+pub(crate) fn outrun<T>(mut steps: impl FnMut(u64) -> T) -> T {
+    for seconds in [1, 4, 16] {
+        let began = Instant::now();
+        let result = steps(seconds);
+        // The broker counts whole milliseconds on its own clock.
+        if began.elapsed() + Duration::from_millis(50) < Duration::from_secs(seconds) {
+            return result;
+        }
+    }
+    panic!("the steps took longer than every timer");
+}
+
 /// Waits until something holds.
 #[track_caller]
 pub(crate) fn eventually(what: &str, most: Duration, mut holds: impl FnMut() -> bool) {

@@ -97,7 +97,7 @@ fn messages_come_as_they_are_sent_and_are_acked_if_that_is_asked() {
         let (_, message) = stream.next().expect("a message");
         assert_eq!(message["event"]["data"], json!({"n": number}));
     }
-    eventually("all are acked", Duration::from_secs(5), || {
+    eventually("all are acked", Duration::from_secs(25), || {
         counter(&client, "q", "leased") == 0
     });
     client.delete("/v1/queues/q").expect(204);
@@ -133,7 +133,7 @@ fn a_client_that_never_reads_holds_only_its_share() {
     let large = "x".repeat(100_000);
     (0..ALL).for_each(|_| drop(send(&client, "q", &json!(large))));
     let stream = Reader::open(&broker, "max_in_flight=50");
-    eventually("some are leased", Duration::from_secs(10), || {
+    eventually("some are leased", Duration::from_secs(25), || {
         counter(&client, "q", "leased") == 50
     });
     let others = receive(&client, "q", 10);
@@ -143,7 +143,7 @@ fn a_client_that_never_reads_holds_only_its_share() {
     let metrics = || client.get("/metrics").with(200).text();
     eventually(
         "the stream ends with its client",
-        Duration::from_secs(5),
+        Duration::from_secs(25),
         || metrics().contains("\nmillrace_streams 0"),
     );
 }
@@ -166,7 +166,7 @@ fn a_command_follows_a_queue() {
         );
         assert!(line.ends_with(&format!("{{\"n\":{number}}}")), "{line}");
     }
-    eventually("all are acked", Duration::from_secs(5), || {
+    eventually("all are acked", Duration::from_secs(25), || {
         counter(&client, "q", "leased") == 0
     });
     command.kill().expect("it ran");

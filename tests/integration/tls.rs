@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use millrace_tests::{Broker, millrace};
 use serde_json::{Value, json};
 
+use crate::scene::eventually;
+
 /// A broker that has made its certificate itself.
 fn secured() -> Broker {
     let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
@@ -175,14 +177,15 @@ fn a_client_that_leaves_a_long_poll_takes_nothing_along() {
         let wait = [&wait[..], &["-d", "{\"wait_seconds\": 30}"]].concat();
         let left = run_curl(&broker, "/v1/queues/q/receive", &wait);
         assert_eq!(left.status.code(), Some(28), "curl gives up after a second");
-        std::thread::sleep(Duration::from_millis(300));
+        // Long before the poll's wait is over.
+        eventually("the poll ends", Duration::from_secs(20), || {
+            curl(&broker, "/metrics", &[]).contains("\nmillrace_waiting_receives 0")
+        });
         curl(&broker, "/v1/queues/q/messages", &["-d", "x"]);
-        std::thread::sleep(Duration::from_millis(300));
-        assert_eq!(
-            ready(&broker),
-            json!(1),
-            "{version}: somebody has the message"
-        );
+        eventually("the message is ready", Duration::from_secs(20), || {
+            ready(&broker) == 1
+        });
+
         curl(&broker, "/v1/queues/q/purge", &["-X", "POST"]);
     }
 }
@@ -225,17 +228,20 @@ fn whoever_speaks_no_tls_is_told_nothing() {
 fn silent_connections_keep_nobody_out() {
     let broker = secured();
     let address = broker.url().trim_start_matches("https://");
-    let silent: Vec<_> = (0..300)
-        .map(|_| TcpStream::connect(address).expect("taken in"))
-        .collect();
-    let began = Instant::now();
-    curl(&broker, "/livez", &[]);
-    assert!(
-        began.elapsed() < Duration::from_secs(3),
-        "{:?}",
-        began.elapsed()
+    // A response that waited for their handshakes to time out would find the first one closed.
+    eventually(
+        "a response while all are open",
+        Duration::from_secs(60),
+        || {
+            let silent: Vec<_> = (0..300)
+                .map(|_| TcpStream::connect(address).expect("taken in"))
+                .collect();
+            curl(&broker, "/livez", &[]);
+            silent[0].set_nonblocking(true).expect("a socket");
+            let peeked = silent[0].peek(&mut [0]);
+            peeked.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+        },
     );
-    drop(silent);
 }
 
 #[test]

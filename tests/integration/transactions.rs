@@ -3,7 +3,7 @@
 mod prepare;
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use millrace_tests::{Broker, Client, Endpoint};
 use serde_json::{Value, json};
@@ -92,13 +92,14 @@ fn a_commit_delivers_all_events_and_a_rollback_none() {
 #[test]
 fn whoever_receives_a_silent_transaction_decides() {
     let (_broker, client) = scene();
+    let began = Instant::now();
     let id = prepare(&client, 1);
-    assert!(receive(&client, "tx", 1).is_empty(), "too early");
     let mut asked = Vec::new();
-    eventually("the producer is asked", Duration::from_secs(10), || {
+    eventually("the producer is asked", Duration::from_secs(25), || {
         asked = receive(&client, "tx", 1);
         !asked.is_empty()
     });
+    assert!(began.elapsed() > Duration::from_millis(950), "too early");
     assert_eq!(asked[0]["sequence"], id);
     let held = &asked[0]["event"];
     assert_eq!(held["type"], "millrace.transaction");
@@ -117,22 +118,32 @@ fn whoever_receives_a_silent_transaction_decides() {
 
 #[test]
 fn an_endpoint_that_is_asked_has_time_to_decide() {
-    let (broker, endpoint) = (push::broker(), Endpoint::answering(204));
-    let client = broker.client();
-    let rules = json!({"first_query_seconds": 4, "max_queries": 1});
-    let config = json!({"transactions": rules, "push": {"url": endpoint.url()}});
-    furnish(&client, &config);
-    let id = prepare(&client, 1);
-    eventually("the endpoint is asked", Duration::from_secs(20), || {
-        !endpoint.posted().is_empty()
-    });
-    assert_eq!(
-        endpoint.posted()[0].headers["ce-type"],
-        "millrace.transaction"
-    );
-    // The broker knows the answer by then. There is no other question, and there is still time.
-    thread::sleep(Duration::from_secs(1));
-    end(&client, id, "commit").expect(200);
+    // After the last query, the producer has `first_query_seconds` again.
+    let mut attempts = [3, 12].into_iter();
+    let (_broker, client, committed) = loop {
+        let seconds = attempts.next().expect("a commit in time");
+        let (broker, endpoint) = (push::broker(), Endpoint::answering(204));
+        let client = broker.client();
+        let rules = json!({"first_query_seconds": seconds, "max_queries": 1});
+        let config = json!({"transactions": rules, "push": {"url": endpoint.url()}});
+        furnish(&client, &config);
+        let began = Instant::now();
+        let id = prepare(&client, 1);
+        eventually("the endpoint is asked", Duration::from_secs(60), || {
+            !endpoint.posted().is_empty()
+        });
+        assert_eq!(
+            endpoint.posted()[0].headers["ce-type"],
+            "millrace.transaction"
+        );
+        // The broker knows the answer by then. There is no other question, and there is still time.
+        thread::sleep(Duration::from_secs(1));
+        let committed = end(&client, id, "commit");
+        if began.elapsed() < Duration::from_secs(2 * seconds) {
+            break (broker, client, committed);
+        }
+    };
+    committed.expect(200);
     assert_eq!(drain(&client, "credits"), [json!({"credit": 1})]);
 }
 

@@ -140,7 +140,7 @@ fn ask(client: &Client, token: &str, method: &str, path: &str, body: &[u8]) -> A
 #[test]
 fn what_was_withdrawn_counts_on_no_node_after_the_answer() {
     let mut cluster = Cluster::start(3);
-    let clients: Vec<_> = (1..=3).map(|node| cluster.node(node).client()).collect();
+    let clients: Vec<_> = (1..=3).map(|node| cluster.client(node)).collect();
     let consumer = json!({"policies": ["consumer"]});
     clients[0].put("/v1/queues/work", &json!({})).expect(201);
     clients[0].put("/v1/users/ann", &consumer).expect(201);
@@ -151,7 +151,7 @@ fn what_was_withdrawn_counts_on_no_node_after_the_answer() {
         ask(client, &token, "GET", "/v1/me", b"").expect(200);
     }
     let waits = std::thread::spawn({
-        let (client, token) = (cluster.node(3).client(), token.clone());
+        let (client, token) = (cluster.client(3), token.clone());
         let wait = br#"{"wait_seconds": 15}"#;
         move || ask(&client, &token, "POST", "/v1/queues/work/receive", wait)
     });
@@ -184,9 +184,14 @@ fn what_was_withdrawn_counts_on_no_node_after_the_answer() {
     ask(&clients[2], &token, "GET", "/v1/me", b"").expect(200);
     cluster.node(1).kill();
     cluster.node(2).kill();
-    let began = Instant::now();
-    while ask(&clients[2], &token, "GET", "/v1/me", b"").status != 503 {
-        assert!(began.elapsed() < Duration::from_secs(4), "it lets users in");
+    let (began, cut_off) = (Instant::now(), cluster.node(3).client());
+    loop {
+        // Taken before the request, so that a slow response does not count.
+        let is_overdue = began.elapsed() >= Duration::from_secs(4);
+        if ask(&cut_off, &token, "GET", "/v1/me", b"").status == 503 {
+            break;
+        }
+        assert!(!is_overdue, "it lets users in");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
@@ -194,8 +199,8 @@ fn what_was_withdrawn_counts_on_no_node_after_the_answer() {
 /// A node that is cut off goes by its copy of the rights for 3 seconds.
 #[test]
 fn changes_that_can_shut_out_others_than_users_wait_for_all_nodes() {
-    let mut cluster = Cluster::start(3);
-    let client = cluster.node(1).client();
+    let cluster = Cluster::start(3);
+    let client = cluster.client(1);
     let policy = |effect: &str| {
         let statement = json!({"effect": effect, "actions": ["*"], "resources": ["*"]});
         json!({ "statements": [statement] })

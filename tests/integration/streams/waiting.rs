@@ -138,8 +138,8 @@ fn waiting_consumers_end_with_their_queue_although_its_name_is_reused() {
 fn waiting_consumers_end_with_their_queue_through_a_follower() {
     let cluster = Cluster::start(3);
     let leader = cluster.wait("a leader of the data group", |it| it.leader(1));
-    let follower = Client::new(&cluster.urls_without(leader)[0]);
-    replace_under_waiting_consumers(&follower, &Client::new(&cluster.url(leader)));
+    let follower = cluster.client(leader % 3 + 1);
+    replace_under_waiting_consumers(&follower, &cluster.client(leader));
 }
 
 #[test]

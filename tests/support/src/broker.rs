@@ -66,7 +66,12 @@ impl Broker {
     /// A broker with these flags beside `--data`, not started yet.
     #[must_use]
     pub fn idle(flags: &[&str]) -> Self {
-        let folder = TempDir::new().expect("a temporary folder");
+        Self::idle_in(&std::env::temp_dir(), flags)
+    }
+
+    /// As [`Broker::idle`], with its files in a new folder below `parent`.
+    pub(crate) fn idle_in(parent: &Path, flags: &[&str]) -> Self {
+        let folder = TempDir::new_in(parent).expect("a temporary folder");
         let data = folder.path().join("data");
         Self::on(folder, data, flags)
     }

@@ -1,6 +1,6 @@
 //! [`Client`]: HTTP for tests.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use ureq::http::{HeaderMap, Request};
@@ -16,6 +16,8 @@ const ANSWER_BYTES_MAX: u64 = 80 * 1024 * 1024;
 pub struct Client {
     agent: ureq::Agent,
     url: String,
+    /// How long a request is repeated while the cluster has no leader.
+    retries_for: Duration,
 }
 
 impl Client {
@@ -35,6 +37,15 @@ impl Client {
         Self {
             agent: config.into(),
             url: url.to_owned(),
+            retries_for: Duration::ZERO,
+        }
+    }
+
+    /// A client that repeats a request after `no_quorum`, which means that it had no effect.
+    pub(crate) fn retrying(url: &str) -> Self {
+        Self {
+            retries_for: Duration::from_secs(ANSWER_SECONDS_MAX),
+            ..Self::new(url)
         }
     }
 
@@ -43,6 +54,24 @@ impl Client {
     /// # Errors
     /// When no whole answer comes: whether the request took effect is unknown then.
     pub fn call(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: Option<&[u8]>,
+    ) -> Result<Answer, ureq::Error> {
+        let began = Instant::now();
+        loop {
+            let answer = self.call_once(method, path, headers, body)?;
+            let has_no_leader = answer.status == 503 && answer.text().contains("\"no_quorum\"");
+            if !has_no_leader || began.elapsed() >= self.retries_for {
+                return Ok(answer);
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    fn call_once(
         &self,
         method: &str,
         path: &str,

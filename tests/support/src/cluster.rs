@@ -126,7 +126,10 @@ impl Cluster {
             &list,
             "--allow-no-auth",
         ];
-        let mut broker = Broker::idle(&flags);
+        // A slow sync causes an election, so `tests/run integration` names a folder in memory.
+        let parent =
+            std::env::var_os("CLUSTER_TMPDIR").map_or_else(std::env::temp_dir, PathBuf::from);
+        let mut broker = Broker::idle_in(&parent, &flags);
         if let Some(binary) = &self.setting.binary {
             broker.use_binary(binary.clone());
         }
@@ -200,6 +203,12 @@ impl Cluster {
     #[must_use]
     pub fn url(&self, node: u64) -> String {
         format!("http://{}:{}", self.host(node), CLIENT_PORTS + node)
+    }
+
+    /// A client of a node that waits for the end of an election, which a busy machine can cause.
+    #[must_use]
+    pub fn client(&self, node: u64) -> Client {
+        Client::retrying(&self.url(node))
     }
 
     /// The URLs of all nodes, whether they run or not.

@@ -91,7 +91,7 @@ async fn assert_poll_outlasts(
 async fn leadership_is_handed_over_and_long_polls_go_with_it() {
     let leader = async |rig: &Rig| Arc::clone(&rig.running[&rig.leader().await]);
     assert_poll_outlasts(leader, async |rig: &Rig| {
-        rig.transfer(rig.leader().await % 3 + 1).await
+        rig.transfer(rig.leader().await % 3 + 1).await;
     })
     .await;
 }
