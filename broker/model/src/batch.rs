@@ -359,9 +359,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "prints figures"]
-    fn a_small_publish() {
-        const TIMES: u32 = 1_000_000;
+    fn a_small_publish_has_29_bytes_beside_its_event() {
         let publish = Command::Publish(Publish {
             topic: TopicId(1),
             revision: Revision(9),
@@ -386,13 +384,7 @@ mod tests {
             command: publish,
             payloads: vec![Bytes::from(vec![b'x'; 100])],
         };
-        println!("{} bytes beside the event", proposal.bytes() - 100);
-        let start = std::time::Instant::now();
-        for _ in 0..TIMES {
-            let body = Batch::encode(Timestamp(42), [std::hint::black_box(&proposal)]);
-            std::hint::black_box(Batch::decode(&body).expect("just encoded"));
-        }
-        println!("{:.0?} to encode and decode", start.elapsed() / TIMES);
+        assert_eq!(proposal.bytes(), 100 + 29);
     }
 
     #[test]

@@ -126,19 +126,26 @@ mod tests {
     use super::*;
 
     /// How often the clock's thread slept so far. No other test of this binary has a clock.
-    fn sleeps() -> u64 {
-        for task in std::fs::read_dir("/proc/self/task").unwrap() {
-            let task = task.unwrap().path();
-            if std::fs::read_to_string(task.join("comm")).unwrap().trim() == "plugin-clock" {
-                let status = std::fs::read_to_string(task.join("status")).unwrap();
-                let line = status
-                    .lines()
-                    .find(|line| line.starts_with("voluntary_ctxt_switches"))
-                    .unwrap();
-                return line.rsplit('\t').next().unwrap().parse().unwrap();
-            }
+    fn sleeps() -> Option<u64> {
+        // The threads of other tests may end at any time.
+        let read =
+            |task: &std::fs::DirEntry, file| std::fs::read_to_string(task.path().join(file)).ok();
+        let mut tasks = std::fs::read_dir("/proc/self/task").unwrap().flatten();
+        let task =
+            tasks.find(|task| read(task, "comm").is_some_and(|it| it.trim() == "plugin-clock"))?;
+        let status = read(&task, "status")?;
+        let count = status
+            .lines()
+            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+        count.trim().parse().ok()
+    }
+
+    fn eventually(what: &str, holds: impl Fn() -> bool) {
+        let began = std::time::Instant::now();
+        while !holds() {
+            assert!(began.elapsed() < Duration::from_secs(60), "never: {what}");
+            thread::sleep(TICK);
         }
-        unreachable!("the clock has a thread");
     }
 
     #[test]
@@ -146,17 +153,18 @@ mod tests {
         let mut config = wasmtime::Config::new();
         config.epoch_interruption(true);
         let clock = Clock::start(Engine::new(&config).unwrap()).unwrap();
-        // The thread names itself.
-        thread::sleep(Duration::from_millis(100));
+        eventually("the thread names itself", || sleeps().is_some());
+        let sleeps = || sleeps().unwrap();
         for _ in 0..3 {
             let running = clock.run();
             let before = sleeps();
-            thread::sleep(Duration::from_millis(100));
-            assert!(sleeps() > before + 5, "it must tick while something runs");
+            // More ticks than an idle clock makes.
+            let enough = before + 2 * u64::from(IDLE_TICKS_MAX);
+            eventually("it ticks while something runs", || sleeps() > enough);
             drop(running);
-            thread::sleep(Duration::from_millis(500));
+            eventually("it parks", || clock.shared.parked.load(Ordering::SeqCst));
             let before = sleeps();
-            thread::sleep(Duration::from_millis(200));
+            thread::sleep(Duration::from_millis(100));
             assert!(sleeps() <= before + 1, "it must sleep when nothing runs");
         }
     }

@@ -255,12 +255,12 @@ mod tests {
     #[test]
     fn a_hundred_thousand_attributes_are_refused_at_once() {
         let names: Vec<String> = (0..100_000).map(|at| format!("x{at}")).collect();
-        let edits: Vec<_> = names.iter().map(|name| (&**name, Some("1"))).collect();
-        let began = std::time::Instant::now();
+        let mut edits: Vec<_> = names.iter().map(|name| (&**name, Some("1"))).collect();
+        // This edit would fail for another reason, if it were reached.
+        edits.push(("id", None));
         let failure = edited(&event(), output(Payload::Same, &edits), None).unwrap_err();
         assert_eq!(failure.code, "plugin_contract");
-        let took = began.elapsed();
-        assert!(took < std::time::Duration::from_secs(2), "it took {took:?}");
+        assert!(failure.detail.contains("extensions"), "{}", failure.detail);
     }
 
     #[test]

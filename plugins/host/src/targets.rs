@@ -150,8 +150,6 @@ impl Target {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use std::time::{Duration, Instant};
-
     use super::*;
 
     fn of(config: serde_json::Value) -> Targets {
@@ -190,10 +188,9 @@ mod tests {
     }
 
     #[test]
-    fn a_destination_that_is_named_a_hundred_thousand_times_takes_no_time() {
-        let began = Instant::now();
-        assert_eq!(found(&vec!["b"; 300_000]).unwrap(), ["tb"]);
-        let took = began.elapsed();
-        assert!(took < Duration::from_secs(2), "it took {took:?}");
+    fn a_destination_that_is_named_a_million_times_is_found_once() {
+        // Searching the earlier names for each "a" would never end.
+        let names = [vec!["b"; 500_000], vec!["a"; 500_000]].concat();
+        assert_eq!(found(&names).unwrap(), ["tb", "ta"]);
     }
 }

@@ -316,23 +316,3 @@ proptest! {
         let _ = Event::from_json(text.into());
     }
 }
-
-/// `cargo test --release -p millrace-event -- --ignored --nocapture speed`
-#[test]
-#[ignore = "a figure for people, not a check"]
-fn speed_of_reading_an_event_of_one_kibibyte() {
-    let body: Vec<_> = (0..30)
-        .map(|at| json!({"sku": format!("item-{at}"), "n": at}))
-        .collect();
-    let text = with(json!({
-        "time": "2018-04-05T17:31:00Z", "datacontenttype": "application/json", "tags": "a,b", "data": {"items": body}
-    }));
-    let text = Bytes::from(text);
-    let rounds = 200_000;
-    let start = std::time::Instant::now();
-    for _ in 0..rounds {
-        std::hint::black_box(Event::from_json(text.clone()).unwrap());
-    }
-    let each = start.elapsed().as_nanos() / rounds;
-    println!("{} bytes: {each} ns", text.len());
-}

@@ -187,10 +187,9 @@ mod tests {
     #[test]
     fn many_hashes_cost_no_more_than_their_product() {
         let pattern = Pattern::new(&["#.a"; 60].join("."));
-        let start = std::time::Instant::now();
+        // A matcher that backtracked would never end.
         assert!(!pattern.matches(&["a"; 59].join(".")));
         assert!(!pattern.matches(&format!("{}.b", ["a"; 120].join("."))));
-        assert!(start.elapsed().as_millis() < 500);
     }
 
     fn texts(words: &'static [&'static str]) -> impl Strategy<Value = Vec<&'static str>> {

@@ -331,35 +331,6 @@ proptest! {
     }
 }
 
-/// `cargo test --release -p millrace-event --lib -- --ignored --nocapture speed`
-#[test]
-#[ignore = "a figure for people, not a check"]
-fn speed_of_asking_filters() {
-    let body: Vec<_> = (0..30)
-        .map(|at| json!({"sku": format!("item-{at}"), "n": at}))
-        .collect();
-    let event =
-        event(json!({"tags": "a, b", "routingkey": "order.new.eu", "data": {"items": body}}));
-    for filter in [
-        json!({"tags": ["b", "c"]}),
-        json!({"keys": ["audit.#", "order.*.eu"]}),
-        json!({"match": {"type": [{"prefix": "order."}], "source": ["/shop"]}}),
-        json!({"match": {"items": {"sku": ["item-29"]}}, "scope": "data"}),
-    ] {
-        let compiled = compile(&filter).unwrap();
-        let places = Places::of([&compiled]);
-        let values = places.read(&event);
-        let rounds = 1_000_000;
-        let start = std::time::Instant::now();
-        for _ in 0..rounds {
-            let event = std::hint::black_box(&event);
-            let taken = compiled.takes_with(event, || &values, &mut Budget::unlimited());
-            std::hint::black_box(taken.unwrap());
-        }
-        println!("{} ns: {filter}", start.elapsed().as_nanos() / rounds);
-    }
-}
-
 #[test]
 fn a_stored_filter_with_a_long_path_still_runs() {
     let name = "k".repeat(limit::FILTER_PATH_BYTES_MAX + 1);

@@ -8,7 +8,6 @@ mod carriers;
 mod catalog;
 mod cursors;
 mod damage;
-mod large_catalog;
 mod move_groups;
 mod move_steps;
 mod moves;

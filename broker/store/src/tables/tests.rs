@@ -7,7 +7,6 @@ mod faults;
 mod install;
 mod pages;
 mod property;
-mod speed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

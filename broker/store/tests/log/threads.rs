@@ -135,11 +135,13 @@ fn an_idle_log_does_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path());
     fill(&log.group(G), 1, 10, 100);
-    std::thread::sleep(std::time::Duration::from_millis(50));
-    let before = log.metrics().read();
-    for index in 0..10 {
-        log.group(G).save_committed(Some(id(1, index)));
-    }
-    std::thread::sleep(std::time::Duration::from_millis(100));
-    assert_eq!(log.metrics().read(), before);
+    // Spare segments are made in the background at first.
+    eventually("the log is idle", || {
+        let before = log.metrics().read();
+        for index in 0..10 {
+            log.group(G).save_committed(Some(id(1, index)));
+        }
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        log.metrics().read() == before
+    });
 }

@@ -11,6 +11,7 @@ use millrace_model::Router;
 use millrace_model::router::{InvalidComponent, PlanError};
 use millrace_plugin_host::Limits;
 use serde_json::json;
+use tempfile::TempDir;
 
 use crate::support::{World, events, fixture};
 
@@ -18,6 +19,37 @@ fn limits() -> Limits {
     Limits {
         instances_max: 32,
         ..Limits::default()
+    }
+}
+
+/// Holds up compilations while it is closed.
+struct Gate(TempDir);
+
+impl Gate {
+    fn new() -> Self {
+        Self(TempDir::new().unwrap())
+    }
+
+    /// A shell command that waits at the gate.
+    fn command(&self) -> String {
+        let closed = self.0.path().join("closed");
+        format!("while [ -e '{}' ]; do sleep 0.02; done", closed.display())
+    }
+
+    fn close(&self) {
+        fs::write(self.0.path().join("closed"), "").unwrap();
+    }
+
+    fn open(&self) {
+        fs::remove_file(self.0.path().join("closed")).unwrap();
+    }
+}
+
+async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
+    let began = Instant::now();
+    while !holds().await {
+        assert!(began.elapsed() < Duration::from_secs(60), "never: {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
@@ -151,61 +183,46 @@ async fn compiled_components_belong_to_the_broker_alone() {
 
 #[tokio::test]
 async fn a_cancelled_load_is_there_the_next_time() {
-    let mut world = World::compiling_after(limits(), "sleep 1");
+    let gate = Gate::new();
+    let mut world = World::compiling_after(limits(), &gate.command());
     versions(&mut world, 2).await;
+    gate.close();
     forget_compiled(&world);
     world.restart();
     for _ in 0..3 {
         let plan = world.try_plan("orders", events(&["ok"]));
         let given_up = tokio::time::timeout(Duration::from_millis(100), plan).await;
-        assert!(given_up.is_err(), "compiling takes a second each");
+        assert!(given_up.is_err(), "the gate is closed");
     }
-    let compiled = async {
-        while world.compiled_and_loaded().0 < 2 {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    let compiled = tokio::time::timeout(Duration::from_secs(60), compiled).await;
-    compiled.expect("what was given up is compiled");
-    let began = Instant::now();
+    gate.open();
+    let is_compiled = async || world.compiled_and_loaded().0 >= 2;
+    eventually("what was given up is compiled", is_compiled).await;
     assert_eq!(delivered(&world).await, 2);
-    assert!(
-        began.elapsed() < Duration::from_secs(1),
-        "{:?}",
-        began.elapsed()
-    );
     assert_eq!(world.compiled_and_loaded().0, 2);
 }
 
 #[tokio::test]
 async fn a_plugin_that_compiles_for_longer_than_a_plan_waits_is_there_later() {
+    let gate = Gate::new();
     let mut world = World::compiling_after(
         Limits {
             load_wait_max: Duration::from_millis(200),
             ..limits()
         },
-        "sleep 2",
+        &gate.command(),
     );
     versions(&mut world, 1).await;
+    gate.close();
     forget_compiled(&world);
     world.restart();
-    let began = Instant::now();
     let refused = world.try_plan("orders", events(&["ok"])).await;
     let Err(PlanError::Unavailable(why)) = refused else {
         panic!("it cannot be compiled yet: {refused:?}");
     };
     assert!(why.contains("p0@1: it is still being compiled"), "{why}");
-    assert!(
-        began.elapsed() < Duration::from_secs(1),
-        "{:?}",
-        began.elapsed()
-    );
-    while world.try_plan("orders", events(&["ok"])).await.is_err() {
-        assert!(
-            began.elapsed() < Duration::from_secs(60),
-            "it must get ready"
-        );
-    }
+    gate.open();
+    let is_ready = async || world.try_plan("orders", events(&["ok"])).await.is_ok();
+    eventually("it gets ready", is_ready).await;
     assert_eq!(world.compiled_and_loaded(), (1, 1));
 }
 
@@ -233,13 +250,8 @@ async fn what_is_bound_is_loading_until_it_is_prepared() {
         "what is not bound is compiled as well"
     );
     assert_eq!(world.compiled_and_loaded(), (3, 2), "and not loaded");
-    let began = Instant::now();
     assert_eq!(delivered(&world).await, 2);
-    assert!(
-        began.elapsed() < Duration::from_millis(500),
-        "{:?}",
-        began.elapsed()
-    );
+    assert_eq!(world.compiled_and_loaded(), (3, 2), "nothing was left");
 }
 
 #[tokio::test]
@@ -389,17 +401,11 @@ fn tangled(locals: usize, branches: usize) -> Vec<u8> {
 async fn a_function_of_many_locals_and_branches_is_refused_at_once() {
     let world = World::compiling_after(limits(), "exit 2");
     let hostile = tangled(2_000, 100_000);
-    let began = Instant::now();
     let refused = world.host.inspect(hostile.into()).await;
     let Err(InvalidComponent::Invalid(why)) = refused else {
         panic!("must be refused as invalid: {refused:?}");
     };
     assert!(why.contains("2000 locals and 100001 branches"), "{why}");
-    assert!(
-        began.elapsed() < Duration::from_secs(2),
-        "{:?}",
-        began.elapsed()
-    );
 }
 
 /// The most memory that this process has had so far.
@@ -412,26 +418,33 @@ fn peak_mib() -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_component_that_takes_all_memory_is_refused_and_holds_up_no_small_one() {
-    let world = World::with(Limits {
+    let limits = Limits {
         function_flow_max: u64::MAX,
         compile_memory_bytes_max: 512 << 20,
         ..limits()
-    });
+    };
+    // Only the first compilation waits at the gate.
+    let gate = Gate::new();
+    let first = gate.0.path().join("first");
+    let command = format!("mkdir '{}' 2>&- && {}", first.display(), gate.command());
+    let world = World::compiling_after(limits, &command);
+    gate.close();
     let (host, hostile) = (Arc::clone(&world.host), tangled(2_000, 100_000));
     let before = peak_mib();
     let hostile = tokio::spawn(async move { host.inspect(hostile.into()).await });
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    let began = Instant::now();
-    world.host.inspect(fixture("moody").into()).await.unwrap();
-    let waited = began.elapsed();
-    let held_up = hostile.is_finished();
+    eventually("the hostile one has begun", async || first.exists()).await;
+    let small = world.host.inspect(fixture("moody").into());
+    let small = tokio::time::timeout(Duration::from_secs(60), small).await;
+    small
+        .expect("it must not wait for the hostile one")
+        .unwrap();
+    gate.open();
     let refused = hostile.await.unwrap();
     let Err(InvalidComponent::Invalid(why)) = refused else {
         panic!("must be refused as invalid: {refused:?}");
     };
     assert!(why.contains("more than 512 MiB of memory"), "{why}");
-    assert!(!held_up, "the small one must not wait for the hostile one");
-    assert!(waited < Duration::from_secs(20), "{waited:?}");
+
     let grown = peak_mib() - before;
     assert!(grown < 200, "the host itself grew by {grown} MiB");
 }

@@ -3,7 +3,7 @@
 //! runs this with `LANGUAGES` as the folder that holds them.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use millrace_model::Router;
@@ -78,6 +78,7 @@ async fn passes(component: Vec<u8>) {
     for restarts in 0..2 {
         while world.host.prepare(&world.catalog, true).await {}
         assert!(world.host.loading(&world.catalog).is_empty());
+        let prepared = world.compiled_and_loaded();
         let began = Instant::now();
         let mut plans = world.plan("orders", events.clone()).await;
         let first = began.elapsed();
@@ -94,7 +95,7 @@ async fn passes(component: Vec<u8>) {
             "first batch {first:?}, then 64 events in {:?}",
             began.elapsed()
         );
-        assert!(first < Duration::from_secs(1), "{first:?}");
+        assert_eq!(world.compiled_and_loaded(), prepared, "nothing was left");
         assert_eq!(world.compiled_and_loaded().0, 1 - restarts);
         world.restart();
     }

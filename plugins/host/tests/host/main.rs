@@ -11,6 +11,5 @@ mod inspecting;
 mod languages;
 mod notifications;
 mod planning;
-mod speed;
 mod stateful;
 mod support;

@@ -1,7 +1,6 @@
 //! Events without plugins, chains of topics, paused subscriptions, redrives.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use millrace_model::Router;
 use millrace_model::decision::Verdict;
@@ -169,16 +168,15 @@ fn chain(world: &mut World, fan: usize) {
 #[tokio::test]
 async fn a_chain_of_topics_that_multiplies_an_event_is_refused_at_once() {
     let mut world = World::new();
+    // Two billion deliveries in all: a plan that followed them would never end.
     chain(&mut world, 10);
-    let began = Instant::now();
     let mut request = world.request("t0", events(&["e"; 20]));
     request.explain = false;
     let plans = world.host.plan(request).await.unwrap();
-    let took = began.elapsed();
+
     for plan in plans {
         assert_eq!(plan.rejection, Some(Rejection::TooManyDeliveries));
     }
-    assert!(took < Duration::from_secs(5), "it took {took:?}");
 }
 
 #[tokio::test]

@@ -77,7 +77,7 @@ impl Memory for Notes {
 }
 
 /// A catalog with a subscription whose plugin remembers.
-pub(crate) async fn world(plugin: Vec<u8>, config: serde_json::Value) -> World {
+async fn world(plugin: Vec<u8>, config: serde_json::Value) -> World {
     let mut world = World::new();
     world.push("p", plugin).await;
     world.queue("q");
@@ -88,7 +88,7 @@ pub(crate) async fn world(plugin: Vec<u8>, config: serde_json::Value) -> World {
 }
 
 /// Events for that subscription, whose plugin begins with an empty state.
-pub(crate) fn request(world: &World, events: Vec<Event>) -> PlanRequest {
+fn request(world: &World, events: Vec<Event>) -> PlanRequest {
     let request = world.request("orders", events);
     let subscription = Arc::clone(&request.route.subscriptions[&name("s")]);
     PlanRequest {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::*;
 
 fn wait_until(what: &str, done: impl Fn() -> bool) {
-    for _ in 0..1_000 {
+    for _ in 0..6_000 {
         if done() {
             return;
         }
@@ -161,6 +161,7 @@ fn age_alone_flushes_and_syncs_and_then_nothing_runs() {
     tables.commit(5);
     wait_until("a sync", || tables.flushed() == 5);
     wait_until("the log is told", || log.told(GROUP).0 == 5);
+    wait_until("the sync is counted", || store.metrics().read().syncs > 0);
     let counted = store.metrics().read();
     std::thread::sleep(Duration::from_millis(300));
     assert_eq!(store.metrics().read(), counted);

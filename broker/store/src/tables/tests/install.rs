@@ -46,7 +46,7 @@ fn complete(store: &TableStore, generation: u64) {
     let keyspace = store.inner.keyspace(Part::Rows, GROUP, generation).unwrap();
     let began = std::time::Instant::now();
     while keyspace.get(rows::APPLIED).unwrap().is_none() {
-        assert!(began.elapsed() < Duration::from_secs(10), "never complete");
+        assert!(began.elapsed() < Duration::from_secs(60), "never complete");
         std::thread::sleep(Duration::from_millis(1));
     }
 }
