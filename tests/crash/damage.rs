@@ -258,7 +258,10 @@ fn install_snapshot(trial: &mut Trial, node: u64) {
     trial.cluster.node(node).restart();
     let broker = trial.cluster.node(node);
     let began = std::time::Instant::now();
-    while !broker.log().contains("snapshot of the leader is installed") {
+    while !broker
+        .log()
+        .contains("installed a snapshot from the leader")
+    {
         assert!(
             began.elapsed() < KNOWN_WITHIN,
             "no snapshot came: {}",

@@ -55,7 +55,7 @@ fn a_filter_sees_what_it_names_whatever_else_the_data_holds() {
 fn explain_says_why_data_could_not_be_looked_at() {
     let (_broker, client) = set_up(&json!({"region": [{"exists": false}]}));
     for (content_type, body, why) in [
-        ("application/json", "[1]", "no object"),
+        ("application/json", "[1]", "not an object"),
         ("text/plain", "region: eu", "not JSON"),
     ] {
         let result = publish(&client, content_type, body);

@@ -155,7 +155,10 @@ fn a_version_that_drifts_too_far_is_taken_back_by_itself() {
         let progress = ["plugin", "progress", "orders/route", "--deployment", &id];
         let (code, complaint) = ended(&broker, &progress);
         assert_eq!(code, Some(3), "{complaint}");
-        assert!(complaint.contains("went another way"), "{complaint}");
+        assert!(
+            complaint.contains("events had different results"),
+            "{complaint}"
+        );
         let events = follower.join().expect("no panic");
         let last = events.rsplit("event: ").next().expect("an event");
         assert!(last.starts_with("ended\n"), "{events}");

@@ -288,7 +288,7 @@ fn refuses_wrong_authorities(client: &Client, url: &str, folder: &str) {
         (url, read("ca.pem") + &read("ca.key"), "private key"),
         (&*plain, ca.clone(), "https://"),
         // Header values are not sent to whom another authority vouches for.
-        (url, read("server.pem"), "give the value again"),
+        (url, read("server.pem"), "provide the value again"),
     ] {
         let refused = client.put("/v1/queues/out", &json!({"push": {"url": url, "ca": ca}}));
         let problem = refused.with(400).text();

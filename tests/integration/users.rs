@@ -44,7 +44,7 @@ fn policies_of_other_clouds_are_converted_to_ones_that_the_broker_takes() {
         r#"policy convert {"Statement":{"NotAction":"*"}}"#,
     );
     assert!(
-        !refused.0 && refused.1.contains("NotAction has no equal"),
+        !refused.0 && refused.1.contains("NotAction is not supported"),
         "{}",
         refused.1
     );

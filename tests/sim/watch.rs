@@ -58,7 +58,7 @@ impl Client {
             (_, Ok(())) => true,
             (MemberChange::Remove { node }, Err(ChangeError::NotFound(other))) => node == other,
             (MemberChange::Add { .. }, Err(ChangeError::Conflict(reason))) => {
-                reason.ends_with("already")
+                reason.contains("already a member of group")
             }
             _ => false,
         };

@@ -300,7 +300,7 @@ impl Applier {
         let inside = position::snapshot_meta(|name| staging.system(name))?;
         if inside.last_log_id != meta.last_log_id {
             let reason = format!(
-                "it stands at {:?}, not at {:?}",
+                "its position is {:?}, expected {:?}",
                 inside.last_log_id, meta.last_log_id
             );
             return Err(Fault::new("install a snapshot", reason));

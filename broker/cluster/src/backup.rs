@@ -73,7 +73,7 @@ fn views(groups: &[Arc<Group>]) -> Result<Option<Vec<SnapshotSource>>, Fault> {
     }
     let held: Vec<_> = groups.iter().map(|group| group.applier().lock()).collect();
     let appliers: Option<Vec<_>> = held.iter().map(|applier| applier.as_ref()).collect();
-    let appliers = appliers.ok_or_else(|| Fault::new("take a backup", "the node stops"))?;
+    let appliers = appliers.ok_or_else(|| Fault::new("take a backup", "the node is stopping"))?;
     if !fit(&appliers) {
         return Ok(None);
     }

@@ -37,8 +37,15 @@ pub(crate) async fn run(node: Arc<Node>) {
             && let Some((group, to)) = choose(&node, &now)
         {
             match members::transfer(&group, to, HAND_OVER_MAX).await {
-                Ok(()) => tracing::info!(group = %group.id(), to, "handed over to spread leaders"),
-                Err(error) => tracing::debug!(group = %group.id(), to, %error, "not handed over"),
+                Ok(()) => {
+                    tracing::info!(
+                        group = %group.id(), to,
+                        "transferred leadership to balance leaders"
+                    );
+                }
+                Err(error) => {
+                    tracing::debug!(group = %group.id(), to, %error, "leadership transfer failed");
+                }
             }
         }
         before = now;

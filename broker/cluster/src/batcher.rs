@@ -256,7 +256,7 @@ impl Proposer {
         if body.len() > self.body_bytes_max {
             // Raft would treat the log's refusal as a disk failure, and shut down.
             let refused = too_large(body.len(), self.body_bytes_max);
-            tracing::error!(%refused, "a batch is not proposed");
+            tracing::error!(%refused, "could not propose a batch");
             answer_all(replies.take(), &refused);
             let _ = answered.send(());
             return UnderWay {
@@ -277,7 +277,7 @@ impl Proposer {
         });
         let proposed = self.raft.client_write_ff(Body(body), Some(callback)).await;
         if let Err(fatal) = proposed {
-            tracing::error!(%fatal, "the group takes no more commands");
+            tracing::error!(%fatal, "the group no longer accepts commands");
         }
         UnderWay {
             replies,
@@ -329,9 +329,9 @@ impl Proposer {
     fn refuse(&self, waiting: Waiting) {
         self.load.leave(1, waiting.bytes);
         let unavailable = match self.leadership.leader() {
-            Leader::Alone => {
-                Unavailable::NotReady("the log does not answer: its disk may hang".to_owned())
-            }
+            Leader::Alone => Unavailable::NotReady(
+                "the log is not responding: its disk may be stalled".to_owned(),
+            ),
             _ => Unavailable::NoQuorum,
         };
         let _ = waiting.reply.send(Err(unavailable));

@@ -126,7 +126,10 @@ async fn change_group(
         // alone. The transfer counts as done even if this second request fails.
         let told = change_once(node, group, change, deadline).await;
         if let Err(error) = told {
-            tracing::info!(group = %group.id(), %error, "the new leader may not stay");
+            tracing::info!(
+                group = %group.id(), %error,
+                "the new leader may not keep its leadership"
+            );
         }
     }
     outcome

@@ -239,7 +239,7 @@ impl Cluster {
         if !members.is_empty() && !list.is_empty() && !list.keys().eq(&members) {
             tracing::warn!(
                 ?members,
-                "the cluster has other members than --cluster names; its own count"
+                "the cluster's members differ from --cluster; using the stored members"
             );
         }
         Ok(())
@@ -263,7 +263,7 @@ impl Cluster {
     fn check_addition(&self, new: u64) -> Result<(), ChangeError> {
         let own = self.membership.own.node;
         let itself = (new == own).then(|| {
-            format!("node {own} is this node, which is a member: add a node with another number")
+            format!("node {own} is this node and already a member: add a node with another number")
         });
         let alone = (!self.listens).then(|| {
             format!(
@@ -330,7 +330,7 @@ async fn hand_over(group: &Arc<Group>) {
     if let Err(error) = members::transfer(group, to, HAND_OVER_MAX).await
         && group.is_leader()
     {
-        tracing::warn!(group = %group.id(), to, %error, "not handed over");
+        tracing::warn!(group = %group.id(), to, %error, "leadership transfer failed");
     }
 }
 

@@ -78,7 +78,7 @@ async fn greet(membership: &MembershipView, node: u64, address: &str) {
         }
         // The other node is in a cluster that knows this node, and will take this node in.
         Ok(_) => {}
-        Err(NoConnection::Io(error)) => tracing::trace!(node, %error, "not heard yet"),
+        Err(NoConnection::Io(error)) => tracing::trace!(node, %error, "no contact yet"),
         Err(error) => membership.object(node, &error.to_string()),
     }
 }

@@ -307,7 +307,7 @@ async fn exchange(
         .await?;
     let answer = sent.answer(deadline).await?;
     message::open(&answer).map_err(|error| {
-        let reason = format!("an answer cannot be read: {error}");
+        let reason = format!("cannot decode a response: {error}");
         peers.membership.object(leader, &reason);
         NoAnswer::Lost
     })

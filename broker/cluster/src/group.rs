@@ -174,7 +174,7 @@ impl Group {
     /// # Errors
     /// A [`Fault`] when the log refuses the entry.
     pub(crate) async fn found(&self, founders: &BTreeMap<u64, Member>) -> Result<(), Fault> {
-        let fault = |error: &dyn std::fmt::Display| Fault::new("found the group", error);
+        let fault = |error: &dyn std::fmt::Display| Fault::new("initialize the group", error);
         let begun = self.raft.is_initialized().await;
         if begun.map_err(|error| fault(&error))? {
             return Ok(());
@@ -230,7 +230,7 @@ impl Group {
         }
         let patience = deadline.saturating_duration_since(Instant::now());
         let wait = self.raft.wait(Some(patience));
-        let applied = wait.applied_index_at_least(Some(index), "a fresh read");
+        let applied = wait.applied_index_at_least(Some(index), "a linearizable read");
         applied.await.map(|_| ()).map_err(|_| Unavailable::NoQuorum)
     }
 
@@ -404,7 +404,8 @@ pub(crate) fn check_whole(tables: &GroupTables, node_log: &Log) -> Result<(), Fa
     let applied = tables.applied();
     if applied < first || applied > last {
         let reason = format!(
-            "the tables stand at entry {applied}, the log holds those after {first} up to {last}"
+            "the tables are at entry {applied}, but the log holds the entries after {first} up \
+             to {last}"
         );
         return Err(lost(tables.id(), &reason));
     }
@@ -417,7 +418,7 @@ pub(crate) fn check_whole(tables: &GroupTables, node_log: &Log) -> Result<(), Fa
         Some(id) => Err(lost(
             tables.id(),
             &format!(
-                "entries refer to segment {} of the log, which is gone",
+                "entries refer to segment {} of the log, which is missing",
                 id.0
             ),
         )),
@@ -443,7 +444,7 @@ fn finish_install(tables: &GroupTables, log: &GroupLog) -> Result<(), Fault> {
 fn lost(group: GroupId, reason: &str) -> Fault {
     Fault::damage(
         &format!("group {group}"),
-        format!("{reason}: something is lost"),
+        format!("{reason}: data has been lost"),
     )
 }
 

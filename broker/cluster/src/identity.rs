@@ -84,8 +84,8 @@ impl IdentityFile {
             return Ok(file);
         }
         if fs::exists(&dir.join("log")) || fs::exists(&dir.join("tables")) {
-            let reason =
-                "there is a log but no identity: the file was removed, or a restore was broken off";
+            let reason = "there is a log but no identity: the file was removed, or a restore was \
+                 interrupted";
             return Err(damage(&path, reason));
         }
         let identity = Identity {
@@ -148,7 +148,8 @@ impl IdentityFile {
                 tracing::warn!(
                     asked,
                     present,
-                    "the cluster was created with another number of data groups than --groups names; its own counts"
+                    "the cluster's number of data groups differs from --groups; using the stored \
+                     number"
                 );
                 Ok(())
             }
@@ -311,7 +312,8 @@ fn check(path: &Path, identity: &Identity, node: u64) -> Result<(), Fault> {
         return Ok(());
     }
     let reason = format!(
-        "the directory holds the data of node {}, this is node {node}: name another directory, or start with --node {}",
+        "the directory holds the data of node {}, but this is node {node}: use another \
+         directory, or start with --node {}",
         identity.node, identity.node
     );
     Err(fault(path, reason))

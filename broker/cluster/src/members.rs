@@ -47,7 +47,7 @@ pub(crate) enum GroupChangeError {
     #[error("{0}")]
     NothingToDo(ChangeError),
     /// Another node leads by now, and can be asked.
-    #[error("another node leads now")]
+    #[error("another node is now the leader")]
     LeaderChanged,
     /// Any other reason.
     #[error("{0}")]
@@ -92,10 +92,7 @@ fn settled(group: &Group) -> Result<(BTreeMap<u64, Member>, BTreeSet<u64>), Chan
     let membership = metrics.membership_config.membership();
     let is_committed = metrics.membership_config == metrics.committed_membership_config;
     if membership.get_joint_config().len() > 1 || !is_committed {
-        let reason = format!(
-            "a change of the members of group {} is under way",
-            group.id()
-        );
+        let reason = format!("a membership change of group {} is in progress", group.id());
         return Err(ChangeError::Conflict(reason));
     }
     let nodes = membership.nodes();
@@ -108,12 +105,13 @@ async fn add(group: &Arc<Group>, node: u64, member: Member) -> Result<(), GroupC
     match members.get(&node) {
         Some(known) if *known != member => {
             let reason = format!(
-                "node {node} is a member with other data or another address: remove it first"
+                "node {node} is already a member with other data or another address: remove \
+                 it first"
             );
             return Err(ChangeError::Conflict(reason).into());
         }
         Some(_) if voters.contains(&node) => {
-            let reason = format!("node {node} is a member of group {} already", group.id());
+            let reason = format!("node {node} is already a member of group {}", group.id());
             return Err(GroupChangeError::NothingToDo(ChangeError::Conflict(reason)));
         }
         Some(_) => {}
@@ -143,8 +141,15 @@ async fn promote(group: Arc<Group>, node: u64) {
         }
         let voters = ChangeMembers::AddVoterIds(BTreeSet::from([node]));
         match propose(&group, voters, true).await {
-            Ok(()) => tracing::info!(group = %group.id(), node, "has caught up and votes"),
-            Err(error) => tracing::warn!(group = %group.id(), node, %error, "has no vote yet"),
+            Ok(()) => {
+                tracing::info!(
+                    group = %group.id(), node,
+                    "learner caught up and was promoted to voter"
+                );
+            }
+            Err(error) => {
+                tracing::warn!(group = %group.id(), node, %error, "learner is not promoted yet");
+            }
         }
     }
 }
@@ -181,7 +186,10 @@ async fn correct(group: Arc<Group>, address: String) {
             };
             let nodes = ChangeMembers::SetNodes(BTreeMap::from([(node, corrected)]));
             if let Err(error) = propose(&group, nodes, true).await {
-                tracing::warn!(group = %group.id(), %error, "the address of this node is not corrected");
+                tracing::warn!(
+                    group = %group.id(), %error,
+                    "could not update the address of this node"
+                );
             }
         }
         tokio::time::sleep(LOOK_EVERY).await;
@@ -240,7 +248,8 @@ async fn remove(group: &Arc<Group>, node: u64) -> Result<(), GroupChangeError> {
     let alive = wait_for_majority(group, &rest).await;
     if alive * 2 <= rest.len() {
         let reason = format!(
-            "without node {node} only {alive} of {} voters of group {} would answer: no majority; bring another back first",
+            "without node {node} only {alive} of {} voters of group {} would be reachable, which \
+             is no majority; restore another node first",
             rest.len(),
             group.id()
         );
@@ -251,7 +260,7 @@ async fn remove(group: &Arc<Group>, node: u64) -> Result<(), GroupChangeError> {
         // nobody would lead.
         let to = successor(group);
         let to = to.ok_or_else(|| {
-            ChangeError::Conflict("no other voter is up to date: try again in a moment".into())
+            ChangeError::Conflict("no other voter is up to date: retry shortly".into())
         })?;
         transfer(group, to, TRANSFER_MAX).await?;
         return Err(GroupChangeError::LeaderChanged);
@@ -320,7 +329,7 @@ pub(crate) async fn transfer(
     }
     if !voters.contains(&to) || !group.hears(to) {
         let reason = format!(
-            "node {to} has no vote in group {} or does not answer",
+            "node {to} is not a voter of group {} or is not responding",
             group.id()
         );
         return Err(ChangeError::Conflict(reason).into());
@@ -372,7 +381,10 @@ async fn propose(
             group.id()
         ))),
         Err(_) => {
-            let reason = format!("group {} has not finished in time and goes on", group.id());
+            let reason = format!(
+                "group {} did not finish in time; the change continues",
+                group.id()
+            );
             Err(ChangeError::Unavailable(reason))
         }
     }
@@ -384,10 +396,7 @@ fn refusal(group: &Group, error: WriteError) -> ChangeError {
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::InProgress(_),
         )) => {
-            let reason = format!(
-                "a change of the members of group {} is under way",
-                group.id()
-            );
+            let reason = format!("a membership change of group {} is in progress", group.id());
             ChangeError::Conflict(reason)
         }
         RaftError::APIError(ClientWriteError::ChangeMembershipError(_)) => {

@@ -120,7 +120,8 @@ impl MembershipView {
     pub(crate) fn waits_for(&self) -> Option<String> {
         if self.members.is_removed() {
             return Some(format!(
-                "node {} was removed from the cluster: stop it; to use it again, empty its directory and add it, best under a new number",
+                "node {} was removed from the cluster: stop it; to reuse it, empty its directory \
+                 and add it again, preferably with a new number",
                 self.own.node
             ));
         }
@@ -136,7 +137,7 @@ impl MembershipView {
             .map(|node| node.to_string())
             .collect();
         Some(format!(
-            "the cluster is not formed yet: node {} was not heard",
+            "the cluster is not formed yet: no contact with node {}",
             unheard.join(", ")
         ))
     }

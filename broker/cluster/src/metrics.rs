@@ -42,19 +42,19 @@ fn log(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let space = node.log().space();
     let log = node.log().metrics().read();
     if let Ok(used) = node.log().disk_used() {
-        page.one(gauge("millrace_disk_free_ratio", "How much of the disk is free that has the log, 0 to 1."), 1.0 - used as f64 / 1e6)?;
+        page.one(gauge("millrace_disk_free_ratio", "Free share of the disk that holds the log, 0 to 1."), 1.0 - used as f64 / 1e6)?;
     }
-    page.one(gauge("millrace_log_free_bytes", "Bytes that the log can take without a new segment."), space.free_bytes)?;
-    page.one(gauge("millrace_log_full", "1 while the disk has no room for another segment of the log and publishes are refused, else 0."), u64::from(space.full))?;
+    page.one(gauge("millrace_log_free_bytes", "Bytes that can be written to the log without a new segment."), space.free_bytes)?;
+    page.one(gauge("millrace_log_full", "1 if the disk has no space for another log segment and publishes are rejected, otherwise 0."), u64::from(space.full))?;
     let syncs = node.log().metrics().syncs().read();
-    page.time(time("millrace_log_sync_duration_seconds", "Time of a call of fdatasync on the log."), &syncs)?;
+    page.time(time("millrace_log_sync_duration_seconds", "Duration of fdatasync calls on the log."), &syncs)?;
     page.one(counter("millrace_log_syncs", "Deprecated: the count of millrace_log_sync_duration_seconds."), syncs.count)?;
     page.one(counter("millrace_log_sync_seconds", "Deprecated: the sum of millrace_log_sync_duration_seconds."), syncs.sum)?;
     page.one(counter("millrace_log_records", "Records written to the log."), log.records)?;
     page.one(counter("millrace_log_written_bytes", "Bytes written to the log."), log.bytes_written)?;
     page.one(gauge("millrace_log_segments_live", "Segments of the log in use."), log.segments_live)?;
-    page.one(gauge("millrace_log_segments_free", "Segments of the log that are prepared for use."), log.segments_free)?;
-    page.one(counter("millrace_log_segments_recycled", "Segments of the log that were emptied and prepared for use again."), log.segments_recycled)?;
+    page.one(gauge("millrace_log_segments_free", "Preallocated spare segments of the log."), log.segments_free)?;
+    page.one(counter("millrace_log_segments_recycled", "Segments of the log that were recycled."), log.segments_recycled)?;
     page.one(gauge("millrace_log_cache_bytes", "Bytes of recent log entries held in memory."), log.cache_bytes)?;
     page.one(counter("millrace_log_disk_reads", "Reads of log entries that were not in memory."), log.disk_reads)
 }
@@ -69,7 +69,7 @@ fn tables(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     page.one(gauge("millrace_tables_overlay_bytes", "Bytes of changed rows in memory that the next flush writes."), tables.overlay_bytes)?;
     page.one(counter("millrace_tables_stalls", "Times that applying log entries waited for a flush of the tables."), tables.stalls)?;
     page.one(counter("millrace_tables_syncs", "Syncs of the tables to disk."), tables.syncs)?;
-    page.one(gauge("millrace_tables_journals", "Journal files of the tables; more than 3 for long means that flushes are behind."), tables.journals)
+    page.one(gauge("millrace_tables_journals", "Journal files of the tables; a value that stays above 3 means that flushes are behind."), tables.journals)
 }
 
 #[rustfmt::skip]
@@ -91,21 +91,21 @@ type GroupFamily<N> = (Family, fn(&Group) -> N);
 
 #[rustfmt::skip]
 const COUNTS: [GroupFamily<u64>; 15] = [
-    (counter("millrace_group_carried_deliveries", "Deliveries that this node carried to other groups."),
+    (counter("millrace_group_carried_deliveries", "Deliveries that this node relayed to other groups."),
      |group| group.view().carried.load(Ordering::Relaxed)),
     (gauge("millrace_group_leaving_queues", "Queues of the group that are moving to another group."),
      |group| group.view().departures.borrow().len() as u64),
     (counter("millrace_group_handed_over_entries", "Messages of moving queues that this node handed over to another group."),
      |group| group.view().handed_over.load(Ordering::Relaxed)),
-    (counter("millrace_group_dropped_deliveries", "Deliveries from other groups whose queue or subscription was deleted meanwhile."),
+    (counter("millrace_group_dropped_deliveries", "Deliveries from other groups whose queue or subscription was deleted in the meantime."),
      |group| group.view().dropped.load(Ordering::Relaxed)),
-    (gauge("millrace_group_kept_bytes", "Bytes of events that the topics of the group keep."),
+    (gauge("millrace_group_kept_bytes", "Bytes of events retained by the topics of the group."),
      |group| group.view().kept_bytes.load(Ordering::Relaxed)),
     (gauge("millrace_group_applied_index", "Index of the last log entry that this node applied."),
      |group| group.view().applied.load(Ordering::Acquire)),
-    (gauge("millrace_group_is_leader", "1 on the node that leads the group, else 0."),
+    (gauge("millrace_group_is_leader", "1 on the leader of the group, otherwise 0."),
      |group| u64::from(group.is_leader())),
-    (gauge("millrace_group_waiting_commands", "Commands that wait for a place in a batch."),
+    (gauge("millrace_group_waiting_commands", "Commands waiting to be batched."),
      |group| group.load().waiting() as u64),
     (counter("millrace_group_batches", "Batches of commands proposed to the group."),
      |group| group.load().batches.load(Ordering::Relaxed)),
@@ -125,16 +125,16 @@ const COUNTS: [GroupFamily<u64>; 15] = [
 
 #[rustfmt::skip]
 const TIMES: [GroupFamily<Duration>; 2] = [
-    (counter("millrace_group_snapshot_build_seconds", "Time spent in building snapshots."),
+    (counter("millrace_group_snapshot_build_seconds", "Time spent building snapshots."),
      |group| Duration::from_nanos(group.view().built.nanos.load(Ordering::Relaxed))),
-    (counter("millrace_group_snapshot_install_seconds", "Time spent in installing snapshots."),
+    (counter("millrace_group_snapshot_install_seconds", "Time spent installing snapshots."),
      |group| Duration::from_nanos(group.view().installed.nanos.load(Ordering::Relaxed))),
 ];
 
 fn groups(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let family = gauge(
         "millrace_waiting_receives",
-        "Receives under way on this node, long polls included.",
+        "Receives in progress on this node, including long polls.",
     );
     page.one(family, node.waiters().waiting() as u64)?;
     for (family, value) in COUNTS {
@@ -169,12 +169,12 @@ fn outboxes(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     };
     let family = gauge(
         "millrace_outbox_deliveries",
-        "Deliveries that wait to be carried from the group to another group.",
+        "Deliveries waiting to be relayed from the group to another group.",
     );
     page.many(family, outboxes().map(|(labels, rows, _)| (labels, rows)))?;
     let family = gauge(
         "millrace_outbox_bytes",
-        "Bytes of the events that wait to be carried to another group, once for each delivery.",
+        "Bytes of the events waiting to be relayed to another group, counted once per delivery.",
     );
     page.many(family, outboxes().map(|(labels, _, bytes)| (labels, bytes)))
 }
@@ -187,7 +187,7 @@ fn peers(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     page.one(family, node.peers().connected() as u64)?;
     let family = counter(
         "millrace_peer_calls",
-        "Calls to other nodes, by kind and by whether they were answered.",
+        "Calls to other nodes, by kind and by whether they got a response.",
     );
     let counters = &node.peers().counters;
     let kinds = [
@@ -209,14 +209,14 @@ fn members(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let statuses: Vec<_> = node.groups().map(|group| group.status()).collect();
     let family = gauge(
         "millrace_group_term",
-        "Term of the group; each election makes the term grow.",
+        "Raft term of the group; each election increases it.",
     );
     let samples = statuses.iter();
     let samples = samples.map(|status| ([("group", status.id.0)], status.term));
     page.many(family, samples)?;
     let family = gauge(
         "millrace_group_lag_entries",
-        "Log entries that a member does not have yet, as the leader of the group knows.",
+        "Replication lag of a member in log entries, as seen by the leader of the group.",
     );
     let own = node.membership().own.node;
     let lags = statuses.iter().flat_map(|status| {

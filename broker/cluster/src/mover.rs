@@ -64,7 +64,10 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
                 let _ = tokio::time::timeout(ADOPT_MAX, departures.changed()).await;
             }
             Err(unavailable) => {
-                tracing::debug!(from = %home.id(), %unavailable, "not handed over yet");
+                tracing::debug!(
+                    from = %home.id(), %unavailable,
+                    "queue handover is not complete yet"
+                );
                 tokio::time::sleep(RETRY).await;
             }
         }
@@ -133,7 +136,7 @@ async fn tell(node: &Node, command: CatalogCommand) -> Result<(), Unavailable> {
 }
 
 fn waits() -> Unavailable {
-    Unavailable::NotReady("left-overs of an earlier stay go first".into())
+    Unavailable::NotReady("data left from an earlier move must be removed first".into())
 }
 
 /// The queues that a `Part::Begin` names, in order.
@@ -188,11 +191,13 @@ async fn take_over(
         }
         Outcome::Refused(Refusal::StalePlan(_)) => {
             to.stands_at(revision, ADOPT_MAX).await;
-            Err(Unavailable::NotReady("it adopts the catalog first".into()))
+            Err(Unavailable::NotReady(
+                "the target group must adopt the catalog first".into(),
+            ))
         }
         other => {
-            let reason = format!("a part of a move came to {other:?}");
-            tracing::error!(from = %home.id(), to = %to.id(), reason, "a queue is not taken over");
+            let reason = format!("a step of a move returned {other:?}");
+            tracing::error!(from = %home.id(), to = %to.id(), reason, "queue takeover failed");
             Err(Fault::new("hand a queue over", reason).into())
         }
     }

@@ -172,9 +172,7 @@ impl Node {
     fn objection(&self, group: &GroupStatus) -> Option<String> {
         let id = group.id;
         let Some(leader) = group.leader else {
-            return Some(format!(
-                "group {id} has no leader that a majority of its members follows"
-            ));
+            return Some(format!("group {id} has no leader with a majority"));
         };
         if leader == self.options.node || self.peers.reaches(leader) {
             return None;

@@ -102,10 +102,10 @@ impl ClusterOptions {
             return Ok(());
         }
         Err(format!(
-            "peer_listen: others can reach {}, and the nodes would talk without encryption.\n  \
-             Make certificates with `millrace cert cluster DIR --node 1=HOST --node 2=HOST`, and \
-             start with --peer-cert, --peer-key and --peer-ca.\n  In a network that you trust, \
-             --allow-plaintext-peers does without.",
+            "peer_listen: {} is reachable from other hosts, and traffic between nodes would not \
+             be encrypted.\n  Create certificates with `millrace cert cluster DIR --node 1=HOST \
+             --node 2=HOST`, and start with --peer-cert, --peer-key and --peer-ca.\n  In a \
+             trusted network, --allow-plaintext-peers disables this check.",
             self.peer_listen
         ))
     }

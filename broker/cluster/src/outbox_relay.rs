@@ -46,7 +46,10 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>, to: Arc<Group>) {
             let until = Instant::now() + LOOK_AGAIN;
             home.leadership().change(now, until).await;
         } else if let Err(unavailable) = carry(&node, &home, &to).await {
-            tracing::debug!(from = %home.id(), to = %to.id(), %unavailable, "not carried yet");
+            tracing::debug!(
+                from = %home.id(), to = %to.id(), %unavailable,
+                "deliveries are not relayed yet"
+            );
             tokio::time::sleep(RETRY).await;
         }
     }
@@ -94,18 +97,25 @@ async fn deliver(node: &Node, home: &Group, to: &Group, cargo: Cargo) -> Result<
             let rows = taken.min(last) + 1 - first;
             home.view().carried.fetch_add(rows, Ordering::Relaxed);
             if taken < first {
-                return Err(Unavailable::NotReady("it waits for a queue".into()));
+                return Err(Unavailable::NotReady(
+                    "the target group is waiting for a queue".into(),
+                ));
             }
             Ok(taken)
         }
         Outcome::Refused(Refusal::StalePlan(_)) => {
             to.stands_at(revision, ADOPT_MAX).await;
-            Err(Unavailable::NotReady("it adopts the catalog first".into()))
+            Err(Unavailable::NotReady(
+                "the target group must adopt the catalog first".into(),
+            ))
         }
         other => {
-            let reason = format!("{first} to {last} came to {other:?}");
-            tracing::error!(from = %home.id(), to = %to.id(), reason, "something is lost between groups");
-            Err(Fault::new("carry to another group", reason).into())
+            let reason = format!("deliveries {first} to {last} returned {other:?}");
+            tracing::error!(
+                from = %home.id(), to = %to.id(), reason,
+                "deliveries between groups were lost"
+            );
+            Err(Fault::new("relay to another group", reason).into())
         }
     }
 }

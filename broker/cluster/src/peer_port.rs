@@ -57,7 +57,7 @@ impl Admission for PeerPort {
     fn turned_away(&self, from: SocketAddr, reason: &str) {
         let sentence = format!("{}: {reason}", from.ip());
         if self.0.membership().is_news(&sentence) {
-            tracing::warn!(%from, "a peer is turned away: {reason}");
+            tracing::warn!(%from, "rejected a peer: {reason}");
         }
     }
 
@@ -72,7 +72,7 @@ fn check_certificate(caller: &Caller, hello: Hello) -> Result<Hello, Refused> {
         Some(nodes) if !nodes.contains(&hello.from) => {
             let nodes: Vec<_> = nodes.iter().map(u64::to_string).collect();
             Err(Refused::new(format!(
-                "node {} shows a certificate of node {}",
+                "node {} presented the certificate of node {}",
                 hello.from,
                 nodes.join(" and ")
             )))
@@ -113,7 +113,7 @@ fn done(result: Result<(), Fault>) -> Answer {
 impl Handler for PeerHandler {
     async fn take(&mut self, request: Request, requests: &mut Requests) -> io::Result<()> {
         let Request { verb, id, body } = request;
-        let unknown = || invalid(format!("a peer asks with verb {verb}"));
+        let unknown = || invalid(format!("a peer sent the unknown verb {verb}"));
         let verb = Verb::of(verb).ok_or_else(unknown)?;
         match verb {
             Verb::StreamAppend => return self.stream_append(id, &body, requests).await,
@@ -182,7 +182,7 @@ impl PeerHandler {
         };
         match request.entries.iter().map(body).max() {
             Some(bytes) if bytes > most => Err(invalid(format!(
-                "a peer sends an entry of {bytes} bytes, this log takes {most}"
+                "a peer sent an entry of {bytes} bytes; the limit of this log is {most}"
             ))),
             _ => Ok(()),
         }
@@ -304,7 +304,7 @@ async fn install(
     let response = installed
         .await
         .map_err(|fatal| Fault::new("install a snapshot", fatal))?;
-    tracing::info!(group = %group.id(), "a snapshot of the leader is installed");
+    tracing::info!(group = %group.id(), "installed a snapshot from the leader");
     Ok(Installed::new(&response.vote))
 }
 
@@ -368,7 +368,7 @@ mod tests {
         );
         assert_eq!(check(Some(vec![2, 3])), Ok(3));
         let refused = check(Some(vec![2])).expect_err("that of another node");
-        assert_eq!(refused.reason, "node 3 shows a certificate of node 2");
+        assert_eq!(refused.reason, "node 3 presented the certificate of node 2");
         check(Some(vec![])).expect_err("a certificate of no node");
     }
 }

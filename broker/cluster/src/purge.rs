@@ -43,7 +43,7 @@ pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
         }
         next = *applied.borrow() + bytes;
         if let Err(fatal) = snapshot_and_purge(&group).await {
-            tracing::error!(group = %group.id(), %fatal, "no snapshot can be taken");
+            tracing::error!(group = %group.id(), %fatal, "cannot build a snapshot");
             return;
         }
     }
@@ -76,7 +76,7 @@ async fn snapshot_and_purge(
     };
     // If the snapshot is late, the log is purged after the next snapshot.
     let Ok(Some(index)) = tokio::time::timeout(BUILD_PATIENCE, built).await else {
-        tracing::warn!(group = %group.id(), "a snapshot is not built yet; the log stays as it is");
+        tracing::warn!(group = %group.id(), "the snapshot is not built yet; the log is not purged");
         return Ok(());
     };
     match upto(group, index) {

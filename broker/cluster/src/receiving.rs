@@ -49,7 +49,10 @@ impl Receiving {
         {
             let forgotten = other.lock().await.take_if(|(of, _)| *of == self.group);
             if forgotten.is_some() {
-                tracing::info!(group = %self.group, former, term, "a snapshot that was not ended is forgotten");
+                tracing::info!(
+                    group = %self.group, former, term,
+                    "discarded an incomplete snapshot"
+                );
             }
         }
         let mut slot = arriving.lock().await;
@@ -84,7 +87,10 @@ pub(crate) async fn finish(arriving: &Arriving) -> Result<Snapshot, Fault> {
 }
 
 fn none_begun() -> Fault {
-    Fault::new("take a snapshot", "none has begun on this connection")
+    Fault::new(
+        "accept a snapshot",
+        "no transfer was started on this connection",
+    )
 }
 
 /// Runs `work` where it may block.
@@ -92,5 +98,5 @@ async fn blocking<R: Send + 'static>(
     work: impl FnOnce() -> Result<R, Fault> + Send + 'static,
 ) -> Result<R, Fault> {
     let done = platform::blocking(work).await;
-    done.unwrap_or_else(|panic| Err(Fault::new("take a snapshot", panic)))
+    done.unwrap_or_else(|panic| Err(Fault::new("accept a snapshot", panic)))
 }

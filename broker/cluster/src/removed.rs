@@ -48,7 +48,7 @@ fn note(node: &Node, is_removed: bool) {
     if is_removed {
         tracing::warn!("this node was removed from the cluster");
     } else {
-        tracing::info!("this node is a member of the cluster again, or nobody says that it is not");
+        tracing::info!("this node is no longer reported as removed from the cluster");
     }
 }
 

@@ -33,17 +33,20 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
             Ok(0) => continue,
             Ok(lacking) => lacking,
             Err(unavailable) => {
-                tracing::debug!(group = %group.id(), %unavailable, "it is not known how full disks are");
+                tracing::debug!(group = %group.id(), %unavailable, "cannot determine disk usage");
                 continue;
             }
         };
         let before = kept(&group);
         let all = node.data().iter().map(|group| kept(group)).sum();
         if let Err(unavailable) = give_way(&group, share(lacking, before, all)).await {
-            tracing::debug!(group = %group.id(), %unavailable, "topics did not give way");
+            tracing::debug!(group = %group.id(), %unavailable, "could not reduce topic retention");
         }
         let dropped = before.saturating_sub(kept(&group));
-        tracing::warn!(group = %group.id(), dropped, lacking, "a disk is nearly full: topics keep fewer events");
+        tracing::warn!(
+            group = %group.id(), dropped, lacking,
+            "a disk is nearly full: reducing topic retention"
+        );
         tokio::time::sleep(REST).await;
     }
 }

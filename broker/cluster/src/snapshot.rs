@@ -162,7 +162,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             match built.unwrap_or_else(|panic| Err(Fault::new("build a snapshot", panic))) {
                 // An error would end the group here, and a full disk need not stay full.
                 Err(fault) if self.0.tables().is_short() => {
-                    tracing::warn!(%fault, "a snapshot waits for room on the disk");
+                    tracing::warn!(%fault, "a snapshot is waiting for disk space");
                     tokio::time::sleep(ROOM_PAUSE).await;
                 }
                 built => return built.map_err(io::Error::other),

@@ -30,10 +30,10 @@ pub(crate) async fn run(spiller: Shared, pause: Duration) {
         match platform::blocking(move || round(&spiller)).await {
             Ok(Ok(())) => {}
             Ok(Err(fault)) => {
-                tracing::warn!(%fault, "payloads could not be moved out of the log; trying again");
+                tracing::warn!(%fault, "could not move payloads out of the log; retrying");
             }
             Err(panic) => {
-                tracing::error!(%panic, "payloads are no longer moved out of the log");
+                tracing::error!(%panic, "stopped moving payloads out of the log");
                 return;
             }
         }
@@ -52,7 +52,7 @@ pub(crate) async fn settled(spiller: &Shared) {
     let spiller = Arc::clone(spiller);
     let waited = platform::blocking(move || drop(lock(&spiller))).await;
     if let Err(panic) = waited {
-        tracing::warn!(%panic, "the end of a move out of the log was not waited for");
+        tracing::warn!(%panic, "did not wait for a move out of the log to finish");
     }
 }
 

@@ -69,7 +69,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         let lane = self.0.clone();
-        blocking("look at a snapshot", move || {
+        blocking("inspect a snapshot", move || {
             if lane.call(|applier| Ok(applier.has_snapshot()))? {
                 // Build a fresh snapshot instead of keeping the last one, which would pin old
                 // segments of the log.

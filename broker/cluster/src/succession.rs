@@ -134,9 +134,9 @@ async fn flee(group: &Arc<Group>) {
     let Some(to) = members::successor(group) else {
         return;
     };
-    tracing::warn!(group = %group.id(), to, "the disk syncs nothing: handing over");
+    tracing::warn!(group = %group.id(), to, "disk syncs are stalled: transferring leadership");
     if let Err(fatal) = group.raft().trigger().transfer_leader(to).await {
-        tracing::warn!(group = %group.id(), %fatal, "not handed over");
+        tracing::warn!(group = %group.id(), %fatal, "leadership transfer failed");
     }
 }
 

@@ -48,7 +48,7 @@ pub(crate) async fn run(node: Arc<Node>, is_new: bool) {
     let mut supported = None;
     loop {
         if let Err(fault) = node.note_version() {
-            tracing::error!(%fault, "the format version of the cluster is not written down");
+            tracing::error!(%fault, "could not store the format version of the cluster");
         }
         let is_forming = is_new && node.catalog().revision == Revision(0);
         let can_raise = node.catalog().version < node.options().format_version_max;
@@ -95,7 +95,7 @@ async fn consider(node: &Node, before: Supported, steady: Duration) -> Supported
     match raise(node, common).await {
         // A new cluster had no other version that an operator could have seen.
         Ok(()) if node.catalog().revision == Revision(0) => {}
-        Ok(()) => tracing::info!(version = %common, "the format version of the cluster is raised"),
+        Ok(()) => tracing::info!(version = %common, "raised the format version of the cluster"),
         Err(error) => {
             tracing::warn!(version = %common, %error, "the format version is not raised yet");
         }
@@ -155,7 +155,7 @@ async fn prepare(node: &Node, other: u64, version: FormatVersion) -> Result<(), 
         Ok((Reply::Prepared, _)) => Ok(()),
         Ok((Reply::Unavailable(form), _)) => Err(form.into()),
         Ok(_) | Err(_) => {
-            let reason = format!("node {other} has not written it down");
+            let reason = format!("node {other} has not stored it");
             Err(Unavailable::NotReady(reason))
         }
     }

@@ -8,14 +8,14 @@ use crate::limit::QUOTED_BYTES_MAX;
 /// Marks where text was left out.
 const ELLIPSIS: &str = "…";
 
-/// What is wrong, and where: one item of `errors[]` in `application/problem+json`.
+/// A validation error: one item of `errors[]` in `application/problem+json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
-    /// JSON Pointer (RFC 6901) into the document; empty for the whole.
+    /// JSON Pointer (RFC 6901) into the document; empty for the whole document.
     pub pointer: String,
     /// Stable code in snake_case.
     pub code: String,
-    /// A sentence for people: what is wrong and what to do.
+    /// Human-readable description of the error and how to fix it.
     pub detail: String,
 }
 

@@ -75,7 +75,7 @@ pub mod text {
     /// The value is not such a time.
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Timestamp, D::Error> {
         let text = String::deserialize(from)?;
-        let wanted = "a time as in 2026-12-31T23:00:00Z";
+        let wanted = "a time such as 2026-12-31T23:00:00Z";
         let wrong = || D::Error::invalid_value(Unexpected::Str(&text), &wanted);
         Timestamp::read(&text).ok_or_else(wrong)
     }

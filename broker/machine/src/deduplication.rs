@@ -214,10 +214,10 @@ impl Deduplications {
             if bytes > limit::CARRY_BYTES_MAX && !kept.is_empty() {
                 return Ok((kept, false));
             }
-            let remembered: Remembered = row::decode("a remembered request", value)?;
+            let remembered: Remembered = row::decode("an idempotency record", value)?;
             let key = key.last_chunk();
             kept.push(Kept {
-                key: *key.ok_or_else(|| damaged("a remembered request"))?,
+                key: *key.ok_or_else(|| damaged("an idempotency record"))?,
                 request: remembered.request,
                 expires: remembered.expires,
                 outcome: remembered.outcome,
@@ -304,12 +304,12 @@ impl Deduplications {
         let (from, until) = keys::all(keys::REMEMBERED);
         each_row(tables, &from, &until, |key, value| {
             remembered += 1;
-            let window: Remembered = row::decode("a remembered request", value)?;
+            let window: Remembered = row::decode("an idempotency record", value)?;
             let key = key
                 .try_into()
-                .map_err(|_| damaged("a remembered request"))?;
+                .map_err(|_| damaged("an idempotency record"))?;
             if tables.get(&expiry(window.expires, key))?.is_none() {
-                found(format!("a remembered request {key:?} has no expiry"));
+                found(format!("idempotency record {key:?} has no expiry"));
             }
             if self.next.is_none_or(|next| window.expires < next) {
                 found(format!(
@@ -333,7 +333,7 @@ impl Deduplications {
         })?;
         if expiries != remembered {
             violations.push(format!(
-                "{remembered} remembered requests, {expiries} expiries"
+                "{remembered} idempotency records, {expiries} expiries"
             ));
         }
         Ok(())
@@ -351,6 +351,6 @@ fn first_expiry(state: &State) -> Vec<u8> {
 fn read(tables: &dyn Tables, key: &[u8]) -> Result<Option<Remembered>, Fault> {
     let value = tables.get(key)?;
     value
-        .map(|value| row::decode("a remembered request", &value))
+        .map(|value| row::decode("an idempotency record", &value))
         .transpose()
 }

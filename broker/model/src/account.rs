@@ -70,7 +70,7 @@ impl fmt::Display for Account {
 
 /// The text is not the number of an [`Account`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an account is a number of 12 digits, as in 123456789012")]
+#[error("an account id has 12 digits, such as 123456789012")]
 pub struct NoAccount;
 
 impl FromStr for Account {

@@ -29,23 +29,22 @@ pub const SAMPLE_SECONDS: u64 = 10;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AlarmConfig {
-    /// The series, as in `queue.ready` or `node.up`; `GET /v1/series` lists them.
+    /// The series, such as `queue.ready` or `node.up`; `GET /v1/series` lists them.
     pub metric: String,
-    /// The names of the queues, topics, subscriptions (`TOPIC/NAME`), plugins (`NAME@VERSION`),
-    /// groups or nodes (their numbers), in which `*` stands for anything.
+    /// Name pattern of the queues, topics, subscriptions (`TOPIC/NAME`), plugins (`NAME@VERSION`),
+    /// groups or nodes (by number) to watch; `*` matches any text.
     #[serde(default = "all", rename = "match")]
     #[schema(required = false)]
     pub matches: String,
-    /// Names that do not count although they match.
+    /// Names to exclude even if they match.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub except: Option<String>,
-    /// Whether queues count that take the dead letters of others: what waits there waits for a
-    /// person.
+    /// Whether to include dead-letter queues, whose messages usually wait for an operator.
     #[serde(default = "yes")]
     #[schema(required = false)]
     pub dead_letter_queues: bool,
-    /// What is made of a period. When absent: `last` of a state, and `sum` of a total.
+    /// How a period is aggregated. Default: `last` for a gauge, `sum` for a counter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub statistic: Option<Statistic>,
@@ -56,7 +55,7 @@ pub struct AlarmConfig {
     /// The value is compared with this number.
     #[schema(value_type = f64)]
     pub threshold: Number,
-    /// Where the alarm ends, if that is not at the threshold: so it does not come and go.
+    /// The value at which the alarm clears, if different from the threshold. Prevents flapping.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<f64>, nullable = false)]
     pub clear_threshold: Option<Number>,
@@ -64,15 +63,16 @@ pub struct AlarmConfig {
     #[serde(default = "minute", deserialize_with = "crate::whole::number")]
     #[schema(required = false, minimum = 10, maximum = 86_400)]
     pub period_seconds: u64,
-    /// In how many periods, one after the other, the comparison must hold.
+    /// Number of consecutive periods in which the comparison must hold.
     #[serde(default = "one", deserialize_with = "crate::whole::number")]
     #[schema(required = false, minimum = 1, maximum = 60)]
     pub consecutive: u64,
-    /// What counts while `match` names an object, without `*`, that does not exist.
+    /// The state of the alarm while `match` has no `*` and names an object that does not exist.
     #[serde(default)]
     #[schema(required = false)]
     pub missing: Missing,
-    /// How often notifiers are told again while the alarm goes on, in seconds; once when absent.
+    /// Interval between repeated notifications while the alarm fires, in seconds. Default: notify
+    /// once.
     #[serde(
         default,
         deserialize_with = "crate::whole::optional",
@@ -80,39 +80,39 @@ pub struct AlarmConfig {
     )]
     #[schema(minimum = 60, maximum = 604_800, nullable = false)]
     pub repeat_seconds: Option<u64>,
-    /// How bad it is.
+    /// The severity of the alarm.
     #[serde(default)]
     #[schema(required = false)]
     pub severity: Severity,
-    /// The notifiers that are told.
+    /// The notifiers that receive its notifications.
     #[serde(default)]
     #[schema(required = false, max_items = 10)]
     pub notify: Vec<Name>,
-    /// What to do, for whoever is told.
+    /// Instructions to include in notifications.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(required = false)]
     pub note: String,
-    /// Whether anything is watched.
+    /// Whether the alarm is evaluated.
     #[serde(default = "yes")]
     #[schema(required = false)]
     pub enabled: bool,
 }
 
-/// What is made of the values of a period.
+/// How the values of a period are aggregated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Statistic {
-    /// The last value of a state.
+    /// The last value of a gauge.
     Last,
-    /// The mean of a state.
+    /// The mean of a gauge.
     Avg,
-    /// The least value of a state.
+    /// The minimum of a gauge.
     Min,
-    /// The largest value of a state.
+    /// The maximum of a gauge.
     Max,
-    /// By how much a total has grown.
+    /// The increase of a counter.
     Sum,
-    /// The same, a second.
+    /// The increase of a counter per second.
     Rate,
 }
 
@@ -146,17 +146,17 @@ pub enum Missing {
     Fire,
 }
 
-/// How bad an alarm is.
+/// The severity of an alarm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = AlarmSeverity)]
 pub enum Severity {
-    /// Good to know.
+    /// Informational.
     Info,
-    /// Somebody should look at it today.
+    /// Needs attention today.
     #[default]
     Warning,
-    /// Somebody must look at it now.
+    /// Needs immediate attention.
     Critical,
 }
 
@@ -278,12 +278,12 @@ impl AlarmConfig {
                 add("/metric", "unknown_metric", detail);
             }
             Some(Kind::Total) if !of_totals => {
-                let detail = "a total never falls: `sum` is by how much it grows in a period, and \
-                              `rate` the same a second";
+                let detail = "this series is a counter: use `sum` for its increase per period, \
+                     or `rate` for its increase per second";
                 add("/statistic", "conflicting_settings", detail);
             }
             Some(Kind::State) if of_totals => {
-                let detail = "this series is a state: choose `last`, `avg`, `min` or `max`";
+                let detail = "this series is a gauge: use `last`, `avg`, `min` or `max`";
                 add("/statistic", "conflicting_settings", detail);
             }
             Some(_) => {}
@@ -294,7 +294,7 @@ impl AlarmConfig {
             && clear.total_cmp(&threshold).is_ne()
             && self.comparison.holds(clear, threshold)
         {
-            let detail = "must lie on the side of the threshold where all is well";
+            let detail = "must be on the non-firing side of the threshold";
             add("/clear_threshold", "conflicting_settings", detail);
         }
         problems
@@ -327,7 +327,7 @@ impl AlarmConfig {
         })
         .collect();
         if !period.is_multiple_of(SAMPLE_SECONDS) {
-            let detail = "must be a multiple of 10: so often samples are taken";
+            let detail = "must be a multiple of 10, the sampling interval";
             wrong.push(Problem::new("/period_seconds", "out_of_range", detail));
         }
         wrong

@@ -14,26 +14,26 @@ use crate::score::Both;
 
 pub use task::{BacktestTask, BacktestsWanted, LocalBacktests};
 
-/// What is compared with a subscription as it is, and on which events: by default on the newest
-/// 10,000.
+/// The plugin version to compare with a subscription's current one, and the events to use. Default:
+/// the newest 10,000.
 #[derive(Clone, Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Backtest {
-    /// The plugin version that may take the place of the one that the subscription has.
+    /// The candidate plugin version.
     pub plugin: Candidate,
-    /// Only the newest events, so many.
+    /// Number of recent events to compare.
     #[serde(default, deserialize_with = "crate::whole::optional")]
     #[schema(minimum = 1)]
     pub last: Option<u64>,
-    /// Only events with this sequence and larger ones.
+    /// First sequence to include.
     #[serde(default, deserialize_with = "crate::whole::optional")]
     #[schema(minimum = 0)]
     pub from_sequence: Option<u64>,
-    /// Only events with this sequence and smaller ones.
+    /// Last sequence to include.
     #[serde(default, deserialize_with = "crate::whole::optional")]
     #[schema(minimum = 0)]
     pub to_sequence: Option<u64>,
-    /// Only a sample of them, in percent: always the same events of a range. All when absent.
+    /// Percentage of the events to sample. The sample of a range is deterministic. Default: all.
     #[serde(default)]
     #[schema(value_type = Option<f64>, minimum = 0, maximum = 100)]
     pub sample: Option<Decimal>,
@@ -52,8 +52,8 @@ impl Backtest {
     }
 }
 
-/// What a backtest found. Each event is counted once, as `filtered`, as `same`, or as one of the
-/// four kinds of change.
+/// The results of a backtest. Each event is counted once: as `filtered`, as `same`, or as one of
+/// the four kinds of change.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BacktestReport {
     /// The plugin version of the subscription, as `name@version`; absent when it has none.
@@ -68,21 +68,21 @@ pub struct BacktestReport {
     pub to_sequence: u64,
     /// Events that were compared.
     pub events: u64,
-    /// Events of the range that the topic does not keep any more.
+    /// Events of the range that the topic no longer retains.
     pub gone: u64,
-    /// Events that the filter of the subscription does not take.
+    /// Events that do not match the subscription's filter.
     pub filtered: u64,
-    /// Events for which both versions do the same, or which both fail on.
+    /// Events for which both versions have the same result, or both fail.
     pub same: u64,
-    /// Events for which they do not: the sum of the four kinds of change.
+    /// Events with different results: the sum of the four kinds of change.
     pub changed: u64,
-    /// Events that go to other destinations.
+    /// Events that go to different destinations.
     pub rerouted: Reroutes,
-    /// Events that go to the same destinations, but with other content or another delay.
+    /// Events that go to the same destinations, but with different content or delay.
     pub edited: Edits,
     /// Events that only the new version fails on.
     pub newly_failing: Failures,
-    /// Events that only the present version fails on.
+    /// Events that only the current version fails on.
     pub newly_passing: Failures,
     /// WebAssembly instructions that the versions used for all events.
     pub fuel: Both,
@@ -90,44 +90,44 @@ pub struct BacktestReport {
     pub costs: Costs,
 }
 
-/// Events that go to other destinations.
+/// Events that go to different destinations.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Reroutes {
-    /// How many.
+    /// Number of events.
     pub count: u64,
-    /// From where to where: the first 100 different ones, with names of up to 64 KiB together.
+    /// The first 100 distinct route changes, with up to 64 KiB of names in total.
     pub routes: Vec<Reroute>,
 }
 
-/// Events that went to some destinations, and would go to others.
+/// Events with the same change of destinations.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Reroute {
-    /// The queues and topics that get them now; none when they are dropped.
+    /// The queues and topics that get them now; empty if they are dropped.
     pub from: Vec<String>,
     /// The queues and topics that would get these events.
     pub to: Vec<String>,
-    /// How many events.
+    /// Number of events.
     pub count: u64,
     /// Sequences of the first ten.
     pub examples: Vec<u64>,
 }
 
-/// Events that go to the same destinations, but with other content or another delay.
+/// Events that go to the same destinations, but with different content or delay.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Edits {
-    /// How many.
+    /// Number of events.
     pub count: u64,
     /// The first ten.
     pub examples: Vec<Edit>,
 }
 
-/// One event that would be delivered in another form.
+/// An event that would be delivered in a different form.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Edit {
     /// Its sequence.
     pub sequence: u64,
-    /// The changes (RFC 6902) from the present deliveries to those of the new version, each
-    /// `{to, delay_ms, event}`. The first 4 KiB of them.
+    /// JSON Patch (RFC 6902) from the current deliveries to those of the new version, each `{to,
+    /// delay_ms, event}`. Limited to the first 4 KiB.
     #[schema(value_type = Vec<Value>)]
     pub changes: Vec<Box<RawValue>>,
 }
@@ -142,27 +142,27 @@ impl PartialEq for Edit {
 /// Events that only one of the versions fails on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Failures {
-    /// How many.
+    /// Number of events.
     pub count: u64,
-    /// Why, by code: the first 100 different ones.
+    /// The first 100 distinct reasons, by code.
     pub reasons: Vec<FailureReason>,
 }
 
 /// Events that a version fails on for the same reason.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct FailureReason {
-    /// The code.
+    /// The error code.
     pub code: String,
-    /// For people, of the first of them.
+    /// The error message of the first event.
     pub detail: String,
-    /// How many events.
+    /// Number of events.
     pub count: u64,
     /// Sequences of the first ten.
     pub examples: Vec<u64>,
 }
 
-/// What the versions took for an event: half of the events took no more than `p50`, and 99 of 100
-/// no more than `p99`, in steps of a quarter.
+/// The cost per event of each version: median (`p50`) and 99th percentile (`p99`), with a
+/// resolution of 25 percent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = BacktestCosts)]
 pub struct Costs {

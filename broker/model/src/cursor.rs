@@ -12,12 +12,11 @@ use crate::time::Timestamp;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Run {
-    /// While an event is published: what the subscription does with it is done when the publisher
-    /// has the answer.
+    /// During the publish: the subscription has handled the event when the publisher gets its
+    /// response.
     #[default]
     AtPublish,
-    /// Behind the publishers, over the events that the topic keeps, in their order and from any
-    /// place on.
+    /// Asynchronously, over the topic's retained events, in order and from any position.
     FromEvents,
 }
 
@@ -29,8 +28,8 @@ impl Run {
     }
 }
 
-/// The event with which a subscription begins: one of the two. It is the first one that the topic
-/// keeps if that is a later one.
+/// The first event of a subscription, by sequence or by time. If that event is no longer retained,
+/// the oldest retained event is used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Start {
@@ -54,7 +53,7 @@ impl Start {
     /// The problem of the beginning, which stands at `pointer` in the request.
     #[must_use]
     pub fn problem(&self, pointer: &str) -> Option<Problem> {
-        let detail = "give either `sequence` or `time`";
+        let detail = "specify either `sequence` or `time`";
         let is_one = self.sequence.is_some() != self.time.is_some();
         (!is_one).then(|| Problem::new(pointer, "invalid_value", detail))
     }

@@ -50,18 +50,18 @@ pub struct Cause {
     pub old_state: OldState,
 }
 
-/// What became of a deployment.
+/// The state of a deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = DeploymentState)]
 pub enum State {
-    /// The version is tried: on a share of the events, or beside the present one.
+    /// The version is being tested, as a canary or a shadow.
     Running,
-    /// The version handles all events, or did until another one came.
+    /// The version handles all events, or did until a later deployment.
     Promoted,
-    /// The version from before came back.
+    /// The previous version was restored.
     RolledBack,
-    /// Another deployment took its place.
+    /// Another deployment replaced it.
     Replaced,
 }
 
@@ -93,17 +93,17 @@ impl Deployment {
     }
 }
 
-/// How a version takes the place of the present one.
+/// How a version replaces the current one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// It handles all events from now on. With a guard, the present version is compared with it for
-    /// a while, and comes back if the guard is broken.
+    /// Handles all events immediately. With a guard, it is compared with the current version for a
+    /// while, and rolled back if it violates the guard.
     #[default]
     Switch,
-    /// It runs on all events behind the answers, and nothing that it says is followed.
+    /// Runs on every event in the background; its decisions are ignored.
     Shadow,
-    /// It handles a share of the events.
+    /// Handles a share of the events.
     Canary,
 }
 
@@ -123,13 +123,13 @@ impl Mode {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OldState {
-    /// The next one goes on with it.
+    /// The new version keeps the state.
     #[default]
     Keep,
-    /// The next one begins with nothing.
+    /// The new version starts with an empty state.
     Reset,
-    /// The next one makes a state of its own of it, and takes over when it has done that. If it
-    /// fails, the present one goes on.
+    /// The new version migrates the state, and takes over when it has finished. If the migration
+    /// fails, the current version continues.
     Migrate,
 }
 
@@ -141,31 +141,30 @@ impl OldState {
     }
 }
 
-/// Another plugin, version or configuration for a subscription.
+/// A new plugin, version or configuration for a subscription.
 #[derive(Clone, Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Deploy {
-    /// The plugin.
+    /// The plugin to deploy.
     pub plugin: Candidate,
-    /// How it takes the place of the present one: at once when absent.
+    /// How it replaces the current version. Default: immediately.
     #[serde(default)]
     pub mode: Mode,
     /// The share of the events that a canary handles, 1 to 100 percent; 10 when absent.
     #[serde(default, deserialize_with = "crate::whole::optional")]
     #[schema(minimum = 1, maximum = 100)]
     pub share_percent: Option<u8>,
-    /// When the broker takes the version back by itself. A canary and a shadow without one have the
-    /// guard `{}`.
+    /// Conditions for an automatic rollback. The default for a canary or a shadow is `{}`.
     #[serde(default)]
     pub guard: Option<Guard>,
-    /// Why, for the history. At most 1,024 bytes.
+    /// The reason, recorded in the history. At most 1,024 bytes.
     #[serde(default)]
     pub reason: Option<String>,
     /// What happens to the state of the plugin.
     #[serde(default)]
     pub state: OldState,
-    /// The permissions that the version has and the present one lacks ([`Permissions::added`]), if
-    /// the caller agrees to them.
+    /// The additional permissions of the new version ([`Permissions::added`]) that the caller
+    /// accepts.
     #[serde(default)]
     pub accept: Vec<String>,
 }
@@ -182,7 +181,7 @@ impl Deploy {
             (Mode::Canary, None) => Ok(Some(SHARE_PERCENT_DEFAULT)),
             (Mode::Canary, Some(share @ 1..=100)) => Ok(Some(share)),
             (Mode::Canary, Some(_)) => {
-                let detail = "must be 1 to 100; a version that handles no events is a `shadow`";
+                let detail = "must be 1 to 100; use `shadow` for a version that handles no events";
                 Err(wrong("out_of_range", detail))
             }
             (_, Some(_)) => Err(wrong("conflicting_settings", "only a `canary` has a share")),
@@ -195,7 +194,7 @@ impl Deploy {
 /// [`Deploy::share_percent`] of a canary when it is absent.
 const SHARE_PERCENT_DEFAULT: u8 = 10;
 
-/// What a plugin version may do for a subscription.
+/// The permissions of a plugin version in a subscription.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Permissions {
     /// A filter drops events, a router also sends them to destinations, and a transform also
@@ -205,21 +204,21 @@ pub struct Permissions {
     pub imports: Vec<String>,
     /// The destinations that it may name; empty when its configuration decides.
     pub destinations: Vec<String>,
-    /// The attributes of events that it reads; absent while it has no configuration, which decides
-    /// that.
+    /// The event attributes that it reads; absent until it has a configuration, which determines
+    /// them.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub attributes: Option<Vec<String>>,
-    /// Whether it reads the data of events; absent as `attributes` are.
+    /// Whether it reads event data; absent until it has a configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub data: Option<bool>,
-    /// Whether it can make its state of what another version remembers.
+    /// Whether it can migrate the state of another version.
     pub migrates: bool,
     /// The limits of the plugin.
     pub limits: PluginLimits,
-    /// What the present version of the subscription may not do, as `accept` of a deployment takes
-    /// it: `world:W`, `import:I`, `destination:D`, `attribute:A`, `data`.
+    /// The permissions that the subscription's current version lacks, in the form of a deployment's
+    /// `accept`: `world:W`, `import:I`, `destination:D`, `attribute:A`, `data`.
     pub added: Vec<String>,
 }
 

@@ -44,7 +44,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Growing<T> {
         let value = T::deserialize(&mut fields).map_err(D::Error::custom)?;
         match fields.finalize().map_err(D::Error::custom)? {
             [] => Ok(Self(value)),
-            _ => Err(D::Error::custom("it has fields that are not known")),
+            _ => Err(D::Error::custom("unknown fields")),
         }
     }
 }

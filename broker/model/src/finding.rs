@@ -3,98 +3,98 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// One thing that a diagnosis found.
+/// A finding of a diagnosis.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 pub struct Finding {
     /// The code of the finding.
     pub code: Cause,
-    /// How bad it is.
+    /// The severity of the finding.
     pub severity: Severity,
-    /// The same in a sentence or two.
+    /// A short description.
     pub text: String,
-    /// The figures from which the finding follows.
+    /// The measurements that support the finding.
     pub evidence: Evidence,
-    /// What to do; absent when nothing is to be done.
+    /// The recommended action; absent if none is needed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fix: Option<String>,
 }
 
-/// What a diagnosis can find. The order is that of a diagnosis.
+/// The possible findings, in the order in which a diagnosis lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
     /// The group of the queue has no leader.
     NoLeader,
-    /// The queue refuses new events.
+    /// The queue rejects new events.
     Full,
     /// Each new event deletes the oldest message.
     DropsOldest,
-    /// The endpoint of the queue takes nothing.
+    /// All pushes to the queue's endpoint fail.
     PushFails,
-    /// Messages are ready, and nobody receives.
+    /// Messages are ready, but no consumer is receiving.
     NoReceivers,
-    /// As many messages are leased as may be.
+    /// The limit of leased messages is reached.
     LeasedLimit,
-    /// Nothing is pushed until somebody lets it go on.
+    /// Pushing is paused.
     PushPaused,
-    /// The queue has dead letters of others.
+    /// The queue holds dead letters from other queues.
     DeadLetters,
-    /// Many messages are received again and again.
+    /// Many messages are redelivered repeatedly.
     LeasesEndTooSoon,
-    /// One message is received again and again.
+    /// One message is redelivered repeatedly.
     Poison,
     /// Messages become dead letters.
     DeadLettersGrow,
-    /// Messages come faster than they are acked.
+    /// Messages arrive faster than they are acked.
     ReceiversSlower,
-    /// A subscription brings much more than before.
+    /// A subscription delivers much more than before.
     FeedJumped,
     /// The queue is nearly full.
     NearlyFull,
-    /// The queue moves to another group.
+    /// The queue is moving to another group.
     Moving,
     /// No message is ready yet.
     AllDelayed,
-    /// More comes than leaves, and it is too early to say why.
+    /// The queue is growing, and the cause is not known yet.
     Grows,
-    /// The queue gets empty.
+    /// The queue is draining.
     Drains,
     /// The queue has no messages.
     Empty,
-    /// The queue hardly changes.
+    /// The queue's size is stable.
     Steady,
 }
 
-/// How bad a finding is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Messages are lost or stuck.
     Bad,
-    /// Somebody should look at it.
+    /// Needs attention.
     Warn,
-    /// Good to know.
+    /// Informational.
     Info,
-    /// All is well.
+    /// Healthy.
     Good,
 }
 
-/// The figures that a finding follows from.
+/// The measurements that support a finding.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
 pub struct Evidence {
-    /// How many messages it is about.
+    /// Number of affected messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub messages: Option<u64>,
-    /// For how long, in seconds.
+    /// Duration, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seconds: Option<u64>,
-    /// Messages a second by which the queue grows, or below 0 by which it shrinks.
+    /// Growth of the queue in messages per second; negative if it shrinks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub per_second: Option<f64>,
     /// A share, from 0 to 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ratio: Option<f64>,
-    /// The queues, topics, subscriptions or groups that have to do with it.
+    /// The queues, topics, subscriptions or groups involved.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub names: Vec<String>,

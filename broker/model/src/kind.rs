@@ -52,19 +52,19 @@ impl Marks {
     }
 }
 
-/// The order in which a queue gives its messages.
+/// The order in which a queue delivers its messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum QueueKind {
-    /// Messages come roughly in the order of their arrival.
+    /// Messages are delivered roughly in arrival order.
     #[default]
     Standard,
-    /// Messages with one `partitionkey` come in order, and the next one waits until the one before
-    /// is done.
+    /// Messages with the same `partitionkey` are delivered in order, each after the previous one is
+    /// settled.
     Fifo,
     /// Keys take turns, so that one with many messages does not delay the others.
     Fair,
-    /// Messages with a higher `priority` come first.
+    /// Messages with a higher `priority` are delivered first.
     Priority,
 }
 

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use crate::limit;
 use crate::problem::Problem;
 
-/// Texts by their keys. Keys that begin with `aws:` or `qcs:` hold attributes of SQS, SNS and CMQ.
+/// Key-value strings. Keys that begin with `aws:` or `qcs:` hold attributes of SQS, SNS and CMQ.
 /// All others have no effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(transparent)]
@@ -34,15 +34,16 @@ impl Labels {
     pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
         let problem = |detail: String| Problem::new("/labels", "out_of_range", detail);
         let (most, count) = (limit::LABELS_MAX, self.0.len());
-        let too_many = (count > most).then(|| format!("at most {most} labels, got {count}"));
+        let too_many =
+            (count > most).then(|| format!("must have at most {most} labels, got {count}"));
         let (key_max, bytes_max) = (limit::LABEL_KEY_BYTES_MAX, limit::LABELS_BYTES_MAX);
         let mut keys = self.0.keys();
         let wrong = keys.find(|key| key.is_empty() || key.len() > key_max);
-        let wrong = wrong.map(|_| format!("the key of a label has 1 to {key_max} bytes"));
+        let wrong = wrong.map(|_| format!("a label key must be 1 to {key_max} bytes long"));
         let bytes = self.0.iter().map(|(key, text)| key.len() + text.len());
         let bytes = bytes.sum::<usize>();
         let too_long = (bytes > bytes_max)
-            .then(|| format!("all labels together have at most {bytes_max} bytes, got {bytes}"));
+            .then(|| format!("labels must be at most {bytes_max} bytes in total, got {bytes}"));
         let all = [too_many, wrong, too_long].into_iter().flatten();
         all.map(problem)
     }

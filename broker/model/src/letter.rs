@@ -6,15 +6,15 @@ use utoipa::ToSchema;
 use crate::id::QueueId;
 use crate::time::Timestamp;
 
-/// Why an entry became a dead letter.
+/// Why a message became a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Death {
-    /// It was received as often as its queue allows.
+    /// It reached the queue's maximum number of receives.
     Receives,
     /// A consumer rejected it.
     Rejected,
-    /// Its `expirytime` came before anybody had acked it.
+    /// Its `expirytime` passed before it was acked.
     Expired,
 }
 

@@ -9,7 +9,7 @@ use crate::time::Timestamp;
 
 /// The state is not as it was when the plan began: nothing of the plan counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the state of the subscription has changed meanwhile")]
+#[error("the state of the subscription was changed concurrently")]
 pub struct Moved;
 
 /// The result of one step of a scan.

@@ -170,19 +170,19 @@ pub trait Figures: Copy + Default + Sized + 'static {
     }
 }
 
-/// What the values of a series are.
+/// The type of a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = SeriesKind)]
 pub enum Kind {
-    /// A count since the thing was created, which never falls: the difference of two values is what
-    /// happened between them.
+    /// A counter since the object was created. It never decreases, so the difference of two values
+    /// is the activity between them.
     Total,
-    /// How the thing stood at that time.
+    /// A gauge: the value at that time.
     State,
 }
 
-/// What a series counts or measures.
+/// The unit of a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = SeriesUnit)]
@@ -197,7 +197,7 @@ pub enum Unit {
     Seconds,
     /// A share, from 0 to 1.
     Ratio,
-    /// Other things: instructions, lines, entries of the log.
+    /// Other counts: instructions, lines, log entries.
     Count,
     /// 1 for yes, 0 for no.
     Flag,

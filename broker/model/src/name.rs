@@ -18,7 +18,10 @@ pub struct Name(Arc<str>);
 
 /// The text is not a [`Name`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a name has up to 256 letters, digits, '.', '_' or '-', and no '.' in front; got {0:?}")]
+#[error(
+    "a name must have 1 to 256 letters, digits, '.', '_' or '-', and must not start with '.'; \
+     got {0:?}"
+)]
 pub struct BadName(String);
 
 impl Name {

@@ -14,20 +14,20 @@ use crate::name::Name;
 use crate::problem::Problem;
 use crate::time::Timestamp;
 
-/// Delivers events as SNS does, for consumers that were written for SNS: the text of the event
-/// stands in a JSON object that says where it comes from (`docs/migrate/sns.md`).
+/// Delivers events in the SNS format, for consumers written for SNS: the event's text is wrapped in
+/// a JSON envelope that identifies its source (`docs/migrate/sns.md`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Notification {
-    /// What consumers call the topic: `TopicArn`.
+    /// The topic's name as shown to consumers: `TopicArn`.
     #[schema(min_length = 1, max_length = 2_048)]
     pub topic_arn: String,
-    /// The protocol of the consumer, such as `http`: an event that has a text of its own for the
-    /// protocol is delivered with that text.
+    /// The consumer's protocol, such as `http`. An event with a protocol-specific text is delivered
+    /// with that text.
     #[serde(default = "sqs")]
     #[schema(max_length = 2_048, default = "sqs")]
     pub protocol: String,
-    /// Whether the event goes on as it is, without the object around its text.
+    /// Whether to deliver the event without the envelope.
     #[serde(default)]
     pub raw: bool,
     /// The URL of the certificate for checking signatures: `SigningCertURL`. Without it
@@ -35,23 +35,22 @@ pub struct Notification {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, max_length = 2_048)]
     pub signing_cert_url: Option<String>,
-    /// Where consumers end the subscription: `UnsubscribeURL`.
+    /// The URL at which consumers can unsubscribe: `UnsubscribeURL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, max_length = 2_048)]
     pub unsubscribe_url: Option<String>,
-    /// Whether the consumer has still to confirm that it wants the events. The subscription takes
-    /// none until then.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[schema(required = false)]
-    pub pending: bool,
-    /// Whether the queue of the subscription may be missing, as in SNS. Whoever deletes the queue
-    /// leaves the subscription as it is, and a new queue of the name gets the events that come
+    /// Whether the consumer has yet to confirm the subscription. No events are delivered until
     /// then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
+    pub pending: bool,
+    /// Whether the subscription's queue may be missing, as in SNS. Deleting the queue leaves the
+    /// subscription in place, and a new queue with the same name gets subsequent events.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
     pub loose: bool,
-    /// The queue for events that come while the queue of the subscription is missing. They are
-    /// dropped without it.
+    /// The queue for events that arrive while the subscription's queue is missing. Without it, they
+    /// are dropped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub dead_letter: Option<Name>,
@@ -153,7 +152,7 @@ impl Notification {
             !(*least..=most).contains(&length)
         });
         wrong.map(move |(field, _, least)| {
-            let detail = format!("must have {least} to {most} bytes");
+            let detail = format!("must be {least} to {most} bytes long");
             Problem::new(format!("/notification/{field}"), "out_of_range", detail)
         })
     }

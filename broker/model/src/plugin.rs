@@ -10,19 +10,19 @@ use crate::encoding::json_text;
 use crate::limit;
 use crate::name::Name;
 
-/// What a plugin is for: the world of the WIT package that its component targets.
+/// The type of a plugin: the world of the WIT package that its component targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum World {
-    /// Says yes or no to each event.
+    /// Keeps or drops each event.
     Filter,
     /// Chooses destinations.
     Router,
-    /// Makes zero or more outputs of each event.
+    /// Produces zero or more outputs for each event.
     Transform,
-    /// Checks, completes or refuses each event before a topic takes it in.
+    /// Validates, enriches or rejects each event before a topic accepts it.
     Admission,
-    /// Makes outputs of one event after the other, and remembers.
+    /// Processes events in order, and keeps state between them.
     Stateful,
 }
 
@@ -38,20 +38,20 @@ impl fmt::Display for World {
     }
 }
 
-/// What a component says of itself, read once at upload.
+/// The metadata of a component, read once at upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Description {
     /// Which world the component targets.
     pub world: World,
     /// The host interfaces that it imports.
     pub imports: Vec<String>,
-    /// One sentence for people.
+    /// A one-sentence description.
     pub description: String,
     /// JSON Schema 2020-12 of its configuration.
     pub config_schema: JsonDocument,
     /// The destinations that it may name; empty when its configuration decides.
     pub destinations: Vec<PluginDestination>,
-    /// Whether it can make its state of what another version remembers.
+    /// Whether it can migrate the state of another version.
     pub migrates: bool,
 }
 
@@ -60,7 +60,7 @@ pub struct Description {
 pub struct PluginDestination {
     /// Its name.
     pub name: String,
-    /// One sentence for people.
+    /// A one-sentence description.
     pub summary: String,
 }
 
@@ -73,19 +73,19 @@ pub struct Wishes {
     pub data: bool,
 }
 
-/// What the sandbox grants a plugin: the same to each.
+/// The sandbox limits, which are the same for all plugins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct PluginLimits {
     /// Size of the component, in bytes.
     pub component_bytes: u64,
     /// Memory of an instance, in bytes.
     pub memory_bytes: u64,
-    /// Running time of a call, in milliseconds. A call has up to 64 events; if it takes too much,
-    /// its halves are called again, down to single events.
+    /// Running time of a call, in milliseconds. A call has up to 64 events; one that exceeds a
+    /// limit is split in half and retried, down to single events.
     pub call_ms: u64,
     /// WebAssembly instructions of a call.
     pub call_fuel: u64,
-    /// What a call returns, in bytes.
+    /// Size of a call's result, in bytes.
     pub output_bytes: u64,
 }
 
@@ -117,7 +117,7 @@ pub struct PluginVersion {
     /// When it was uploaded, in milliseconds since the epoch.
     #[schema(value_type = u64)]
     pub uploaded_at: crate::time::Timestamp,
-    /// The description that the plugin gives of itself.
+    /// The plugin's own metadata.
     pub description: Description,
 }
 

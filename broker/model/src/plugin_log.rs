@@ -141,7 +141,7 @@ impl fmt::Display for LogPosition {
 
 /// A text that is no position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this is no position in a log")]
+#[error("invalid log position")]
 pub struct NoPosition;
 
 impl FromStr for LogPosition {

@@ -25,14 +25,14 @@ pub struct Push {
     /// The endpoint: an `http` or `https` URL.
     #[schema(max_length = 2_048)]
     pub url: String,
-    /// Form of the requests.
+    /// Format of the requests.
     #[serde(default)]
     pub format: PushFormat,
-    /// Most requests at one time. Fewer while the endpoint fails.
+    /// Maximum concurrent requests. Reduced while the endpoint fails.
     #[schema(minimum = 1, maximum = 1_000, default = 10)]
     #[serde(default = "in_flight", deserialize_with = "crate::whole::number")]
     pub max_in_flight: u32,
-    /// Most messages a second; no limit when absent.
+    /// Maximum messages per second. Default: unlimited.
     #[schema(minimum = 1, maximum = 1_000_000)]
     #[serde(
         default,
@@ -40,17 +40,17 @@ pub struct Push {
         deserialize_with = "crate::whole::optional"
     )]
     pub max_per_second: Option<u32>,
-    /// How long the endpoint may take to answer, in seconds.
+    /// Timeout for the endpoint's response, in seconds.
     #[schema(minimum = 1, maximum = 300, default = 15)]
     #[serde(default = "timeout_seconds", deserialize_with = "crate::whole::number")]
     pub timeout_seconds: u32,
-    /// The keys that sign the requests (Standard Webhooks): one, or two while the key changes.
-    /// Never shown; when absent, they stay as they are.
+    /// Signing keys for the requests (Standard Webhooks): one, or two during rotation. Write-only;
+    /// omit to keep the stored keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_items = 2)]
     pub secrets: Option<Vec<Secret>>,
-    /// The key that signs notifications of the format `sns`, as the broker has made it for an
-    /// endpoint of SNS. Never shown; when absent, it stays as it is.
+    /// The broker-generated key that signs notifications of the format `sns`. Write-only; omit to
+    /// keep the stored key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub signing_key: Option<SigningKey>,
@@ -60,29 +60,27 @@ pub struct Push {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub headers: Option<Headers>,
-    /// The certificate authorities that the endpoint is trusted by, as PEM, in place of those of
-    /// the system.
+    /// PEM certificates of the authorities to trust for the endpoint, instead of the system's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, max_length = 16_384)]
     pub ca: Option<String>,
-    /// What to ask the endpoint before the first message.
+    /// The handshake to perform before the first message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handshake: Option<Handshake>,
-    /// What requests of the format `sns` call the subscription.
+    /// The subscription's name in requests of the format `sns`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, max_length = 2_048)]
     pub subscription_arn: Option<String>,
-    /// The media type of what requests of the format `sns` bring; `text/plain; charset=UTF-8` when
-    /// absent.
+    /// The content type of requests of the format `sns`. Default: `text/plain; charset=UTF-8`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, max_length = 2_048)]
     pub content_type: Option<String>,
-    /// Whether nothing is posted: messages stay in the queue until this is false again.
+    /// Whether pushing is paused. Messages stay in the queue meanwhile.
     #[serde(default)]
     pub paused: bool,
 }
 
-/// Form of the requests.
+/// Format of the requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PushFormat {
@@ -102,7 +100,7 @@ pub enum PushFormat {
     Sns,
 }
 
-/// A way to ask whether an endpoint wants the messages.
+/// A handshake that confirms that an endpoint accepts the messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Handshake {
@@ -184,7 +182,7 @@ impl Push {
             let detail = format!("must have at most {most} bytes, got {bytes}");
             return Some(Problem::new("/push/ca", "out_of_range", detail));
         }
-        let detail = "a certificate authority needs an https:// URL";
+        let detail = "a certificate authority requires an https:// URL";
         (!self.url.starts_with("https://"))
             .then(|| Problem::new("/push/ca", "invalid_value", detail))
     }
@@ -203,7 +201,7 @@ impl Push {
             .into_iter()
             .filter(move |(_, text)| text.as_ref().is_some_and(|text| !is_plain(text)));
         wrong.map(|(field, _)| {
-            let detail = "must be a text that a header can have: ASCII on one line";
+            let detail = "must be a valid header value: ASCII on one line";
             Problem::new(format!("/push/{field}"), "invalid_value", detail)
         })
     }
@@ -279,7 +277,7 @@ impl Push {
 
 /// The message about a text that is no URL of an endpoint.
 pub(crate) const NO_ENDPOINT: &str =
-    "must be a URL as in https://example.com/hook, without a user, a password or a #fragment";
+    "must be a URL such as https://example.com/hook, without a user, a password or a #fragment";
 
 /// Whether a text is the URL of an endpoint: scheme, host, maybe a port, path and query.
 pub(crate) fn is_endpoint(url: &str) -> bool {
@@ -354,7 +352,7 @@ impl TryFrom<String> for Secret {
         match decode(&text) {
             Some(_) => Ok(Self(text)),
             None if is_sealed => Ok(Self(text)),
-            None => Err("a secret is `whsec_` and 24 to 64 random bytes in base64"),
+            None => Err("a secret must be `whsec_` followed by 24 to 64 random bytes in base64"),
         }
     }
 }
@@ -413,7 +411,9 @@ impl TryFrom<String> for SigningKey {
         let is_key = text.len() <= SIGNING_KEY_MAX && STANDARD.decode(&text).is_ok();
         match is_key {
             true => Ok(Self(text)),
-            false => Err("a signing key is what the broker has made: encrypted bytes in base64"),
+            false => {
+                Err("a signing key must be one generated by the broker: encrypted bytes in base64")
+            }
         }
     }
 }

@@ -23,102 +23,101 @@ pub struct QueueConfig {
     #[schema(minimum = 0, maximum = 43_200)]
     #[serde(deserialize_with = "crate::whole::number")]
     pub visibility_seconds: u32,
-    /// How long an entry is kept, consumed or not, in seconds; null keeps it for ever.
+    /// How long a message is retained, consumed or not, in seconds; null retains it indefinitely.
     #[schema(minimum = 60, maximum = 3_162_240_000_u64)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub retention_seconds: Option<u64>,
-    /// Delay of every entry before it is ready, in seconds.
+    /// Delay before each message becomes ready, in seconds.
     #[schema(minimum = 0, maximum = 3_162_240_000_u64)]
     #[serde(deserialize_with = "crate::whole::number")]
     pub delay_seconds: u64,
-    /// How long a receive that names no wait waits for a message, in seconds.
+    /// Default long-poll duration of a receive, in seconds.
     #[schema(minimum = 0, maximum = 30)]
     #[serde(deserialize_with = "crate::whole::number")]
     pub wait_seconds: u32,
-    /// Largest event, in bytes; the broker's limit when absent.
+    /// Maximum event size, in bytes. Default: the broker's limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1_048_576)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub max_message_bytes: Option<u64>,
-    /// Most entries. Unlimited when absent.
+    /// Maximum number of messages. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub max_entries: Option<u64>,
-    /// Most bytes of events. The event that reaches the limit is still taken. Unlimited when
-    /// absent.
+    /// Maximum total size of the events, in bytes. The event that reaches the limit is still
+    /// accepted. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub max_bytes: Option<u64>,
-    /// What happens to an event for which the queue has no room.
+    /// What happens to a new event when the queue is full.
     #[serde(skip_serializing_if = "is_refused")]
     pub overflow: Overflow,
-    /// Most events a second that the queue takes from senders at one node; those of its topics do
-    /// not count. Unlimited when absent.
+    /// Maximum events per second that senders can send, per node; deliveries from topics do not
+    /// count. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1_000_000)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub max_sent_per_second: Option<u32>,
-    /// Most events a second that consumers receive at one node. Unlimited when absent.
+    /// Maximum events per second that consumers can receive, per node. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1_000_000)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub max_received_per_second: Option<u32>,
-    /// How long nobody may have received from the queue before it is deleted, in seconds, with the
-    /// subscriptions that lead to it alone. Never when absent.
+    /// Deletes the queue after this many seconds without a receive, together with the subscriptions
+    /// that deliver only to it. Default: never.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 60, maximum = 3_162_240_000_u64)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub idle_seconds: Option<u64>,
-    /// How long an event without an `expirytime` can be received, in seconds, counted from the end
-    /// of its delay. For ever when absent, as long as the queue keeps it.
+    /// Time to live of an event without an `expirytime`, in seconds, counted from the end of its
+    /// delay. Default: as long as the queue retains it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 3_162_240_000_u64)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub ttl_seconds: Option<u64>,
-    /// Which messages come first. Cannot be changed later.
+    /// The delivery order. Cannot be changed later.
     #[serde(skip_serializing_if = "is_standard")]
     pub kind: QueueKind,
-    /// Whether an event without a `deduplicationid` is known again by its data.
+    /// Whether events without a `deduplicationid` are deduplicated by their data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub content_deduplication: bool,
-    /// Whether a `deduplicationid`, or the data in its place, is known again only among the events
-    /// of one `partitionkey`.
+    /// Whether deduplication, by `deduplicationid` or by data, applies only among events with the
+    /// same `partitionkey`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deduplication_by_key: bool,
     /// Window in which an `Idempotency-Key` is accepted once, in seconds.
     #[schema(minimum = 0, maximum = 604_800)]
     #[serde(deserialize_with = "crate::whole::number")]
     pub deduplication_seconds: u64,
-    /// How long an entry rests after its first receive ended without an ack, after the second one,
-    /// and so on, in seconds; the last number holds for all later ones. Empty: not at all. At most
-    /// 32 numbers.
+    /// Redelivery delays after the first unacked receive, the second, and so on, in seconds; the
+    /// last value applies to all later ones. Empty: no delay. At most 32 values.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 32)]
     pub retry_seconds: Vec<u64>,
-    /// The queue for entries that were received too often or rejected.
+    /// The queue for messages that were received too often or rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetter>,
-    /// The only queues whose dead letters may come here, at most 10; any queue when absent.
+    /// The queues that may use this one as their dead-letter queue, at most 10. Default: any.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_items = 10)]
     pub dead_letter_sources: Option<Vec<Name>>,
-    /// How long an acked entry can come back, counted from its acceptance, in seconds: at most as
-    /// long as the retention. 0 keeps none.
+    /// How long a rewind can restore an acked message, counted from its acceptance, in seconds. At
+    /// most the retention; 0 disables rewinds.
     #[schema(minimum = 0, maximum = 3_162_240_000_u64)]
     #[serde(
         deserialize_with = "crate::whole::number",
         skip_serializing_if = "is_zero"
     )]
     pub rewind_seconds: u64,
-    /// Makes a place of the queue where transactions wait for a decision.
+    /// Makes this a transaction queue, in which transactions wait for a commit or rollback.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transactions: Option<Transactions>,
-    /// The endpoint to which the queue posts its messages by itself.
+    /// The endpoint to which the queue pushes its messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push: Option<Box<Push>>,
-    /// What clients note on the queue. The broker keeps the labels, and follows none of them.
+    /// Client-defined labels. The broker stores them and does not interpret them.
     #[serde(skip_serializing_if = "Labels::is_empty")]
     #[schema(required = false)]
     pub labels: Labels,
@@ -128,24 +127,24 @@ pub struct QueueConfig {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Overflow {
-    /// The event is refused with 429 `queue_full`.
+    /// The event is rejected with 429 `queue_full`.
     #[default]
     Refuse,
-    /// The oldest events of the queue are deleted to make room, leased ones too.
+    /// The oldest events of the queue are deleted to free capacity, including leased ones.
     DropOldest,
 }
 
-/// When an entry becomes a dead letter, and where it goes.
+/// When a message becomes a dead letter, and where it goes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeadLetter {
-    /// The queue that takes dead letters.
+    /// The dead-letter queue.
     pub queue: Name,
-    /// An entry whose lease ends without an ack after this many receives is moved.
+    /// A message is moved when its lease ends without an ack after this many receives.
     #[schema(minimum = 1, maximum = 1_000)]
     #[serde(deserialize_with = "crate::whole::number")]
     pub max_receives: u32,
-    /// Whether an entry whose `expirytime` has come is moved there, too.
+    /// Whether messages whose `expirytime` has passed are moved too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub expired: bool,
 }
@@ -344,7 +343,7 @@ impl QueueConfig {
     /// The problem of a queue with `drop_oldest` and no size limit.
     fn endless(&self) -> Option<Problem> {
         let has_limit = self.max_entries.or(self.max_bytes).is_some();
-        let detail = "`drop_oldest` needs a limit: set `max_entries` or `max_bytes` as well";
+        let detail = "`drop_oldest` requires a limit: also set `max_entries` or `max_bytes`";
         let is_endless = self.overflow == Overflow::DropOldest && !has_limit;
         is_endless.then(|| Problem::new("/overflow", "conflicting_settings", detail))
     }
@@ -366,7 +365,7 @@ impl QueueConfig {
         ];
         let long = lists.into_iter().filter(|(_, count, most)| count > most);
         long.map(|(pointer, count, most)| {
-            let detail = format!("must have at most {most} items, has {count}");
+            let detail = format!("must have at most {most} items, got {count}");
             Problem::new(pointer, "out_of_range", detail)
         })
     }

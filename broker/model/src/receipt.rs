@@ -30,7 +30,7 @@ pub struct Receipt {
 
 /// The text is not a [`Receipt`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a receipt of this broker: pass it as the receive gave it")]
+#[error("invalid receipt: pass it exactly as the receive returned it")]
 pub struct BadReceipt;
 
 /// Bytes of a receipt before they become text.

@@ -10,6 +10,9 @@ use crate::name::Name;
 use crate::problem::Problem;
 
 /// Why the machine refused a command, or one item of it. Variants are only ever added at the end.
+///
+/// The machine stores the message of a refusal that stops a cursor or a redo (a full queue, a
+/// limit, a missing resource). Changing such a message changes the rows that replicas write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// No such topic.
@@ -31,16 +34,16 @@ pub enum Refusal {
     #[error("{0}")]
     InUse(String),
     /// `If-Match` or `If-None-Match` did not hold; carries the present version, if there is one.
-    #[error("If-Match or If-None-Match does not hold: read the present version and use its ETag")]
+    #[error("If-Match or If-None-Match failed: read the current version and use its ETag")]
     PreconditionFailed(Option<Revision>),
     /// The subscription would close a cycle of topics.
     #[error(
-        "the subscription would close a cycle of topics through {0:?}: choose another destination"
+        "the subscription would create a cycle of topics through {0:?}: choose another destination"
     )]
     TopicCycle(String),
     /// The chain of topics would be too long.
     #[error(
-        "the subscription would make a chain of more than {0} topics: choose another destination"
+        "the subscription would create a chain of more than {0} topics: choose another destination"
     )]
     TooManyHops(u64),
     /// A limit on the number of things is reached.
@@ -60,7 +63,7 @@ pub enum Refusal {
     #[error("the lease of this receipt has ended: receive the message again")]
     ReceiptExpired,
     /// The receipt is not one of this queue.
-    #[error("not a receipt of this queue: pass it as the receive gave it")]
+    #[error("invalid receipt for this queue: pass it exactly as the receive returned it")]
     ReceiptInvalid,
     /// The parked list of a subscription is full.
     #[error("the parked list of a subscription is full: redrive or drop what is parked first")]
@@ -85,22 +88,25 @@ pub enum Refusal {
     #[error("{0}")]
     KindsDiffer(String),
     /// No such message in the queue.
-    #[error("the queue has no message {0}: it is done, or was never there")]
+    #[error("the queue has no message {0}: it was already removed, or never existed")]
     MessageNotFound(u64),
     /// No such transaction in the queue.
-    #[error("the queue has no transaction {0}: it has ended, or was never there")]
+    #[error("the queue has no transaction {0}: it has ended, or never existed")]
     TransactionNotFound(u64),
     /// The transaction ended in the other way.
-    #[error("transaction {0} has ended in the other way already")]
+    #[error("transaction {0} has already ended with the opposite outcome")]
     TransactionClosed(u64),
     /// Dead letters would go round in a circle.
-    #[error("dead letters would go round: {0}. Choose another queue")]
+    #[error("the dead-letter queues would form a cycle: {0}. Choose another queue")]
     DeadLetterCycle(String),
     /// A consumer has the message.
-    #[error("message {0} is leased: whoever has it can ack or reject it")]
+    #[error("message {0} is leased: only its consumer can ack or reject it")]
     MessageLeased(u64),
     /// A queue does not take the dead letters of another one.
-    #[error("queue {to:?} takes no dead letters of {from:?}: add it to its `dead_letter_sources`")]
+    #[error(
+        "queue {to:?} does not accept dead letters from {from:?}: add it to its \
+         `dead_letter_sources`"
+    )]
     DeadLetterNotAllowed {
         /// The dead-letter queue.
         to: String,
@@ -108,10 +114,10 @@ pub enum Refusal {
         from: String,
     },
     /// A redrive of the queue is running.
-    #[error("redrive {0} of the queue is running: wait for its end, or cancel it")]
+    #[error("redrive {0} of the queue is running: wait for it to finish, or cancel it")]
     RedriveRunning(u64),
     /// No such redrive.
-    #[error("the queue has no redrive {0}: the last ten are remembered")]
+    #[error("the queue has no redrive {0}: only the last ten are retained")]
     RedriveNotFound(u64),
     /// No such alarm.
     #[error("there is no alarm {0:?}")]
@@ -147,16 +153,16 @@ pub enum Refusal {
     #[error("{0}")]
     OtherAccount(String),
     /// Only the default account has such things, which are those of the broker.
-    #[error("an account cannot watch a {0}: the default account has the broker itself")]
+    #[error("only the default account can have alarms on a {0}")]
     DefaultAccountOnly(String),
     /// A subscription cannot run over events that its topic does not keep.
     #[error("{0}")]
     EventsNotStored(String),
     /// A redo of the subscription is running.
-    #[error("redo {0} of the subscription is running: wait for its end, or cancel it")]
+    #[error("redo {0} of the subscription is running: wait for it to finish, or cancel it")]
     RedoRunning(u64),
     /// The subscription had no redo.
-    #[error("the subscription had no redo")]
+    #[error("the subscription has no redo")]
     RedoNotFound,
 }
 

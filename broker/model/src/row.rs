@@ -29,7 +29,7 @@ pub fn decode<T: DeserializeOwned>(what: &str, row: &[u8]) -> Result<T, Fault> {
         |reason: &dyn std::fmt::Display| Fault::new(&format!("decode the row of {what}"), reason);
     match postcard::take_from_bytes(row) {
         Ok((Growing(value), [])) => Ok(value),
-        Ok(_) => Err(fault(&"it goes on behind its end")),
+        Ok(_) => Err(fault(&"trailing bytes")),
         Err(error) => Err(fault(&error)),
     }
 }

@@ -12,14 +12,14 @@ use crate::subscription::Destination;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScheduleConfig {
-    /// When events are published, as cron has it: minute, hour, day of the month, month and day of
-    /// the week, as in `0 9 * * MON-FRI`. A sixth field in front is the second, and a seventh at
-    /// the end the year. At most 1,024 bytes. Either this or `every_seconds`.
+    /// A cron expression: minute, hour, day of the month, month and day of the week, such as `0 9 *
+    /// * MON-FRI`. An optional leading sixth field is the second, and a trailing seventh the year.
+    /// At most 1,024 bytes. Specify either this or `every_seconds`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cron: Option<String>,
-    /// The time from one event to the next, in seconds, counted from the start of 1970: with 3600
-    /// an event is published at each full hour.
+    /// Interval between events, in seconds, aligned to the Unix epoch: 3600 publishes an event at
+    /// each full hour.
     #[serde(
         default,
         deserialize_with = "crate::whole::optional",
@@ -27,7 +27,7 @@ pub struct ScheduleConfig {
     )]
     #[schema(minimum = 1, maximum = 3_162_240_000_u64, nullable = false)]
     pub every_seconds: Option<u64>,
-    /// The time zone of `cron`, as in `Europe/Berlin`.
+    /// The time zone of `cron`, such as `Europe/Berlin`.
     #[serde(default = "utc")]
     #[schema(required = false)]
     pub time_zone: String,
@@ -41,17 +41,17 @@ pub struct ScheduleConfig {
     #[serde(default = "yes")]
     #[schema(required = false)]
     pub enabled: bool,
-    /// What happens to events that could not be published in time, since no node was there.
+    /// What happens to events that were missed because no node was available.
     #[serde(default)]
     #[schema(required = false)]
     pub missed: Missed,
 }
 
-/// What happens to events whose time passed while no node could publish them.
+/// What happens to events that were missed because no node was available.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Missed {
-    /// They are left out, but for those of the last minute.
+    /// They are skipped, except for those of the last minute.
     Skip,
     /// The last of them is published, and those of the last minute.
     #[default]
@@ -87,11 +87,11 @@ impl ScheduleConfig {
                 problems.push(Problem::new("/every_seconds", "out_of_range", detail));
             }
             (Some(_), Some(_)) => {
-                let detail = "give either `cron` or `every_seconds`, not both";
+                let detail = "specify either `cron` or `every_seconds`, not both";
                 problems.push(Problem::new("/cron", "conflicting_settings", detail));
             }
             (None, None) => {
-                let detail = "say when: give `cron`, as in \"0 9 * * *\", or `every_seconds`";
+                let detail = "specify `cron`, such as \"0 9 * * *\", or `every_seconds`";
                 problems.push(Problem::new("/cron", "missing_field", detail));
             }
         }
@@ -99,7 +99,7 @@ impl ScheduleConfig {
         problems.extend(
             own.filter(|name| self.event.0.get(name).is_some())
                 .map(|name| {
-                    let detail = "each event is a new one, with its own time: leave this out";
+                    let detail = "must be omitted: the broker sets it for each event";
                     Problem::new(format!("/event/{name}"), "conflicting_settings", detail)
                 }),
         );

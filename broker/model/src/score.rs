@@ -15,30 +15,29 @@ pub const MIN_EVENTS_DEFAULT: u64 = 20;
 /// Longest time that a guard watches, in seconds: then the deployment ends anyway.
 pub const SECONDS_MAX: u32 = 7 * 86_400;
 
-/// What ends a deployment by itself. Both versions run on the same events, and the broker compares
-/// them behind the answers.
+/// Conditions that end a deployment automatically. Both versions run on the same events, and the
+/// broker compares them in the background.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Guard {
-    /// The new version may fail on so many more events than the present one, in percent of all that
-    /// were compared.
+    /// Maximum additional failures of the new version, in percent of the compared events.
     #[schema(value_type = f64, minimum = 0, maximum = 100)]
     pub failures_percent: Decimal,
-    /// Of a hundred events, the 99th most expensive one may take the new version so many times the
-    /// instructions that it takes the present one. Any number when absent.
+    /// Maximum ratio of the new version's 99th-percentile instruction count to that of the current
+    /// version. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<f64>, nullable = false, minimum = 0)]
     pub fuel_p99_ratio: Option<Decimal>,
-    /// So many events may have other destinations or outputs, in percent. Any number when absent.
+    /// Maximum percentage of events with different destinations or outputs. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<f64>, nullable = false, minimum = 0, maximum = 100)]
     pub drift_percent: Option<Decimal>,
-    /// Nothing is judged before so many events were compared.
+    /// Number of events to compare before the guard is evaluated.
     #[serde(deserialize_with = "crate::whole::number")]
     #[schema(minimum = 1)]
     pub min_events: u64,
-    /// After so many seconds, and `min_events`, the new version handles all events. When absent,
-    /// somebody has to promote it.
+    /// Promotes the new version after this many seconds, once `min_events` is reached. Default:
+    /// manual promotion.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
@@ -102,26 +101,30 @@ impl Guard {
             events, from, to, ..
         } = score;
         if score.is_impure {
-            return Some("its answers depend on other events".to_owned());
+            return Some("its results depend on other events".to_owned());
         }
         let more = to.failed.saturating_sub(from.failed);
         if self.failures_percent.is_passed_by(more, *events) {
             let (failed, others) = (to.failed, from.failed);
             return Some(format!(
-                "it failed on {failed} of {events} events, and the version before on {others}"
+                "it failed on {failed} of {events} events, and the previous version on {others}"
             ));
         }
         let is_passed = |most: Decimal| most.is_passed_by(score.drifted, *events);
         if self.drift_percent.is_some_and(is_passed) {
             let drifted = score.drifted;
-            return Some(format!("{drifted} of {events} events went another way"));
+            return Some(format!(
+                "{drifted} of {events} events had different results"
+            ));
         }
         let (own, others) = (to.fuel.percentile(99), from.fuel.percentile(99));
         let is_passed = |most: Decimal| {
             u128::from(own) * 1_000 > u128::from(others) * u128::from(most.thousandths())
         };
         (others > 0 && self.fuel_p99_ratio.is_some_and(is_passed)).then(|| {
-            format!("an event took up to {own} instructions, and {others} with the version before")
+            format!(
+                "an event took up to {own} instructions, and {others} with the previous version"
+            )
         })
     }
 }
@@ -228,29 +231,29 @@ impl Spread {
     }
 }
 
-/// How the versions of a deployment did on the same events.
+/// How the versions of a deployment performed on the same events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = DeploymentScore)]
 pub struct Figures {
     /// Events that both versions ran on.
     pub events: u64,
-    /// Events that the versions sent to different places, or changed differently.
+    /// Events that the versions routed or transformed differently.
     pub drifted: u64,
-    /// Events that were not compared: comparing takes a quarter of one core at most.
+    /// Events that were not compared, because comparison is limited to a quarter of one core.
     pub skipped: u64,
-    /// Events that each failed on.
+    /// Events that each version failed on.
     pub failed: Both,
-    /// Instructions that 99 of 100 events did not pass, in steps of a quarter.
+    /// 99th-percentile instruction count per event, with a resolution of 25 percent.
     pub fuel_p99: Both,
 }
 
-/// A figure of both versions.
+/// A value for each of the two versions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = BothVersions)]
 pub struct Both {
-    /// The present version.
+    /// The current version.
     pub from: u64,
-    /// The new one.
+    /// The new version.
     pub to: u64,
 }
 

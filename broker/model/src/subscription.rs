@@ -22,23 +22,22 @@ use crate::score::Guard;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SubscriptionConfig {
-    /// Which events the subscription takes; all when absent.
+    /// Selects the subscription's events. Default: all.
     #[serde(default)]
     pub filter: Option<FilterConfig>,
-    /// Takes only events that the filters of all other subscriptions of the topic leave.
+    /// Selects only events that match no other subscription of the topic.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     pub unmatched: bool,
     /// The plugin that filters, routes or transforms.
     #[serde(default)]
     pub plugin: Option<PluginBinding>,
-    /// Another version that handles a share of the events in place of the plugin.
+    /// Another version that handles a share of the events instead of the plugin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub canary: Option<Canary>,
-    /// How many instructions of WebAssembly the plugin may use in a second, on each node. Publishes
-    /// that come too fast for it wait up to two seconds, and are refused then. Unlimited when
-    /// absent.
+    /// Maximum WebAssembly instructions per second for the plugin, per node. Publishes above the
+    /// limit wait up to two seconds, and are then rejected. Default: unlimited.
     #[serde(
         default,
         deserialize_with = "crate::whole::optional",
@@ -52,24 +51,22 @@ pub struct SubscriptionConfig {
     #[serde(default, skip_serializing_if = "Run::is_at_publish")]
     #[schema(required = false)]
     pub run: Run,
-    /// The event with which a subscription begins that runs `from_events`; the next one that is
-    /// published when absent. Nothing changes when it is changed later: a replay does that.
+    /// The first event of a `from_events` subscription. Default: the next published event. Changing
+    /// it later has no effect; use a replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub start: Option<Start>,
-    /// What follows when the plugin fails on an event.
+    /// What happens when the plugin fails on an event.
     #[serde(default)]
     pub on_failure: OnFailure,
-    /// A paused subscription parks every event that it would have taken; a redrive delivers them
-    /// later.
+    /// A paused subscription parks every matching event; a redrive delivers them later.
     #[serde(default)]
     pub paused: bool,
-    /// Delivers events as notifications of SNS; as they are when absent.
+    /// Delivers events as SNS notifications. Default: unchanged events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub notification: Option<Box<Notification>>,
-    /// What clients note on the subscription. The broker keeps the labels, and follows none of
-    /// them.
+    /// Client-defined labels. The broker stores them and does not interpret them.
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     #[schema(required = false)]
     pub labels: Labels,
@@ -90,25 +87,25 @@ pub struct PluginBinding {
     pub config: JsonDocument,
 }
 
-/// A plugin version that is tried on a share of the events, or beside the present one.
+/// A plugin version that is tested on a share of the events, or alongside the current one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Canary {
     /// The version.
     pub plugin: PluginBinding,
     /// The share of the events that it handles, 0 to 100 percent. Events with the same
-    /// `partitionkey` are handled by the same version; those without one are told apart by `source`
-    /// and `id`. With 0 it is a *shadow*: it runs on all events behind the answers, and nothing
-    /// that it says is followed.
+    /// `partitionkey` are handled by the same version; those without one are assigned by `source`
+    /// and `id`. With 0 it is a *shadow*: it runs on every event in the background, and its
+    /// decisions are ignored.
     #[serde(deserialize_with = "crate::whole::number")]
     #[schema(minimum = 0, maximum = 100)]
     pub share_percent: u8,
-    /// When the canary ends by itself.
+    /// Conditions that end the canary automatically.
     #[serde(default)]
     #[schema(required = false)]
     pub guard: Guard,
-    /// Whether it makes a state of its own of what the plugin remembers, and takes over when it has
-    /// done that. The subscription rests meanwhile. Its share is 0.
+    /// Whether it migrates the plugin's state and then takes over. The subscription pauses
+    /// meanwhile. Its share is 0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     pub migrates: bool,
@@ -181,10 +178,10 @@ fn empty_object() -> JsonDocument {
 pub enum Destinations {
     /// One queue.
     Queue(Name),
-    /// One topic: the event is routed on by its subscriptions.
+    /// One topic, whose subscriptions route the event further.
     Topic(Name),
-    /// Several, by the names that a router or transform plugin uses. Without such a plugin, all of
-    /// them.
+    /// Several destinations, keyed by the names that a router or transform plugin uses. Without
+    /// such a plugin, events go to all of them.
     Destinations(BTreeMap<Name, Destination>),
 }
 
@@ -198,7 +195,7 @@ pub enum Destination {
     Topic(Name),
 }
 
-/// What follows when a plugin fails on an event.
+/// What happens when a plugin fails on an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnFailure {
@@ -207,16 +204,14 @@ pub enum OnFailure {
     Park,
     /// The subscription drops the event.
     Skip,
-    /// The publish of this event is refused with 422 `rejected_by_plugin`; with 503
-    /// `deferred_by_plugin` when the plugin says that the event may succeed later.
+    /// The publish of this event is rejected with 422 `rejected_by_plugin`, or with 503
+    /// `deferred_by_plugin` if the plugin reports that a retry may succeed.
     Reject,
-    /// The plugin gets the event again, up to ten times with longer and longer pauses; the event is
-    /// parked after that. Those behind it wait, so that their order stays. Only with `run:
-    /// from_events`.
+    /// The event is retried up to ten times with backoff, and then parked. Later events wait, which
+    /// preserves their order. Only with `run: from_events`.
     Retry,
-    /// The subscription stops before the event, and goes on when the plugin takes it: it is tried
-    /// again every half minute, and whenever the subscription changes. Only with `run:
-    /// from_events`.
+    /// The subscription stops at the event until the plugin succeeds. It is retried every 30
+    /// seconds, and whenever the subscription changes. Only with `run: from_events`.
     Stop,
 }
 
@@ -268,12 +263,12 @@ impl SubscriptionConfig {
         problems.extend(notification.flat_map(Notification::problems));
         problems.extend(self.labels.problems());
         if self.canary.is_some() && self.plugin.is_none() {
-            let detail = "a canary needs a plugin that handles the other events";
+            let detail = "a canary requires a plugin that handles the other events";
             problems.push(Problem::new("/canary", "invalid_value", detail));
         }
         if self.unmatched && self.plugin.is_some() {
-            let detail = "an `unmatched` subscription has no plugin: send to a topic whose \
-                          subscriptions have one";
+            let detail = "an `unmatched` subscription cannot have a plugin: send to a topic \
+                 whose subscriptions have one";
             problems.push(Problem::new("/plugin", "conflicting_settings", detail));
         }
         problems.extend(self.run_problems());
@@ -289,21 +284,22 @@ impl SubscriptionConfig {
         let behind = matches!(self.on_failure, OnFailure::Retry | OnFailure::Stop);
         if self.run.is_at_publish() {
             if self.start.is_some() {
-                conflict("/start", "a beginning needs `run: from_events`");
+                conflict("/start", "a start position requires `run: from_events`");
             }
             if behind {
-                let detail = "a publisher does not wait for that: it needs `run: from_events`";
+                let detail =
+                    "this setting would block publishers, so it requires `run: from_events`";
                 conflict("/on_failure", detail);
             }
             return problems;
         }
         if self.on_failure == OnFailure::Reject {
-            let detail = "the events are published already: use park, skip, retry or stop";
+            let detail = "the events are already published and cannot be rejected: use park, \
+                 skip, retry or stop";
             conflict("/on_failure", detail);
         }
         if self.unmatched {
-            let detail = "what other subscriptions leave is known when an event is published: \
-                          leave `run` out";
+            let detail = "unmatched events are determined at publish time: omit `run`";
             conflict("/unmatched", detail);
         }
         problems.extend(self.start.and_then(|start| start.problem("/start")));

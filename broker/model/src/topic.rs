@@ -15,37 +15,36 @@ use crate::subscription::PluginBinding;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TopicConfig {
-    /// How long events stay readable in the topic, in seconds; null keeps them until there are more
-    /// than `retention_bytes`.
+    /// How long the topic retains events, in seconds; null retains them until `retention_bytes` is
+    /// exceeded.
     #[schema(minimum = 60, maximum = 3_162_240_000_u64)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub retention_seconds: Option<u64>,
-    /// Most bytes of events that stay readable in the topic; the oldest go first. 0 keeps none.
+    /// Maximum bytes of retained events; the oldest are dropped first. 0 disables retention.
     #[schema(minimum = 0, maximum = 1_125_899_906_842_624_u64)]
     #[serde(deserialize_with = "crate::whole::number")]
     pub retention_bytes: u64,
-    /// Largest event, in bytes; the broker's limit when absent.
+    /// Maximum event size, in bytes. Default: the broker's limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1_048_576)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub max_message_bytes: Option<u64>,
-    /// Whether an event without a `deduplicationid` is known again by its data.
+    /// Whether events without a `deduplicationid` are deduplicated by their data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub content_deduplication: bool,
-    /// Whether a `deduplicationid`, or the data in its place, is known again only among the events
-    /// of one `partitionkey`.
+    /// Whether deduplication, by `deduplicationid` or by data, applies only among events with the
+    /// same `partitionkey`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deduplication_by_key: bool,
-    /// Window in which an `Idempotency-Key`, or an event that is known again, is accepted once, in
-    /// seconds.
+    /// Deduplication window for `Idempotency-Key` and for duplicate events, in seconds.
     #[schema(minimum = 1, maximum = 604_800)]
     #[serde(deserialize_with = "crate::whole::number")]
     pub deduplication_seconds: u64,
-    /// Whether an event without a `partitionkey` is refused: for topics whose queues keep the order
-    /// of events.
+    /// Whether events without a `partitionkey` are rejected. Intended for topics with ordered
+    /// queues.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub key_required: bool,
-    /// Most events a second that the topic takes at one node. Unlimited when absent.
+    /// Maximum events per second that the topic accepts, per node. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1_000_000)]
     #[serde(deserialize_with = "crate::whole::optional")]
@@ -54,19 +53,19 @@ pub struct TopicConfig {
     /// (2020-12 when it names none).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema: Option<JsonDocument>,
-    /// What follows when the data breaks the schema.
+    /// What happens when the data violates the schema.
     pub schema_mode: SchemaMode,
-    /// What decides about each event before the topic takes it in.
+    /// The plugin that checks each event before the topic accepts it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub admission: Option<Admission>,
-    /// What clients note on the topic. The broker keeps the labels, and follows none of them.
+    /// Client-defined labels. The broker stores them and does not interpret them.
     #[serde(skip_serializing_if = "Labels::is_empty")]
     #[schema(required = false)]
     pub labels: Labels,
 }
 
-/// A plugin that checks, completes or refuses the events of a topic before their publisher gets an
-/// answer.
+/// A plugin that validates, enriches or rejects a topic's events before the publisher gets a
+/// response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Admission {
@@ -90,11 +89,11 @@ impl Default for Retention {
     }
 }
 
-/// What follows when an event breaks its topic's schema.
+/// What happens when an event violates its topic's schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SchemaMode {
-    /// The event is refused with 422 `schema_violation`.
+    /// The event is rejected with 422 `schema_violation`.
     #[default]
     Reject,
     /// The event is accepted, and the violation is counted and logged.

@@ -6,20 +6,20 @@ use utoipa::ToSchema;
 use crate::limit;
 use crate::problem::Problem;
 
-/// How a queue keeps transactions (`docs/reference/api.md`, Transactions).
+/// The transaction settings of a queue (`docs/reference/api.md`, Transactions).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Transactions {
-    /// After so many seconds without a decision, the transaction can be received: whoever receives
-    /// it finds out what became of it.
+    /// After this many seconds without a decision, the transaction can be received, so that a
+    /// consumer can determine its outcome.
     #[schema(minimum = 1, maximum = 86_400)]
     #[serde(deserialize_with = "crate::whole::number")]
     pub first_query_seconds: u32,
-    /// Most receives without a decision.
+    /// Maximum number of receives without a decision.
     #[schema(minimum = 1, maximum = 1_000)]
     #[serde(deserialize_with = "crate::whole::number")]
     pub max_queries: u32,
-    /// What happens to the transaction after this time.
+    /// What happens to the transaction after the last receive.
     pub on_silence: OnSilence,
 }
 
@@ -30,7 +30,7 @@ pub enum OnSilence {
     /// Its events are dropped.
     #[default]
     RollBack,
-    /// It stays, and is received no more. It can still be committed or rolled back.
+    /// It stays in the queue and is no longer received. It can still be committed or rolled back.
     Park,
 }
 

@@ -15,7 +15,7 @@ use crate::plugin::PluginVersion;
 use crate::state::Entry;
 use crate::time::Timestamp;
 
-/// What a plugin version is tried on. A file with the tests of a plugin has the same form.
+/// The input of a plugin trial. A plugin's test file has the same format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Trial {
@@ -24,48 +24,48 @@ pub struct Trial {
     /// The destinations that a subscription would declare. Without any, the plugin may name all.
     #[schema(value_type = Vec<String>)]
     pub destinations: Vec<Name>,
-    /// When the events were accepted (RFC 3339). When absent: now, or for stored events the time of
-    /// the first one.
+    /// When the events were accepted (RFC 3339). Default: now, or for stored events the time of the
+    /// first one.
     #[schema(value_type = Option<String>, format = DateTime)]
     pub accepted_at: Option<String>,
-    /// What another version of the plugin remembers: texts by their keys. The plugin migrates it
-    /// before the first event comes.
+    /// The state of another version of the plugin, as key-value strings. The plugin migrates it
+    /// before the first event.
     pub old_state: BTreeMap<String, String>,
-    /// The events, each with what is expected of the plugin. At most 1,000.
+    /// The events, each with its expected result. At most 1,000.
     pub cases: Vec<TrialCase>,
-    /// Events that a topic keeps, in place of `cases`.
+    /// Retained events of a topic, instead of `cases`.
     pub stored: Option<StoredEvents>,
 }
 
-/// An event with what is expected of the plugin.
+/// An event with its expected result.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TrialCase {
-    /// For people.
+    /// A display name.
     #[serde(default)]
     pub name: Option<String>,
     /// The event as CloudEvents JSON; `specversion`, `id`, `source` and `type` may be left out.
     #[schema(value_type = JsonDocument)]
     pub event: Box<RawValue>,
-    /// The expected answer, in the form of `answer` in the results. The trial compares only the
-    /// members that are given here.
+    /// The expected result, in the format of `answer` in the results. Only the members given here
+    /// are compared.
     #[serde(default)]
     #[schema(value_type = Option<JsonDocument>)]
     pub expect: Option<Box<RawValue>>,
 }
 
-/// Some of the events that a topic keeps.
+/// A range of a topic's retained events.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StoredEvents {
     /// The topic.
     #[schema(value_type = String)]
     pub topic: Name,
-    /// Only events with this sequence and larger ones.
+    /// First sequence to include.
     #[serde(default, deserialize_with = "crate::whole::number")]
     #[schema(minimum = 0)]
     pub from_sequence: u64,
-    /// The most events, 1 to 1,000; 100 when absent.
+    /// Maximum number of events, 1 to 1,000. Default: 100.
     #[serde(default, deserialize_with = "crate::whole::optional")]
     #[schema(minimum = 1, maximum = 1_000)]
     pub limit: Option<u32>,
@@ -102,17 +102,17 @@ pub struct Tried {
     pub fuel: u64,
 }
 
-/// The answer of a plugin for one event.
+/// The result of a plugin for one event.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PluginAnswer {
-    /// The answer of a filter: whether the event passes. An admission answers `true` if the event
-    /// is taken in as it is.
+    /// The result of a filter: whether the event passes. An admission plugin returns `true` if the
+    /// event is accepted unchanged.
     Keep(bool),
-    /// The answer of a router: the destinations. Without any, the event is dropped.
+    /// The result of a router: the destinations. If empty, the event is dropped.
     To(Vec<String>),
-    /// The answer of a transform: the events that are delivered in place of this one. The answer of
-    /// an admission: the one event that is taken in.
+    /// The result of a transform: the events that are delivered instead of this one. For an
+    /// admission plugin: the one event that is accepted.
     Outputs(Vec<PluginOutput>),
     /// The event failed.
     Reject(PluginReason),
@@ -121,24 +121,24 @@ pub enum PluginAnswer {
 /// Why an event failed.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 pub struct PluginReason {
-    /// The code.
+    /// The error code.
     pub code: String,
-    /// For people.
+    /// A human-readable message.
     pub detail: String,
-    /// Where, as an admission says it: a JSON Pointer into the event.
+    /// A JSON Pointer into the event, if an admission plugin reported one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub pointer: Option<String>,
 }
 
-/// One event of a transform or an admission.
+/// An output event of a transform or an admission plugin.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 pub struct PluginOutput {
-    /// The destinations; without any, all of the subscription.
+    /// The destinations; if empty, all destinations of the subscription.
     pub to: Vec<String>,
     /// Attributes that are changed, or removed (`null`).
     pub attributes: BTreeMap<String, Option<String>>,
-    /// The new data, as text if it is no JSON; absent when the data stays.
+    /// The new data, as text if it is not JSON; absent if the data is unchanged.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
     pub data: Option<OutputData>,

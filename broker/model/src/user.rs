@@ -24,18 +24,18 @@ pub use limits::RequestLimits;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct UserConfig {
-    /// The policies that say what the user may do, beside those of the teams. Without any
-    /// policy, the user may do nothing.
+    /// The user's policies, in addition to those of their teams. A user without any policy has no
+    /// permissions.
     #[schema(max_items = 20)]
     pub policies: Vec<Name>,
     /// The teams that the user belongs to.
     #[schema(max_items = 10)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub teams: Vec<Name>,
-    /// Whether the keys of the user are refused.
+    /// Whether the user's keys are rejected.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub disabled: bool,
-    /// How much the user may ask of each node.
+    /// The user's request limits, per node.
     #[serde(skip_serializing_if = "RequestLimits::is_unlimited")]
     pub limits: RequestLimits,
 }
@@ -51,11 +51,11 @@ impl UserConfig {
     }
 }
 
-/// The configuration of a team: users who may do the same.
+/// The configuration of a team: users who share permissions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TeamConfig {
-    /// The policies that say what each user of the team may do.
+    /// The policies that apply to each user of the team.
     #[schema(max_items = 20)]
     pub policies: Vec<Name>,
 }
@@ -70,7 +70,7 @@ impl TeamConfig {
 
 fn too_many(pointer: &str, most: usize, names: &[Name]) -> Vec<Problem> {
     let count = names.len();
-    let detail = format!("there may be {most}, got {count}");
+    let detail = format!("must have at most {most} items, got {count}");
     let problem = (count > most).then(|| Problem::new(pointer, "out_of_range", detail));
     problem.into_iter().collect()
 }

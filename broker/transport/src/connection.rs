@@ -166,7 +166,7 @@ async fn exchange<S: Halves>(stream: &mut S, hello: Bytes) -> Result<Bytes, NoCo
             reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
             Err(NoConnection::Refused(reason))
         }
-        other => Err(invalid(format!("a hello is answered with {other:?}")).into()),
+        other => Err(invalid(format!("unexpected response to a hello: {other:?}")).into()),
     }
 }
 
@@ -282,7 +282,7 @@ impl Connection {
                 Stream::Secured(stream) => run(stream, outgoing, &waiting).await,
             };
             if let Err(error) = ended {
-                tracing::debug!(%error, "a connection to a peer has ended");
+                tracing::debug!(%error, "a peer connection closed");
             }
             waiting.close();
         });
@@ -378,7 +378,7 @@ async fn silence(heard: &LastHeard) -> io::Result<()> {
     }
     Err(io::Error::new(
         io::ErrorKind::TimedOut,
-        "the peer is silent",
+        "the peer is not responding",
     ))
 }
 
@@ -397,7 +397,11 @@ async fn read_all<R: AsyncRead + Unpin>(
                     let _ = answer.send(frame);
                 }
             }
-            other => return Err(invalid(format!("a peer answers with {other:?}"))),
+            other => {
+                return Err(invalid(format!(
+                    "unexpected response from a peer: {other:?}"
+                )));
+            }
         }
     }
     Ok(())

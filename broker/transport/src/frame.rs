@@ -170,9 +170,9 @@ pub(crate) async fn read<R: AsyncRead + Unpin>(
     let mut fields = &header[..];
     let (length, kind) = (fields.get_u32() as usize, fields.get_u8());
     let (id, sum) = (fields.get_u64(), fields.get_u32());
-    let kind = Kind::of(kind).ok_or_else(|| invalid(format!("no frame has the kind {kind}")))?;
+    let kind = Kind::of(kind).ok_or_else(|| invalid(format!("unknown frame kind {kind}")))?;
     if length > bytes_max {
-        let reason = format!("a frame of {length} bytes, at most {bytes_max} are taken");
+        let reason = format!("a frame of {length} bytes exceeds the limit of {bytes_max}");
         return Err(invalid(reason));
     }
     let body = read_body(reader, length).await?;

@@ -43,8 +43,8 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 const TLS_HANDSHAKE: u8 = 22;
 
 /// The answer to a peer that does not encrypt although it must.
-const NOT_ENCRYPTED: &str = "only encrypted connections are taken: start the node that connects \
-                             with --peer-cert, --peer-key and --peer-ca";
+const NOT_ENCRYPTED: &str = "only encrypted connections are accepted: start the connecting node \
+     with --peer-cert, --peer-key and --peer-ca";
 
 /// Decides which peers may come in.
 pub trait Admission: Send + Sync + 'static {
@@ -128,7 +128,7 @@ impl Listener {
             let (stream, from) = match self.0.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    admission.trouble(&format!("no connection can be taken: {error}"));
+                    admission.trouble(&format!("cannot accept a connection: {error}"));
                     tokio::time::sleep(ACCEPT_RETRY).await;
                     continue;
                 }
@@ -140,7 +140,7 @@ impl Listener {
             let (admission, encryption) = (Arc::clone(&admission), encryption.clone());
             connections.spawn(async move {
                 if let Err(error) = enter(stream, from, &*admission, &encryption).await {
-                    tracing::debug!(%from, %error, "the connection of a peer ends");
+                    tracing::debug!(%from, %error, "closing a peer connection");
                 }
                 drop(place);
             });
@@ -166,7 +166,7 @@ async fn enter(
         if encryption.allow_plaintext {
             return serve(stream, plain, admission).await;
         }
-        admission.turned_away(from, "it does not encrypt");
+        admission.turned_away(from, "it does not use encryption");
         let refusal = Outgoing::new(Kind::Refused, 0, NOT_ENCRYPTED);
         tokio::time::timeout(HELLO_MAX, frame::write(&mut stream, refusal)).await??;
         return hang_up(stream).await;
@@ -256,7 +256,7 @@ async fn take(frame: Frame, handler: &mut impl Handler, requests: &mut Requests)
             return handler.take(request, requests).await;
         }
         other => {
-            let reason = format!("a peer asks with {other:?}");
+            let reason = format!("unexpected request from a peer: {other:?}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
     }

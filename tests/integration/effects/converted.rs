@@ -59,7 +59,11 @@ fn an_action_that_is_a_part_of_a_right_does_not_allow_the_whole() {
     for action in ["sqs:TagQueue", "sns:Untag*", "sqs:RemovePermission"] {
         let problem = convert(&operator, &[statement("Allow", action, "*")]);
         let problem = problem.refused(400, "invalid_value");
-        assert!(problem["detail"].to_string().contains("has no equal"));
+        assert!(
+            problem["detail"]
+                .to_string()
+                .contains("is not supported on its own")
+        );
         convert(&operator, &[statement("Deny", action, "*")]).expect(200);
     }
     let both = statement("Allow", "sqs:TagQueue sqs:SetQueueAttributes", "*");

@@ -114,7 +114,7 @@ fn values_do_not_follow_the_url_and_bad_headers_are_refused() {
     shown["push"]["url"] = json!(other.url());
     for moved in [shown, json!({"push": {"url": other.url()}})] {
         let problem = client.put(HOOK, &moved).refused(400, "invalid_value");
-        assert!(problem.to_string().contains("give the value again"));
+        assert!(problem.to_string().contains("provide the value again"));
     }
 
     let many = Value::from_iter((0..17).map(|it| (format!("x-{it}"), SECRET)));

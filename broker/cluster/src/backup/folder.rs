@@ -22,7 +22,7 @@ pub enum BackupError {
     #[error("the backup is damaged: {0}")]
     Damaged(String),
     /// It was broken off, or files are missing.
-    #[error("the backup is not complete: {0}")]
+    #[error("the backup is incomplete: {0}")]
     Incomplete(String),
     /// The directory that is to be written has something in it.
     #[error("{} is not empty", .0.display())]
@@ -193,7 +193,7 @@ impl BackupWriter {
         let group = reader.group().map_or(0, |group| group.0);
         let is_over = !self.groups.is_empty() && self.next.is_none();
         if is_over || self.next.is_some_and(|next| next != group) {
-            return Err(damaged(format!("group {group} does not belong there")));
+            return Err(damaged(format!("unexpected group {group}")));
         }
         self.next = Some(group);
         let path = file_of(&self.folder, group);
@@ -215,7 +215,7 @@ impl Drop for BackupWriter {
         let open = self.open.iter().map(|open| open.path.clone());
         for path in whole.chain(open) {
             if let Err(error) = fs::remove_file(&path) {
-                tracing::warn!(path = %path.display(), %error, "a part of a backup stays");
+                tracing::warn!(path = %path.display(), %error, "could not remove a partial backup");
             }
         }
     }
@@ -255,7 +255,7 @@ pub(super) fn manifest(folder: &Path) -> Result<Manifest, BackupError> {
     let text = match fs::read_to_string(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let reason = if folder.is_dir() {
-                format!("{} is missing, which is written last", path.display())
+                format!("{} is missing; it is written last", path.display())
             } else {
                 format!("there is no directory {}", folder.display())
             };
@@ -266,13 +266,14 @@ pub(super) fn manifest(folder: &Path) -> Result<Manifest, BackupError> {
     let manifest: Manifest = serde_json::from_str(&text).map_err(damaged)?;
     if manifest.form != FORM {
         return Err(damaged(format!(
-            "it has form {}, and this broker reads {FORM}: take the broker that made it",
+            "it has format {}, and this broker reads {FORM}: use the broker version that created \
+             it",
             manifest.form
         )));
     }
     let numbers = manifest.groups.iter().map(|group| group.group);
     if manifest.groups.len() < 2 || !numbers.eq(0..manifest.groups.len() as u32) {
-        return Err(damaged("its list has not all groups"));
+        return Err(damaged("its manifest does not list all groups"));
     }
     Ok(manifest)
 }
@@ -304,7 +305,7 @@ fn next_chunk(file: &mut BufReader<File>, path: &Path) -> Result<Option<Bytes>, 
     let mut header = [0; CHUNK_HEADER_BYTES];
     let mut read = |part: &mut [u8]| match file.read_exact(part) {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-            let reason = format!("{} is cut off", path.display());
+            let reason = format!("{} is truncated", path.display());
             Err(BackupError::Incomplete(reason))
         }
         read => read.map_err(BackupError::at(path)),
@@ -331,9 +332,11 @@ pub(super) fn compare(
     let number = listed.group;
     let contents = reader.contents();
     let contents = contents
-        .map_err(|_| BackupError::Incomplete(format!("the file of group {number} is cut off")))?;
+        .map_err(|_| BackupError::Incomplete(format!("the file of group {number} is truncated")))?;
     if group(&contents, bytes) != *listed {
-        return Err(damaged(format!("group {number} is not what its list says")));
+        return Err(damaged(format!(
+            "group {number} does not match the manifest"
+        )));
     }
     Ok(())
 }

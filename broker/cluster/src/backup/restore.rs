@@ -63,7 +63,7 @@ fn found(tables: &mut GroupTables, (node, own): (u64, &Member)) -> Result<(), Fa
     let at = types::position(0, applied);
     let members = BTreeMap::from([(node, own.clone())]);
     let membership = Membership::new(vec![BTreeSet::from([node])], members);
-    let membership = membership.map_err(|error| Fault::new("found a group", error))?;
+    let membership = membership.map_err(|error| Fault::new("initialize a group", error))?;
     let membership = StoredMembership::new(Some(at), membership);
     tables.set_system(position::APPLIED, codec::encode_position(&at));
     tables.set_system(position::MEMBERSHIP, codec::encode_membership(&membership));

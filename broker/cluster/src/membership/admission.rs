@@ -57,7 +57,8 @@ impl MembershipView {
             Some(_) => Err(Refused::new(replaced(hello.from))),
             None if is_of_cluster => Ok(()),
             None => Err(Refused::new(format!(
-                "node {0} is not a member of this cluster, which runs already: add it with `millrace cluster add {0}=HOST:PORT`",
+                "node {0} is not a member of this running cluster: add it with `millrace cluster \
+                 add {0}=HOST:PORT`",
                 hello.from
             ))),
         }
@@ -88,14 +89,14 @@ impl MembershipView {
             .map_err(|fault| Refused::new(fault.to_string()))?;
         self.join(theirs, BTreeMap::new())
             .map_err(|fault| Refused::new(fault.to_string()))?;
-        tracing::info!(cluster = %theirs, by = hello.from, "taken into a cluster");
+        tracing::info!(cluster = %theirs, by = hello.from, "joined a cluster");
         Ok(())
     }
 
     /// Neither is in a cluster: they may form one, if they agree on the list.
     fn admit_founder(&self, hello: &Hello) -> Result<(), Refused> {
         if let Some(difference) = self.founding.difference(hello) {
-            let reason = format!("the lists of first members differ: {difference}");
+            let reason = format!("the lists of initial members differ: {difference}");
             self.object(hello.from, &reason);
             return Err(Refused::new(reason));
         }

@@ -51,7 +51,7 @@ impl Formats {
     pub(crate) fn record(&self, version: FormatVersion) -> Result<(), Fault> {
         if version > self.max {
             let reason = version::newer("what comes", version, self.max);
-            return Err(Fault::new("write down the format version", reason));
+            return Err(Fault::new("store the format version", reason));
         }
         self.own.record(version)
     }

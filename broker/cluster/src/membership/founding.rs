@@ -96,7 +96,7 @@ impl Founding {
             .filter(|node| self.list.get(node) != hello.list.get(node))
             .map(|node| {
                 format!(
-                    "for node {node}, node {} was told {}, node {} was told {}",
+                    "for node {node}, node {} has {}, node {} has {}",
                     self.own.node,
                     address(&self.list, node),
                     hello.from,

@@ -141,7 +141,8 @@ fn check_versions(
     }
     if oldest > own.max {
         let reason = format!(
-            "this node supports formats up to {}, the peer speaks {oldest} to {newest}: start the newer broker here",
+            "this node supports formats up to {}, the peer supports {oldest} to {newest}: start \
+             the newer broker here",
             own.max
         );
         return Err(Refused::new(reason));
@@ -182,7 +183,7 @@ pub(crate) async fn greet(
 fn check_answer(hello: &Hello, welcome: &Welcome) -> Result<(), String> {
     if welcome.node != hello.to {
         return Err(format!(
-            "node {} answers, not node {}",
+            "node {} responded instead of node {}",
             welcome.node, hello.to
         ));
     }
@@ -195,7 +196,8 @@ fn check_answer(hello: &Hello, welcome: &Welcome) -> Result<(), String> {
 /// The message about a node that came back with other data.
 pub(crate) fn replaced(node: u64) -> String {
     format!(
-        "node {node} is known with other data: its disk was replaced; `millrace cluster replace {node}=HOST:PORT` lets it get everything again"
+        "node {node} is known with other data: its disk was replaced; run `millrace cluster \
+         replace {node}=HOST:PORT` to resynchronize it"
     )
 }
 

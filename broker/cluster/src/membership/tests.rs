@@ -35,10 +35,7 @@ fn founders_agree_on_the_list_and_each_has_its_own_number() {
     assert_eq!(two.founding.all_heard().map(|all| all.len()), Some(2));
     let (_third, third) = membership(1, &[(1, "a:1"), (2, "c:2")]);
     let said = reason(two.admit(&third.hello(2, None, Purpose::Greeting)));
-    assert!(
-        said.contains("node 2 was told b:2, node 1 was told c:2"),
-        "{said}"
-    );
+    assert!(said.contains("node 2 has b:2, node 1 has c:2"), "{said}");
     let (_again, again) = membership(1, LIST);
     let said = reason(two.admit(&again.hello(2, None, Purpose::Greeting)));
     assert!(said.contains("two nodes are started as node 1"), "{said}");

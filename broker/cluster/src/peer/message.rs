@@ -150,7 +150,7 @@ pub(crate) fn cut(
     if bytes.is_empty() {
         Ok(pieces)
     } else {
-        Err(invalid("more than the lengths say"))
+        Err(invalid("trailing bytes"))
     }
 }
 

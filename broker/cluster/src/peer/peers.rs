@@ -155,7 +155,7 @@ async fn connect(
     }
     let (greeted, welcome) = greeted?;
     if let Some(why) = &greeted.unencrypted {
-        membership.object(node, &format!("talked to without encryption: {why}"));
+        membership.object(node, &format!("connected without encryption: {why}"));
     }
     membership.formats.see(node, welcome.versions);
     Ok(greeted)

@@ -119,7 +119,7 @@ impl Sender {
         };
         answered.await.map_err(|error| match error {
             NoAnswer::Failed(reason) => {
-                tracing::warn!(node = self.node, %reason, "a snapshot was not taken");
+                tracing::warn!(node = self.node, %reason, "a snapshot was not accepted");
                 Unreachable::from_string(reason).into()
             }
             NoAnswer::Unsent | NoAnswer::Overloaded | NoAnswer::Lost => unreachable(self.node),

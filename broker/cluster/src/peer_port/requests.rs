@@ -44,7 +44,7 @@ async fn serve(node: &Node, request: Request, follows: Bytes) -> Served {
         } => lease(node, group, receive, Duration::from_millis(wait_ms)).await,
         Request::Query { group, query } => {
             let answer = AnswerForm::of(leads(node, group)?.query(group, query).await?);
-            let own = || Unavailable::NotReady("the question is each node's own".to_owned());
+            let own = || Unavailable::NotReady("each node handles this query itself".to_owned());
             bare(Reply::Answer(answer.ok_or_else(own)?))
         }
         Request::Payloads { group, places } => {

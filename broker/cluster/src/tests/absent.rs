@@ -153,7 +153,7 @@ async fn group_0_keeps_a_node_that_another_group_cannot_let_go_yet() {
     })
     .await;
     assert!(
-        matches!(&refused, ChangeError::Conflict(reason) if reason.contains("under way")),
+        matches!(&refused, ChangeError::Conflict(reason) if reason.contains("in progress")),
         "{refused:?}"
     );
     let (members, _) = rig.running[&leader].node.meta().members().await.unwrap();

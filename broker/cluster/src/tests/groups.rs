@@ -353,7 +353,7 @@ async fn snapshots_of_two_groups_reach_a_node_at_once() {
         from.data().iter().map(agreed).collect()
     })
     .await;
-    let is_mixed = |error: &str| error.contains("none has begun");
+    let is_mixed = |error: &str| error.contains("no transfer was started");
     let sends = from
         .data()
         .iter()

@@ -37,7 +37,7 @@ async fn three_nodes_form_a_cluster_in_any_order_and_any_of_them_serves() {
     let third = rig.start(3).await;
     let early = send_early(&third).await;
     assert!(matches!(early, Unavailable::NotReady(_)), "{early:?}");
-    assert!(third.status().reasons[0].contains("node 1, 2 was not heard"));
+    assert!(third.status().reasons[0].contains("no contact with node 1, 2"));
     rig.start(1).await;
     tokio::time::sleep(Duration::from_millis(200)).await;
     rig.start(2).await;
@@ -229,7 +229,7 @@ async fn a_minority_refuses_fast_and_reads_nothing() {
                 format!("node {lost} leads group 0 and cannot be reached")
             );
         } else {
-            assert!(reason.contains("no leader that a majority"), "{reason}");
+            assert!(reason.contains("no leader with a majority"), "{reason}");
         }
     }
     rig.wait("both other nodes to count as unreachable", || {

@@ -24,7 +24,7 @@ async fn lists_that_differ_form_nothing_and_say_where_they_differ() {
     let third = super::rig::free_address();
     rig.members.insert(3, third.clone());
     let two = rig.start(2).await;
-    reasons(&one, &format!("node 2 was told {third}")).await;
+    reasons(&one, &format!("node 2 has {third}")).await;
     reasons(&two, "for node 3").await;
     one.stop().await.unwrap();
     two.stop().await.unwrap();
@@ -98,6 +98,6 @@ async fn garbage_and_lengths_of_four_gibibytes_end_the_connection_with_a_word() 
             "{bytes:?}: {text}"
         );
     }
-    assert!(node.status().reasons[0].contains("node 2 was not heard"));
+    assert!(node.status().reasons[0].contains("no contact with node 2"));
     node.stop().await.unwrap();
 }

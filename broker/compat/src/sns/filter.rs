@@ -368,7 +368,7 @@ mod tests {
     #[test]
     fn a_number_that_would_be_rounded_is_refused() {
         let why = filter(r#"{"id": [123456789012345678901]}"#, ATTRIBUTES).expect_err("too long");
-        assert!(why.starts_with("id/0 must be a number that"), "{why}");
+        assert!(why.starts_with("id/0 must fit a 64-bit integer"), "{why}");
         assert!(filter(r#"{"id": [12345678901234567890]}"#, ATTRIBUTES).is_ok());
     }
 

@@ -65,7 +65,7 @@ impl Event {
         for (name, value) in optional {
             match value {
                 Some(value) if value.is_empty() => {
-                    problems.push(invalid(name, "must not be empty: leave it out instead"));
+                    problems.push(invalid(name, "must not be empty; omit it instead"));
                 }
                 Some(value) => check_text(name, value, problems),
                 None => {}
@@ -117,13 +117,13 @@ impl Event {
             problems.push(invalid(EXPIRY_TIME, TIME));
         }
         if self.extension(PRIORITY).is_some() && self.priority().is_none() {
-            let detail = format!("must be a whole number from 0 to {}", limit::PRIORITY_MAX);
+            let detail = format!("must be an integer from 0 to {}", limit::PRIORITY_MAX);
             problems.push(Problem::new(pointer(PRIORITY), "out_of_range", detail));
         }
         let most = limit::DEDUPLICATION_ID_BYTES_MAX;
         let id = self.deduplication_id();
         if id.is_some_and(|id| !(1..=most).contains(&id.len())) {
-            let detail = format!("must have 1 to {most} bytes");
+            let detail = format!("must be 1 to {most} bytes long");
             problems.push(invalid(DEDUPLICATION_ID, &detail));
         }
     }
@@ -139,8 +139,8 @@ impl Event {
     }
 }
 
-const URI: &str = "must be a URI reference, which has no spaces";
-const TIME: &str = "must be a time as in RFC 3339, such as 2026-01-31T12:00:00Z";
+const URI: &str = "must be a URI reference, without spaces";
+const TIME: &str = "must be an RFC 3339 time, such as 2026-01-31T12:00:00Z";
 const MEDIA_TYPE: &str = "must be a media type such as application/json";
 
 /// The value of `name`, if it is there at all, passes `check`. An empty one has its own problem
@@ -171,7 +171,7 @@ fn check_text(name: &str, text: &str, problems: &mut Vec<Problem>) {
         problems.push(Problem::new(pointer(name), "attribute_too_large", detail));
     }
     if !is_plain(text) {
-        let detail = "must hold no control characters and no Unicode noncharacters";
+        let detail = "must not contain control characters or Unicode noncharacters";
         problems.push(invalid(name, detail));
     }
 }
@@ -297,7 +297,7 @@ pub(super) fn invalid(name: &str, detail: &str) -> Problem {
 }
 
 pub(super) fn duplicate(name: &str) -> Problem {
-    let detail = "must be given once: leave the others out";
+    let detail = "must appear only once";
     Problem::new(pointer(name), "duplicate_attribute", detail)
 }
 
@@ -311,7 +311,8 @@ pub(super) fn too_many() -> Problem {
 
 fn bad_name(name: &str) -> Problem {
     let detail = format!(
-        "extension names are 1 to {} lower-case letters and digits, and none of CloudEvents' own names",
+        "extension names must be 1 to {} lower-case letters or digits, and must not be reserved \
+         by CloudEvents",
         limit::EXTENSION_NAME_BYTES_MAX
     );
     invalid(name, &detail)

@@ -82,7 +82,7 @@ fn not_utf8(error: std::str::Utf8Error) -> Problem {
 
 fn unread(json: &str, error: &serde_json::Error) -> Problem {
     if error.is_data() && !json.starts_with('{') {
-        return Problem::new("", "invalid_event", "an event is a JSON object");
+        return Problem::new("", "invalid_event", "an event must be a JSON object");
     }
     if let Some(problem) = unreadable(json) {
         return problem;
@@ -101,10 +101,7 @@ fn unreadable(json: &str) -> Option<Problem> {
     let mut attributes = members.iter().filter(|(name, _)| *name != "data");
     attributes.find_map(|(name, value)| {
         let error = serde_json::from_str::<Scalar<'_>>(value.get()).err()?;
-        Some(invalid(
-            name,
-            &format!("must be a value that can be read: {error}"),
-        ))
+        Some(invalid(name, &format!("must be a valid value: {error}")))
     })
 }
 
@@ -174,7 +171,7 @@ impl<'a> Draft<'a> {
         match value {
             Scalar::Text(text) => self.data_base64 = Some(text),
             Scalar::Null => {}
-            _ => self.problem(bad_data("must be a string in base64")),
+            _ => self.problem(bad_data("must be a base64 string")),
         }
     }
 
@@ -191,7 +188,7 @@ impl<'a> Draft<'a> {
             Scalar::Integer(value) => Attribute::Integer(value),
             Scalar::Text(text) => Attribute::Text(text.into_owned()),
             Scalar::Other => {
-                let detail = "must be a string, a boolean or a whole number of 32 bits";
+                let detail = "must be a string, a boolean or a 32-bit integer";
                 return self.problem(invalid(&name, detail));
             }
         };
@@ -238,7 +235,7 @@ impl<'a> Draft<'a> {
             None if self.is_reported("/specversion") => {}
             None => self.problem(missing("specversion")),
             Some(_) => {
-                let detail = "must be \"1.0\": no other version of CloudEvents is read";
+                let detail = "must be \"1.0\": other CloudEvents versions are not supported";
                 self.problem(Problem::new(
                     "/specversion",
                     "unsupported_specversion",
@@ -255,7 +252,7 @@ impl<'a> Draft<'a> {
             (Some(_), Some(_)) => Err(Problem::new(
                 pointer("data_base64"),
                 "conflicting_data",
-                "an event has data or data_base64, not both",
+                "an event must not have both data and data_base64",
             )),
             (Some(raw), None) if raw.starts_with('"') && self.is_text() => read_text(raw, text),
             (Some(raw), None) => Ok(Data::Json(json_with_padding(raw, text))),

@@ -22,7 +22,10 @@ impl FilterConfig {
         let filter = Filter::compile(self).ok()?;
         self.find_refusal(&filter, event)
             .unwrap_or_else(|Exhausted| {
-                Some("the filter needs too many steps for this event to give a reason".to_owned())
+                Some(
+                    "the filter exceeded its step limit on this event, so no reason is available"
+                        .to_owned(),
+                )
             })
     }
 
@@ -132,7 +135,7 @@ impl<'e> View<'e> {
             && self.found(path).is_none()
             && self.in_data(path).is_some();
         if is_elsewhere {
-            ". The data has it: give the filter the scope `data`"
+            ". The data has this property: set the filter's scope to `data`"
         } else {
             ""
         }
@@ -215,8 +218,8 @@ mod tests {
         );
         assert_eq!(
             said(json!({"match": {"a": [3]}})),
-            "/filter/match/a wants [3], and the event has nothing there. The data has it: give the \
-             filter the scope `data`"
+            "/filter/match/a wants [3], and the event has nothing there. The data has this \
+             property: set the filter's scope to `data`"
         );
         let data =
             json!({"scope": "data", "match": {"a": {"m": [1], "n": [{"numeric": [">", 3]}]}}});

@@ -271,7 +271,7 @@ fn parse_text_operation(
     let is_known = ["prefix", "suffix", "equals-ignore-case", "wildcard"].contains(&operator);
     if !is_known {
         let known = OPERATORS.join(", ");
-        let detail = format!("unknown operator: the operators are {known}");
+        let detail = format!("unknown operator; expected one of {known}");
         return Err(invalid(pointer, detail));
     }
     match (operator, operand) {
@@ -328,8 +328,8 @@ fn parse_inner_operation(
         return Err(invalid(pointer, "must have exactly one operator"));
     };
     if ["anything-but", "cidr", "exists", "numeric"].contains(&operator.as_str()) {
-        let detail = "takes a value, a list of values, or prefix, suffix, equals-ignore-case or \
-                      wildcard with one string or a list of them";
+        let detail = "must be a value, a list of values, or prefix, suffix, equals-ignore-case \
+             or wildcard with one string or a list of strings";
         return Err(invalid(pointer, detail));
     }
     let pointer = problem::child(pointer, operator);
@@ -365,7 +365,7 @@ fn exact(value: &Value, pointer: &str) -> Result<Matcher, Problem> {
         Value::String(text) => Ok(Matcher::Text(text.as_str().into())),
         Value::Number(number) => read_number(number)
             .map(Matcher::Number)
-            .ok_or_else(|| invalid(pointer, "must be a number as JSON has it")),
+            .ok_or_else(|| invalid(pointer, "must be a JSON number")),
         Value::Array(_) | Value::Object(_) => Err(invalid(
             pointer,
             "must be a string, a number, true, false or null",
@@ -392,7 +392,7 @@ fn parse_numeric(operand: &Value, pointer: &str) -> Result<Matcher, Problem> {
     {
         return Err(invalid(
             pointer,
-            "the lower end must be less than the upper end",
+            "the lower bound must be less than the upper bound",
         ));
     }
     Ok(Matcher::Numeric(comparisons.into()))

@@ -105,7 +105,9 @@ fn read_data<'e>(places: &'e [Box<str>], event: &'e Event) -> Result<Vec<Found<'
         text: Text::new(json_of(event)?),
         found: Vec::new(),
     };
-    reader.document().ok_or("the data is JSON, but no object")?;
+    reader
+        .document()
+        .ok_or("the data is JSON, but not an object")?;
     let mut found = reader.found;
     found.retain(|(place, _)| *place < places.len());
     found.sort_by_key(|(place, _)| *place);
@@ -158,12 +160,12 @@ fn json_of(event: &Event) -> Result<&[u8], &'static str> {
             // It came in base64, so it has not been validated yet.
             let json = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
             let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(json).is_ok();
-            let wrong = "the data says that it is JSON, but it is not well-formed";
+            let wrong = "the content type is JSON, but the data is not well-formed";
             is_json.then_some(json).ok_or(wrong)
         }
         Data::None => Err("the event has no data"),
         Data::Text(_) | Data::Binary(_) => {
-            Err("the data is not JSON by its content type: publish it as application/json")
+            Err("the content type of the data is not JSON: publish it as application/json")
         }
     }
 }

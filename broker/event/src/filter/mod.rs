@@ -32,11 +32,11 @@ use crate::filter::tags::Tags;
 use crate::limit;
 use crate::problem::{self, Problem};
 
-/// A filter as a subscription is configured with it: exactly one of `tags`, `keys` and `match`.
+/// A subscription's filter: exactly one of `tags`, `keys` and `match`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FilterConfig {
-    /// Any in common with the event's `tags`.
+    /// Matches events whose `tags` include any of these.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_items = 1, max_items = 256)]
     pub tags: Option<Vec<String>>,
@@ -48,12 +48,12 @@ pub struct FilterConfig {
     #[serde(default, rename = "match", skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "crate::json::document::optional")]
     pub policy: Option<Value>,
-    /// What `match` looks at; `attributes` when absent.
+    /// The part of the event that `match` applies to. Default: `attributes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
 }
 
-/// What a `match` filter looks at.
+/// The part of the event that a `match` filter applies to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Scope {
@@ -62,8 +62,8 @@ pub enum Scope {
     Attributes,
     /// The event's data, when it is JSON.
     Data,
-    /// The attributes that the event has as a message of SQS and SNS. They have any names, and
-    /// types: a number in the filter matches no text.
+    /// The event's SQS and SNS message attributes. They can have any name, and are typed: a number
+    /// in the filter does not match a string.
     Message,
 }
 
@@ -112,7 +112,7 @@ impl Filter {
     fn compile_for(config: &FilterConfig, purpose: Purpose) -> Result<Self, Vec<Problem>> {
         let mut problems = Vec::new();
         if config.scope.is_some() && config.policy.is_none() {
-            let detail = "scope belongs to match: leave it out";
+            let detail = "scope requires match; remove it";
             problems.push(invalid("/filter/scope", detail));
         }
         let rule = compile_rule(config, purpose, &mut problems);
@@ -186,8 +186,8 @@ fn compile_rule(
             })
         }
         _ => {
-            let detail = "must have exactly one of tags, keys and match; \
-                          without a filter a subscription takes every event";
+            let detail = "must have exactly one of tags, keys and match; omit the filter to \
+                 match every event";
             problems.push(invalid("/filter", detail));
             None
         }

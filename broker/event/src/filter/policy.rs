@@ -267,8 +267,8 @@ impl<'a> Compiler<'a> {
             return self.alternatives(value, &pointer, depth);
         }
         if self.scope == Scope::Attributes && !is_attribute_name(name) {
-            let detail = "no attribute can have this name: names are lower-case letters and digits; \
-                          for properties of the data set scope to \"data\"";
+            let detail = "invalid attribute name: only lower-case letters and digits are \
+                 allowed; to match properties of the data, set scope to \"data\"";
             return self.refuse(&pointer, detail);
         }
         self.path.push(name);
@@ -300,8 +300,8 @@ impl<'a> Compiler<'a> {
     fn check_alternative(&mut self, alternative: Option<&Map<String, Value>>, pointer: &str) {
         let names = alternative.into_iter().flat_map(Map::keys);
         for name in names.filter(|name| OPERATORS.contains(&name.as_str())) {
-            let detail =
-                "an operator cannot stand here: name a property, then its conditions in a list";
+            let detail = "an operator is not allowed here: name a property, followed by a list of \
+                          its conditions";
             self.refuse(&problem::child(pointer, name), detail);
         }
     }

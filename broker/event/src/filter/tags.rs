@@ -40,7 +40,8 @@ impl Tags {
 fn check_tag(tag: &str) -> Result<(), String> {
     if tag.contains(',') || tag.trim() != tag || tag.chars().any(char::is_control) {
         return Err(
-            "must have no comma, no control character and no white space at its ends".into(),
+            "must not contain commas, control characters, or leading or trailing white space"
+                .into(),
         );
     }
     Ok(())

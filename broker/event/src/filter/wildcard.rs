@@ -25,7 +25,7 @@ impl Wildcard {
         let last = parts.next_back();
         let middle: Box<[Box<str>]> = parts.collect();
         if middle.iter().any(|part| part.is_empty()) {
-            return Err("must not have two wildcards behind each other: one does the same".into());
+            return Err("must not have consecutive wildcards; use one".into());
         }
         let wildcards = middle.len() + usize::from(last.is_some());
         if wildcards > limit::FILTER_WILDCARDS_MAX {

@@ -19,7 +19,7 @@ use crate::problem::Problem;
 /// The name of a member that `serde_json` keeps for itself.
 const RESERVED: &str = "$serde_json::private::RawValue";
 
-/// A free JSON document inside a configuration.
+/// An arbitrary JSON document inside a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(transparent)]
 pub struct JsonDocument(pub Value);
@@ -136,7 +136,7 @@ impl<'de> Visitor<'de> for ValueVisitor {
         let mut members = Map::new();
         while let Some(name) = map.next_key::<String>()? {
             if name == RESERVED {
-                let detail = format!("no member may have the name {RESERVED}");
+                let detail = format!("the member name {RESERVED} is reserved");
                 return Err(A::Error::custom(detail));
             }
             members.insert(name, map.next_value::<JsonDocument>()?.0);

@@ -84,8 +84,8 @@ fn find(value: &RawValue, pointer: &str) -> Option<Problem> {
 
 fn changed(number: &str, pointer: &str) -> Problem {
     let detail = format!(
-        "must be a number that a 64-bit integer or a double holds: it would be stored as {}; \
-         send more exact numbers as strings",
+        "must fit a 64-bit integer or a double: it would be stored as {}; send more precise \
+         numbers as strings",
         number.parse::<f64>().unwrap_or(f64::NAN)
     );
     Problem::new(pointer, "invalid_value", detail)

@@ -49,7 +49,7 @@ impl<T: TryFrom<u64>> Visitor<'_> for Whole<T> {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bits = 8 * size_of::<T>();
-        write!(f, "a whole number of {bits} bits, 0 or more")
+        write!(f, "a non-negative {bits}-bit integer")
     }
 
     fn visit_u64<E: Error>(self, value: u64) -> Result<T, E> {

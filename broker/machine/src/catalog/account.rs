@@ -206,7 +206,7 @@ pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
     for name in names.chain(catalog.collaborators.keys()) {
         let account = name.account();
         if account.is_some_and(|account| catalog.account(account).is_none()) {
-            violations.push(format!("{name} is of an account that is not there"));
+            violations.push(format!("{name} belongs to an account that does not exist"));
         }
     }
 }

@@ -84,7 +84,7 @@ impl Plain for NotifierConfig {
         let mut alarms = catalog.alarms.values();
         match alarms.find(|alarm| alarm.settings.config.notify.contains(name)) {
             Some(alarm) => Err(Refusal::InUse(format!(
-                "alarm {:?} tells notifier {name:?}: change that first",
+                "notifier {name:?} is used by alarm {:?}; remove it from the alarm first",
                 alarm.name
             ))),
             None => Ok(()),
@@ -173,7 +173,8 @@ impl Changing<'_> {
         let before = self.catalog.alarms.get(name).cloned();
         let is_own = |alarm: &Arc<Alarm>| alarm.settings.version == Revision(0);
         if before.as_ref().is_some_and(is_own) {
-            let detail = format!("every account has alarm {name:?}: set `enabled` to false");
+            let detail =
+                format!("alarm {name:?} is built in and cannot be deleted: set `enabled` to false");
             return Err(Refusal::AlreadyExists(detail));
         }
         let deleted = self.delete_named::<AlarmConfig>(name, expect)?;
@@ -395,7 +396,7 @@ pub(super) fn open_standing(tables: &dyn Tables) -> Result<SharedMap<Name, Arc<S
     let mut all = SharedMap::new();
     let (from, until) = keys::all(keys::STANDING);
     each_row(tables, &from, &until, |_, value| {
-        let row: Row = row::decode_json("how an alarm stands", value)?;
+        let row: Row = row::decode_json("the state of an alarm", value)?;
         all.insert(row.alarm, Arc::new(row.standing));
         Ok(())
     })?;
@@ -428,6 +429,6 @@ pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
     }
     let mut standing = catalog.standing.keys();
     if let Some(name) = standing.find(|name| !catalog.alarms.contains_key(*name)) {
-        violations.push(format!("alarm {name} fires and is not there"));
+        violations.push(format!("alarm {name} is firing but does not exist"));
     }
 }

@@ -48,7 +48,7 @@ impl Arriving {
 fn arriving(tables: &dyn Tables) -> Result<Vec<Arriving>, Fault> {
     let row = tables.get(keys::ARRIVING)?;
     row.map_or(Ok(Vec::new()), |row| {
-        row::decode_json("components that come in parts", &row)
+        row::decode_json("partly uploaded components", &row)
     })
 }
 
@@ -159,7 +159,7 @@ pub(super) fn audit(
     for component in arriving(tables)? {
         let (digest, bytes) = (component.digest, component.bytes);
         if wanted.insert(digest, bytes).is_some() {
-            violations.push("a component that a version has is still to come".to_owned());
+            violations.push("the component of a plugin version is incomplete".to_owned());
         }
     }
     let mut found = BTreeMap::new();

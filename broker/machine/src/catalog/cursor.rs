@@ -28,8 +28,8 @@ impl Changing<'_> {
         }
         let is_before = before.is_some_and(Subscription::is_follower);
         if config.run.is_at_publish() {
-            let detail = "a subscription that runs from events cannot run at the publish again, \
-                          where it would miss the events between: create another one";
+            let detail = "a subscription that runs from events cannot be switched to run at \
+                 publish, because it would miss the events in between: create another one";
             return match is_before {
                 true => Err(Refusal::AlreadyExists(detail.to_owned())),
                 false => Ok(()),
@@ -37,7 +37,7 @@ impl Changing<'_> {
         }
         if route.topic.settings.config.retention_bytes == 0 {
             return Err(Refusal::EventsNotStored(format!(
-                "topic {topic:?} keeps no events: raise its `retention_bytes` first"
+                "topic {topic:?} retains no events: raise its `retention_bytes` first"
             )));
         }
         if let Some(from) = self.catalog.uses.leading_to(topic).next() {
@@ -58,7 +58,7 @@ impl Changing<'_> {
         };
         let follower = within(&route.topic.name, &follower.name);
         Err(Refusal::EventsNotStored(format!(
-            "subscription {follower:?} runs from the events of the topic: delete that first"
+            "subscription {follower:?} runs from the events of the topic: delete it first"
         )))
     }
 
@@ -112,14 +112,16 @@ pub(super) fn audit(catalog: &Catalog) -> Vec<String> {
         !keeps || catalog.uses.leading_to(name).next().is_some()
     });
     wrong
-        .map(|(name, _)| format!("topic {name} does not keep what its subscriptions run over"))
+        .map(|(name, _)| {
+            format!("topic {name} does not retain the events that its subscriptions run from")
+        })
         .collect()
 }
 
 /// Events that one topic leads on to another are not kept there.
 fn passes(from: &Name, to: &Name) -> Refusal {
     Refusal::EventsNotStored(format!(
-        "topic {to:?} does not keep what comes from topic {from:?}, and a subscription of it runs \
-         from kept events: lead to a queue, or let that one run at the publish"
+        "topic {to:?} does not retain events from topic {from:?}, and one of its subscriptions \
+         runs from retained events: deliver to a queue, or run that subscription at publish"
     ))
 }

@@ -33,7 +33,7 @@ impl Changing<'_> {
     fn begin(&mut self, name: &Name, to: GroupId) -> Result<(), Refusal> {
         let family = family(self.catalog, name);
         if family.len() > limit::MOVE_QUEUES_MAX {
-            let what = "queues that dead letters tie together and that move at once";
+            let what = "queues linked by dead letters that move together";
             let most = limit::MOVE_QUEUES_MAX as u64;
             return Err(Refusal::LimitReached(what.to_owned(), most));
         }
@@ -182,7 +182,7 @@ fn settled(queue: &Queue) -> Result<(), Refusal> {
     };
     let (name, from, to) = (&queue.name, moving.from, moving.to);
     Err(Refusal::MoveInProgress(format!(
-        "queue {name:?} moves from group {from} to group {to}: wait until that is over"
+        "queue {name:?} is moving from group {from} to group {to}: wait for the move to finish"
     )))
 }
 

@@ -20,8 +20,10 @@ impl Changing<'_> {
         let called = format!("{}@{}", version.name, version.version);
         if let Some(present) = self.catalog.plugins.get(&key) {
             if present.digest != version.digest {
-                let reason =
-                    format!("plugin {called:?} exists with other bytes: use a new version");
+                let reason = format!(
+                    "plugin {called:?} already exists with different content: use a new \
+                         version"
+                );
                 return Ok(Err(Refusal::AlreadyExists(reason)));
             }
             let version = present.clone();

@@ -231,7 +231,7 @@ impl Changing<'_> {
         let Some(user) = self.queue_user(name) else {
             return Ok(());
         };
-        let reason = format!("queue {name:?} is used by {user}: change or delete that first");
+        let reason = format!("queue {name:?} is used by {user}: change or delete it first");
         Err(Refusal::InUse(reason))
     }
 

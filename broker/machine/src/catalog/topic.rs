@@ -139,13 +139,13 @@ impl Changing<'_> {
         if let Some(topic) = self.catalog.uses.leading_to(name).next() {
             let user = self.subscription_to(topic, DestinationRef::Topic(name));
             return Some(format!(
-                "topic {name:?} is used by subscription {user:?}: change or delete that first"
+                "topic {name:?} is used by subscription {user:?}: change or delete it first"
             ));
         }
         let to = DestinationRef::Topic(name);
         if let Some(user) = self.schedule_to(to).or_else(|| self.notifier_to(to)) {
             return Some(format!(
-                "topic {name:?} is used by {user}: change or delete that first"
+                "topic {name:?} is used by {user}: change or delete it first"
             ));
         }
         let count = route.subscriptions.len();

@@ -65,12 +65,12 @@ fn hash(tables: &dyn Tables, sequence: u64) -> Result<Option<Digest>, Fault> {
         return Ok(None);
     }
     let row = tables.get(&keys::record(sequence))?;
-    let linked: Linked = read(&row.ok_or_else(|| damaged("a record of a change"))?)?;
+    let linked: Linked = read(&row.ok_or_else(|| damaged("an audit record"))?)?;
     Ok(Some(linked.hash))
 }
 
 fn read(row: &[u8]) -> Result<Linked, Fault> {
-    row::decode_json("a record of a change", row)
+    row::decode_json("an audit record", row)
 }
 
 /// Records with a smaller number than `before`, the newest first.
@@ -116,7 +116,7 @@ pub(super) fn audit(
         Ok(())
     })?;
     if !is_whole || next != state.trail + 1 {
-        violations.push("a record of a change is missing, or was changed".to_owned());
+        violations.push("an audit record is missing or was changed".to_owned());
     }
     Ok(())
 }

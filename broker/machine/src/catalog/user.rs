@@ -56,7 +56,7 @@ impl Plain for TeamConfig {
         let mut users = everybody(catalog);
         match users.find(|(_, config)| config.teams.contains(name)) {
             Some((user, _)) => Err(Refusal::InUse(format!(
-                "user {user:?} belongs to team {name:?}: take the user out first"
+                "user {user:?} belongs to team {name:?}: remove the user from it first"
             ))),
             None => Ok(()),
         }
@@ -110,7 +110,7 @@ impl Plain for PolicyConfig {
             (None, Some(team)) => format!("team {:?}", team.name),
             (None, None) => return Ok(()),
         };
-        let detail = format!("{owner} has policy {name:?}: take it away first");
+        let detail = format!("{owner} has policy {name:?}: detach it first");
         Err(Refusal::InUse(detail))
     }
 
@@ -198,7 +198,7 @@ pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
     for key in catalog.keys.values() {
         if !catalog.users.contains_key(&key.user) {
             let id = key.id;
-            violations.push(format!("key {id} is that of nobody"));
+            violations.push(format!("key {id} belongs to no user"));
         }
     }
 }

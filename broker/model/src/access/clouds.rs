@@ -84,7 +84,7 @@ pub fn policy(document: &Value, accounts: &Accounts<'_>) -> Result<PolicyConfig,
     check_one_account(&document.statement.0, accounts)?;
     let statements: Vec<_> = all.into_iter().flatten().collect();
     match statements.is_empty() {
-        true => Err("the policy says nothing about SQS, SNS or CMQ".to_owned()),
+        true => Err("the policy has no SQS, SNS or CMQ statements".to_owned()),
         false => Ok(PolicyConfig { statements }),
     }
 }
@@ -99,7 +99,7 @@ fn check_one_account(statements: &[OfUser], accounts: &Accounts<'_>) -> Result<(
     match own.len() {
         0 | 1 => Ok(()),
         _ => Err(format!(
-            "the policy names several accounts, {own:?}: say which is yours with `own_account` \
+            "the policy names several accounts, {own:?}: specify yours with `own_account` \
              (`--own-account`)"
         )),
     }
@@ -115,14 +115,14 @@ fn refused(why: &str) -> String {
     let unknown = why.strip_prefix("unknown field `");
     match unknown.and_then(|why| why.split('`').next()) {
         Some("Principal" | "principal") => {
-            "a policy of users names no principals: leave Principal out, and give the policy to the \
-             users themselves"
+            "a user policy cannot name principals: remove Principal, and attach the policy to \
+             the users"
                 .to_owned()
         }
         Some(field) => {
-            format!("{field} has no equal here: write what it says with Action and Resource")
+            format!("{field} is not supported: use Action and Resource instead")
         }
-        None => format!("this is no policy of AWS or Tencent Cloud: {why}"),
+        None => format!("not a valid AWS or Tencent Cloud policy: {why}"),
     }
 }
 
@@ -183,7 +183,7 @@ fn is_address(operator: &str, key: &str) -> bool {
 }
 
 fn no_condition(operator: &str, key: &str) -> String {
-    format!("the condition {operator} {key} has no equal here")
+    format!("the condition {operator} {key} is not supported")
 }
 
 /// Parses networks; a single address is a network of one host.
@@ -194,7 +194,7 @@ fn networks(values: &List<String>) -> Result<Vec<IpNet>, String> {
         network.map_err(|_| format!("{text:?} is neither an address nor a network"))
     };
     match values.0.is_empty() {
-        true => Err("a condition names no address".to_owned()),
+        true => Err("a condition has no address".to_owned()),
         false => values.0.iter().map(network).collect(),
     }
 }
@@ -217,13 +217,13 @@ fn things(text: &str) -> Result<Vec<String>, String> {
     }
     if let Some(sign) = ["?", "${"].into_iter().find(|sign| text.contains(sign)) {
         return Err(format!(
-            "{sign} in {text:?} has no equal here: `*` stands for any text"
+            "{sign} in {text:?} is not supported: use `*` to match any text"
         ));
     }
     let parts: Vec<_> = text.splitn(6, ':').collect();
     if parts.get(2).is_none_or(|service| service.contains('*')) {
         return Err(format!(
-            "{text:?} names no service: write `*` for all things"
+            "{text:?} names no service: use `*` for all resources"
         ));
     }
     let name = parts.get(5).or(parts.last()).copied().unwrap_or_default();

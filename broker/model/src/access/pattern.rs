@@ -39,7 +39,7 @@ impl ActionPattern {
     pub(super) fn single(self, kind: Kind) -> Result<Action, String> {
         let action = self.action.filter(|_| self.kind == Some(kind));
         let word = kind.word();
-        action.ok_or_else(|| format!("name one action of a {word}, as in `{word}:get`"))
+        action.ok_or_else(|| format!("specify one action of a {word}, such as `{word}:get`"))
     }
 }
 
@@ -53,7 +53,11 @@ impl FromStr for ActionPattern {
                 action: None,
             });
         }
-        let form = || format!("{text:?} is no action: write `queue:receive`, `queue:*` or `*`");
+        let form = || {
+            format!(
+                "{text:?} is not an action: use a form such as `queue:receive`, `queue:*` or `*`"
+            )
+        };
         let (kind, action) = text.split_once(':').ok_or_else(form)?;
         let kind = match kind {
             "*" => None,
@@ -64,7 +68,9 @@ impl FromStr for ActionPattern {
         if found.is_none() && action != "*" {
             let known: Vec<_> = known.iter().map(|it| it.word()).collect();
             let known = known.join(", ");
-            return Err(format!("{text:?} is no action: there are {known}"));
+            return Err(format!(
+                "{text:?} is not an action; expected one of {known}"
+            ));
         }
         Ok(Self {
             kind,
@@ -78,7 +84,11 @@ pub(super) fn thing(text: &str) -> Result<(Kind, &str), String> {
     if let Some(kind) = kind_called(text).filter(|kind| !kind.has_names()) {
         return Ok((kind, ""));
     }
-    let form = || format!("{text:?} names no thing: write `queue/orders`, or `queue/*` for all");
+    let form = || {
+        format!(
+            "{text:?} is not a resource: use a form such as `queue/orders`, or `queue/*` for all"
+        )
+    };
     let (kind, name) = text.split_once('/').ok_or_else(form)?;
     let found = kind_called(kind).filter(|kind| kind.has_names());
     Ok((found.ok_or_else(|| no_kind(kind))?, name))
@@ -91,7 +101,7 @@ fn kind_called(word: &str) -> Option<Kind> {
 fn no_kind(word: &str) -> String {
     let known: Vec<_> = Kind::ALL.iter().map(|it| it.word()).collect();
     let known = known.join(", ");
-    format!("{word:?} is no kind of thing: there are {known}")
+    format!("{word:?} is not a resource type; expected one of {known}")
 }
 
 impl fmt::Display for ActionPattern {

@@ -8,8 +8,8 @@ use super::{ActionPattern, Deed, ResourcePattern};
 use crate::limit;
 use crate::problem::Problem;
 
-/// What whoever has the policy may do, and what not (`docs/operate/security.md`). A statement that denies
-/// wins over all that allow; what no statement allows is denied.
+/// The permissions that a policy grants or denies (`docs/operate/security.md`). A deny overrides
+/// any allow, and actions that no statement allows are denied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PolicyConfig {
@@ -18,29 +18,28 @@ pub struct PolicyConfig {
     pub statements: Vec<Statement>,
 }
 
-/// One statement of a policy: it counts when one of its actions and one of its resources fit.
+/// A policy statement. It applies when one of its actions and one of its resources match.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Statement {
-    /// What the statement does with the actions.
+    /// Whether the statement allows or denies the actions.
     #[serde(default)]
     #[schema(required = false)]
     pub effect: Effect,
-    /// Actions, as in `queue:receive`; `queue:*` are all of queues, `*:get` is that of all kinds,
-    /// and `*` are all actions.
+    /// Actions, such as `queue:receive`. `queue:*` matches all queue actions, `*:get` matches `get`
+    /// on all resource types, and `*` matches everything.
     #[schema(value_type = Vec<String>, min_items = 1, max_items = 64)]
     pub actions: Vec<ActionPattern>,
-    /// Things, as in `queue/orders-*`, `subscription/TOPIC/*` or `cluster`; `*` are all things.
+    /// Resources, such as `queue/orders-*`, `subscription/TOPIC/*` or `cluster`; `*` matches all.
     #[schema(value_type = Vec<String>, min_items = 1, max_items = 64)]
     pub resources: Vec<ResourcePattern>,
-    /// Networks, as in `10.0.0.0/8`: the statement counts for requests from there alone. For all
-    /// when absent.
+    /// Source networks, such as `10.0.0.0/8`, to which the statement is limited. Default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>, required = false, max_items = 64)]
     pub from: Vec<IpNet>,
 }
 
-/// What a statement does with the actions that it names.
+/// Whether a statement allows or denies its actions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {
@@ -71,7 +70,7 @@ impl PolicyConfig {
             }));
             let of_no_use = resources.filter(|(_, thing)| !thing.suits(&statement.actions));
             problems.extend(of_no_use.map(|(index, thing)| {
-                let detail = format!("no action of the statement is about {thing}");
+                let detail = format!("no action of the statement applies to {thing}");
                 let pointer = format!("{}/{index}", of("resources"));
                 Problem::new(pointer, "conflicting_settings", detail)
             }));
@@ -85,7 +84,7 @@ impl PolicyConfig {
 /// What is wrong with the length of a list.
 pub(super) fn check(pointer: String, length: usize) -> Vec<Problem> {
     let most = limit::POLICY_ITEMS_MAX;
-    let detail = format!("must have 1 to {most} items, has {length}");
+    let detail = format!("must have 1 to {most} items, got {length}");
     let is_good = (1..=most).contains(&length);
     let problem = (!is_good).then(|| Problem::new(pointer, "out_of_range", detail));
     problem.into_iter().collect()

@@ -16,16 +16,16 @@ use crate::problem::Problem;
 /// In a deny and in `except`: the topics of all accounts.
 pub(super) const ALL_TOPICS: &str = "topic/*:*";
 
-/// The policy of a queue or topic (`docs/operate/security.md`). Its statements count beside those of the
-/// policies that users have: one that denies wins over all that allow.
+/// The policy of a queue or topic (`docs/operate/security.md`). Its statements are evaluated
+/// together with those of user policies: a deny overrides any allow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResourcePolicyConfig {
     /// The statements, in any order.
     #[schema(max_items = 64)]
     pub statements: Vec<ResourceStatement>,
-    /// The policy as a client of SQS or SNS wrote it, for such clients to read again. The broker
-    /// goes by the statements.
+    /// The original SQS or SNS policy document, returned to those clients. Only `statements` is
+    /// enforced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub document: Option<String>,
 }
@@ -34,14 +34,14 @@ pub struct ResourcePolicyConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResourceStatement {
-    /// What the statement does with the actions.
+    /// Whether the statement allows or denies the actions.
     #[serde(default)]
     #[schema(required = false)]
     pub effect: Effect,
-    /// Whom the statement is about: `user/ann`, `team/shop`, `topic/orders` for the subscriptions
-    /// of a topic, or `*` for all of them. A `*` in a name stands for any text. Those of another
-    /// account have its number in front, as in `user/123456789012:ann`; `account/123456789012` is
-    /// everybody there.
+    /// The principals that the statement applies to: `user/ann`, `team/shop`, `topic/orders` for
+    /// the subscriptions of a topic, or `*` for all of them. A `*` in a name matches any text.
+    /// Principals of another account are prefixed with its id, such as `user/123456789012:ann`;
+    /// `account/123456789012` covers that whole account.
     #[schema(value_type = Vec<String>, min_items = 1, max_items = 64)]
     pub principals: Vec<ResourcePattern>,
     /// Principals that the statement does not apply to, although `principals` covers them. Here
@@ -49,11 +49,10 @@ pub struct ResourceStatement {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>, required = false, max_items = 64)]
     pub except: Vec<ResourcePattern>,
-    /// Actions, as in `queue:receive`; `queue:*` or `*` are all.
+    /// Actions, such as `queue:receive`; `queue:*` or `*` matches all.
     #[schema(value_type = Vec<String>, min_items = 1, max_items = 64)]
     pub actions: Vec<ActionPattern>,
-    /// Networks, as in `10.0.0.0/8`: the statement counts for requests from there alone. For all
-    /// when absent.
+    /// Source networks, such as `10.0.0.0/8`, to which the statement is limited. Default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>, required = false, max_items = 64)]
     pub from: Vec<IpNet>,
@@ -178,7 +177,7 @@ impl ResourcePolicyConfig {
     #[must_use]
     pub fn problems(&self, owner: &PolicyOwner) -> Vec<Problem> {
         let (most, count) = (limit::RESOURCE_POLICY_BYTES_MAX, self.bytes());
-        let detail = format!("a policy has at most {most} bytes, got {count}");
+        let detail = format!("a policy must be at most {most} bytes, got {count}");
         let too_long = (count > most).then(|| Problem::new("", "out_of_range", detail));
         let mut problems: Vec<_> = too_long.into_iter().collect();
         // An empty list is valid: it means no policy.
@@ -250,7 +249,7 @@ impl ResourceStatement {
         for (at, action) in self.actions.iter().enumerate() {
             if !action.is_of(owner.kinds()) {
                 let kind = owner.kinds()[0].word();
-                let detail = format!("{action} is no action of a {kind}");
+                let detail = format!("{action} is not an action of a {kind}");
                 let pointer = format!("{}/{at}", of("actions"));
                 problems.push(Problem::new(pointer, "unsupported_value", detail));
             }

@@ -24,7 +24,8 @@ impl PolicyConfig {
                 let has_action = resource
                     .kind()
                     .is_none_or(|kind| actions.any(|it| it.actions_of(kind).next().is_some()));
-                let no_action = (!has_action).then_some("it has none of the denied actions");
+                let no_action =
+                    (!has_action).then_some("none of the denied actions applies to this resource");
                 if let Some(reason) = no_action.or_else(|| impossible_name(resource)) {
                     let pointer = format!("/statements/{at}/resources/{index}");
                     problems.push(void(pointer, reason));
@@ -74,10 +75,10 @@ fn impossible_principal(principal: &ResourcePattern, own: Account) -> Option<&'s
     let name = principal.name_text();
     match principal.kind()? {
         Kind::Account if name.parse::<Account>() == Ok(own) => {
-            Some("`account/NUMBER` names another account; write `user/*` for this one")
+            Some("`account/NUMBER` is for other accounts; use `user/*` for this one")
         }
         Kind::Team if Account::split(name).0.is_some_and(|it| it != own) => {
-            Some("only teams of this account count")
+            Some("only teams of this account can match")
         }
         Kind::Topic if is_all_topics(principal) => None,
         _ => impossible_name(principal),
@@ -89,17 +90,18 @@ fn impossible_name(pattern: &ResourcePattern) -> Option<&'static str> {
     let text = pattern.name_text();
     let (_, name) = Account::split(text);
     let (is_possible, form) = match pattern.kind().filter(|kind| kind.has_names())? {
-        Kind::Account => (is_number(name), "an account is a number of 12 digits"),
+        Kind::Account => (is_number(name), "an account id has 12 digits"),
         Kind::Collaborator => (
             is_collaborator(&text.replace(':', ".")),
-            "write `collaborator/123456789012:NAME`",
+            "use `collaborator/123456789012:NAME`",
         ),
-        Kind::Subscription => (is_subscription(name), "write `subscription/TOPIC/NAME`"),
+        Kind::Subscription => (is_subscription(name), "use `subscription/TOPIC/NAME`"),
         // `plugin:check` is about a plugin without a name.
         Kind::Plugin if name.is_empty() => return None,
         _ => (
             is_name(name),
-            "a name has letters, digits, '.', '_' and '-', after an optional `123456789012:`",
+            "a name consists of letters, digits, '.', '_' and '-', after an optional \
+             `123456789012:`",
         ),
     };
     (!is_possible).then_some(form)

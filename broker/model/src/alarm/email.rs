@@ -10,11 +10,11 @@ use utoipa::{PartialSchema, ToSchema};
 use crate::limit;
 use crate::problem::Problem;
 
-/// People who get an e-mail, by the server that `serve --smtp-url` names.
+/// Email recipients. Mail is sent through the server set with `serve --smtp-url`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Email {
-    /// Their addresses.
+    /// The recipients' addresses.
     #[schema(min_items = 1, max_items = 10)]
     pub to: Vec<MailAddress>,
 }
@@ -23,7 +23,7 @@ impl Email {
     /// What is wrong with it.
     pub(super) fn problem(&self) -> Option<Problem> {
         let (count, most) = (self.to.len(), limit::NOTIFIER_ADDRESSES_MAX);
-        let detail = || format!("there may be 1 to {most} addresses, got {count}");
+        let detail = || format!("must have 1 to {most} addresses, got {count}");
         let is_right = (1..=most).contains(&count);
         (!is_right).then(|| Problem::new("/email/to", "out_of_range", detail()))
     }
@@ -65,7 +65,7 @@ impl TryFrom<String> for MailAddress {
         });
         match is_right {
             true => Ok(Self(text)),
-            false => Err("must be an address as in ops@example.org"),
+            false => Err("must be an email address, such as ops@example.org"),
         }
     }
 }

@@ -83,18 +83,18 @@ impl News {
     }
 }
 
-/// What a record tells.
+/// The kind of an alarm record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = AlarmNews)]
 pub enum Kind {
-    /// The alarm fires, or still does.
+    /// The alarm started firing, or is still firing.
     Firing,
-    /// It does no more.
+    /// The alarm stopped firing.
     Cleared,
-    /// Nothing: somebody tries a notifier.
+    /// A test notification.
     Test,
-    /// Nothing: the notifier hears that alarms are watched. Not in the log.
+    /// A heartbeat that confirms that alarms are being evaluated. Not recorded in the log.
     Heartbeat,
 }
 

@@ -16,36 +16,37 @@ use crate::problem::Problem;
 use crate::push::{NO_ENDPOINT, Secret, is_endpoint};
 use crate::subscription::Destination;
 
-/// The configuration of a notifier (`docs/operate/alarms.md`): exactly one place that is told.
+/// The configuration of a notifier (`docs/operate/alarms.md`), with exactly one destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NotifierConfig {
-    /// An HTTP endpoint gets each notification as a CloudEvent.
+    /// Posts each notification to an HTTP endpoint as a CloudEvent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub webhook: Option<Webhook>,
-    /// A channel of Slack, or of what takes the same form, gets a text.
+    /// Posts a text message to Slack or a compatible service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub slack: Option<Slack>,
-    /// People get an e-mail.
+    /// Sends an email.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub email: Option<Email>,
-    /// A topic gets each notification as an event.
+    /// Publishes each notification to a topic as an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topic: Option<Name>,
-    /// A queue does.
+    /// Sends each notification to a queue as an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub queue: Option<Name>,
-    /// Whether each node tells it by itself when it has reached no majority of the nodes for 30
-    /// seconds: then no alarm can.
+    /// Whether each node notifies it directly after 30 seconds without reaching a majority of the
+    /// nodes, when alarms cannot fire.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     pub emergency: bool,
-    /// Interval in which the notifier hears that alarms are watched, in seconds; never when absent.
+    /// Interval between heartbeats that confirm that alarms are being evaluated, in seconds.
+    /// Default: none.
     #[serde(
         default,
         deserialize_with = "crate::whole::optional",
@@ -62,19 +63,19 @@ pub struct Webhook {
     /// Its `http` or `https` URL.
     #[schema(max_length = 2_048)]
     pub url: String,
-    /// The keys that sign the requests (Standard Webhooks): one, or two while the key changes.
-    /// Never shown; when absent, they stay as they are.
+    /// Signing keys for the requests (Standard Webhooks): one, or two during rotation. Write-only;
+    /// omit to keep the stored keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_items = 2, nullable = false)]
     pub secrets: Option<Vec<Secret>>,
 }
 
-/// An incoming webhook of Slack.
+/// A Slack incoming webhook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Slack {
-    /// Its URL: whoever has it can write to the channel. Never shown; when absent, it stays as it
-    /// is.
+    /// The webhook URL, which grants write access to the channel. Write-only; omit to keep the
+    /// stored URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub url: Option<HiddenUrl>,
@@ -123,7 +124,7 @@ impl NotifierConfig {
         ];
         let mut problems = Vec::new();
         if given.into_iter().filter(|it| *it).count() != 1 {
-            let detail = "name one of `webhook`, `slack`, `email`, `topic` and `queue`";
+            let detail = "specify exactly one of `webhook`, `slack`, `email`, `topic` and `queue`";
             problems.push(Problem::new("", "conflicting_settings", detail));
         }
         if let Some(webhook) = &self.webhook {
@@ -135,17 +136,18 @@ impl NotifierConfig {
                 limit::PUSH_SECRETS_MAX,
             );
             if count > most {
-                let detail = format!("there may be {most}, got {count}");
+                let detail = format!("must have at most {most} items, got {count}");
                 problems.push(Problem::new("/webhook/secrets", "out_of_range", detail));
             }
         }
         if self.slack.as_ref().is_some_and(|slack| slack.url.is_none()) {
-            let detail = "a new notifier needs the URL that Slack gave you";
+            let detail = "a new notifier requires the Slack webhook URL";
             problems.push(Problem::new("/slack/url", "missing_field", detail));
         }
         problems.extend(self.email.iter().filter_map(Email::problem));
         if self.emergency && self.inside().is_some() {
-            let detail = "without a majority no topic or queue takes anything";
+            let detail = "an emergency notifier cannot be a topic or queue: they accept nothing \
+                 without a majority";
             problems.push(Problem::new("/emergency", "conflicting_settings", detail));
         }
         let every = self.heartbeat_seconds.unwrap_or(10);
@@ -219,7 +221,7 @@ impl TryFrom<String> for HiddenUrl {
     fn try_from(text: String) -> Result<Self, Self::Error> {
         match text.starts_with(SEALED_MARK) || is_endpoint(&text) {
             true => Ok(Self(text)),
-            false => Err("must be a URL as in https://hooks.slack.com/services/T0/B0/x"),
+            false => Err("must be a URL such as https://hooks.slack.com/services/T0/B0/x"),
         }
     }
 }

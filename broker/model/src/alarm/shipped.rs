@@ -10,6 +10,9 @@ use crate::name::Name;
 /// The alarms that there are from the start, in the order of their names. They have the version 0
 /// until somebody changes them, and come back when they are deleted. The default account has all,
 /// the others those without [`AlarmConfig::is_on_broker`].
+///
+/// The machine compares a put with these configurations and copies their notes into its rows, so
+/// changing one, even its note, needs a new format version.
 #[must_use]
 pub fn shipped() -> Vec<(Name, AlarmConfig)> {
     let name = |text| Name::new(text).expect("a test reads it");
@@ -166,8 +169,9 @@ impl AlarmConfig {
         read(
             json!({"metric": "group.has_leader", "match": "0", "comparison": "<", "threshold": 1,
             "severity": "critical",
-            "note": "A node reaches no majority of the others: through it nothing can be published \
-                     or received. Start the missing nodes, or look at the network between them."}),
+            "note": "This node cannot reach a majority of the nodes, so nothing can be published \
+                 or received through it. Start the missing nodes, or check the network between \
+                 them."}),
         )
     }
 

@@ -12,15 +12,15 @@ use crate::time::Timestamp;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SilenceConfig {
-    /// The names of the alarms, in which `*` stands for anything.
+    /// Name pattern of the alarms; `*` matches any text.
     #[serde(default = "all")]
     #[schema(required = false)]
     pub alarm: String,
-    /// The names of the objects, in the same way.
+    /// Name pattern of the objects; `*` matches any text.
     #[serde(default = "all")]
     #[schema(required = false)]
     pub object: String,
-    /// When the silence begins; at once when absent.
+    /// When the silence begins. Default: immediately.
     #[serde(
         default,
         with = "crate::time::text::optional",
@@ -28,11 +28,12 @@ pub struct SilenceConfig {
     )]
     #[schema(value_type = Option<String>, format = DateTime, nullable = false)]
     pub from: Option<Timestamp>,
-    /// When it ends. Who was not told of an alarm that still fires is told then.
+    /// When the silence ends. Suppressed notifications of alarms that are still firing are sent
+    /// then.
     #[serde(with = "crate::time::text")]
     #[schema(value_type = String, format = DateTime)]
     pub to: Timestamp,
-    /// Why, for whoever wonders.
+    /// The reason for the silence.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(required = false)]
     pub reason: String,
@@ -63,7 +64,7 @@ impl SilenceConfig {
             ("/reason", self.reason.len(), 0, text),
         ] {
             if !(least..=most).contains(&(length as u64)) {
-                let detail = format!("must have {least} to {most} bytes, got {length}");
+                let detail = format!("must be {least} to {most} bytes long, got {length}");
                 problems.push(Problem::new(pointer, "out_of_range", detail));
             }
         }

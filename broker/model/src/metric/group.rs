@@ -29,12 +29,12 @@ type Row = Metric<GroupFigures>;
 
 // `/metrics` has the others.
 counted! { GroupFigures, "group", [
-    ("has_leader", "1 while a node leads the group, else 0."),
+    ("has_leader", "1 if the group has a leader, otherwise 0."),
 ], [
-    Row::new("has_leader", State, Flag, Whole, |it| it.has_leader, "1 while a node leads the group, else 0: then its topics and queues take nothing").export("has_leader", "", ""),
-    Row::new("lag_entries", State, Count, Whole, |it| it.lag_entries, "Log entries that the member furthest behind does not have yet"),
-    Row::new("waiting", State, Requests, Whole, |it| it.waiting, "Commands that wait for a place in a batch"),
-    Row::new("outbox", State, Messages, Whole, |it| it.outbox, "Deliveries that wait to be carried to other groups"),
-    Row::new("commit_seconds", State, Seconds, Millionths, |it| it.commit_micros, "How long it took lately on average to commit a batch of commands; 0 when there was none"),
-    Row::new("alarm_fill_ratio", State, Ratio, Millionths, |it| it.alarm_fill, "Of group 0: how much alarms look at of what they may; past 1 they leave objects out. Alarms that nobody has changed do not count"),
+    Row::new("has_leader", State, Flag, Whole, |it| it.has_leader, "1 if the group has a leader, otherwise 0. Without one, its topics and queues accept nothing").export("has_leader", "", ""),
+    Row::new("lag_entries", State, Count, Whole, |it| it.lag_entries, "Replication lag of the slowest member, in log entries"),
+    Row::new("waiting", State, Requests, Whole, |it| it.waiting, "Commands waiting to be batched"),
+    Row::new("outbox", State, Messages, Whole, |it| it.outbox, "Deliveries waiting to be relayed to other groups"),
+    Row::new("commit_seconds", State, Seconds, Millionths, |it| it.commit_micros, "Recent average time to commit a batch of commands; 0 if there was none"),
+    Row::new("alarm_fill_ratio", State, Ratio, Millionths, |it| it.alarm_fill, "Group 0 only: share of the alarm evaluation limit in use; above 1, objects are skipped. Unmodified built-in alarms do not count"),
 ]}

@@ -35,15 +35,15 @@ type Row = Metric<PluginFigures>;
 
 // `/metrics` has the others, by subscription.
 counted! { PluginFigures, "plugin", [
-    ("failure_ratio", "On what share of the last events the plugin failed."),
-    ("fuel_ratio", "How much of the instructions that a call may take the last calls took."),
+    ("failure_ratio", "Share of recent events on which the plugin failed."),
+    ("fuel_ratio", "Instructions used by recent calls, as a share of the limit per call."),
 ], [
-    Row::new("events", Total, Messages, Whole, |it| it.events, "Events that the plugin was called with"),
+    Row::new("events", Total, Messages, Whole, |it| it.events, "Events passed to the plugin"),
     Row::new("failures", Total, Messages, Whole, |it| it.failures, "Events that the plugin failed on"),
-    Row::new("failure_ratio", State, Ratio, Millionths, |it| it.failure_ratio, "On what share of the last events the plugin failed; 0 when there were none").export("failure_ratio", "", ""),
-    Row::new("retries", Total, Messages, Whole, |it| it.retries, "Events that the plugin was called with again, since it asked for that"),
-    Row::new("run_seconds", Total, Seconds, Millionths, |it| it.run_micros, "Time in calls of the plugin, waiting included"),
-    Row::new("fuel", Total, Count, Whole, |it| it.fuel, "WebAssembly instructions of the plugin"),
-    Row::new("fuel_ratio", State, Ratio, Millionths, |it| it.fuel_ratio, "How much of the instructions that a call may take the last calls took").export("fuel_ratio", "", ""),
+    Row::new("failure_ratio", State, Ratio, Millionths, |it| it.failure_ratio, "Share of recent events on which the plugin failed; 0 if there were none").export("failure_ratio", "", ""),
+    Row::new("retries", Total, Messages, Whole, |it| it.retries, "Events retried at the plugin's request"),
+    Row::new("run_seconds", Total, Seconds, Millionths, |it| it.run_micros, "Time spent in plugin calls, including waiting"),
+    Row::new("fuel", Total, Count, Whole, |it| it.fuel, "WebAssembly instructions executed by the plugin"),
+    Row::new("fuel_ratio", State, Ratio, Millionths, |it| it.fuel_ratio, "Instructions used by recent calls, as a share of the limit per call").export("fuel_ratio", "", ""),
     Row::new("log_lines", Total, Count, Whole, |it| it.log_lines, "Lines that the plugin wrote to its log"),
 ]}

@@ -32,15 +32,15 @@ type Row = Metric<SubscriptionFigures>;
 
 counted! { SubscriptionFigures, "subscription", [
     ("parked_events", "Events on the parked list of the subscription."),
-    ("events", "Published events, by what the subscription did with them."),
-    ("lag_events", "Events that a subscription which runs from events has not come to yet."),
+    ("events", "Published events, by the subscription's decision."),
+    ("lag_events", "Retained events that a from_events subscription has not processed yet."),
 ], [
     Row::new("parked_events", State, Messages, Whole, |it| it.parked_events, "Events on the parked list").export("parked_events", "", ""),
-    Row::new("delivered", Total, Messages, Whole, |it| it.delivered, "Events that were taken and sent somewhere").export("events", "outcome", "delivered"),
-    Row::new("filtered", Total, Messages, Whole, |it| it.filtered, "Events that the filter did not take").export("events", "outcome", "filtered"),
+    Row::new("delivered", Total, Messages, Whole, |it| it.delivered, "Events delivered to at least one destination").export("events", "outcome", "delivered"),
+    Row::new("filtered", Total, Messages, Whole, |it| it.filtered, "Events that did not match the filter").export("events", "outcome", "filtered"),
     Row::new("dropped", Total, Messages, Whole, |it| it.dropped, "Events that the plugin dropped").export("events", "outcome", "dropped"),
-    Row::new("parked", Total, Messages, Whole, |it| it.parked, "Events that came onto the parked list").export("events", "outcome", "parked"),
-    Row::new("rejected", Total, Messages, Whole, |it| it.rejected, "Events that the plugin refused to the publisher").export("events", "outcome", "rejected"),
-    Row::new("lag", State, Messages, Whole, |it| it.lag, "Events that the subscription has not come to yet").export("lag_events", "", ""),
-    Row::new("missed", Total, Messages, Whole, |it| it.missed, "Events that the topic dropped before the subscription came to them").export("events", "outcome", "missed"),
+    Row::new("parked", Total, Messages, Whole, |it| it.parked, "Events added to the parked list").export("events", "outcome", "parked"),
+    Row::new("rejected", Total, Messages, Whole, |it| it.rejected, "Events that the plugin rejected at publish").export("events", "outcome", "rejected"),
+    Row::new("lag", State, Messages, Whole, |it| it.lag, "Events that the subscription has not processed yet").export("lag_events", "", ""),
+    Row::new("missed", Total, Messages, Whole, |it| it.missed, "Events that the topic dropped before the subscription processed them").export("events", "outcome", "missed"),
 ]}

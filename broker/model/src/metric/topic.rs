@@ -55,28 +55,28 @@ impl Figures for TopicFigures {
     const COUNT: usize = TopicState::COUNT + TopicTotals::COUNT + ArrivalFigures::COUNT;
     const KIND: &'static str = "topic";
     const FAMILIES: &'static [(&'static str, &'static str)] = &[
-        ("events", "Events that were published; batch tells whether several in one request."),
-        ("publishes", "Requests that published events; batch tells whether several."),
-        ("bytes", "Bytes of the published events; batch tells whether they came several at once."),
+        ("events", "Published events; batch shows whether they were published in a batch."),
+        ("publishes", "Publish requests; batch shows whether they had several events."),
+        ("bytes", "Bytes of the published events; batch shows whether they were published in a batch."),
         ("refused", "Events for which publishers got an error."),
-        ("unmatched", "Events that no subscription took."),
-        ("retained_events", "Events that the topic keeps."),
-        ("retained_bytes", "Bytes of the events that the topic keeps."),
+        ("unmatched", "Events that matched no subscription."),
+        ("retained_events", "Events retained by the topic."),
+        ("retained_bytes", "Bytes of the events retained by the topic."),
     ];
     const TABLE: &'static [Row] = &[
         Row::new("published", Total, Messages, Whole, |it| it.state.published, "Events that were published to the topic"),
         Row::unnamed(Total, Messages, |it| it.state.published.saturating_sub(it.totals.batch_published)).export("events", "batch", "false"),
-        Row::new("batch_published", Total, Messages, Whole, |it| it.totals.batch_published, "Events that were published several in one request").export("events", "batch", "true"),
-        Row::new("publishes", Total, Requests, Whole, |it| it.totals.publishes, "Requests that published events"),
+        Row::new("batch_published", Total, Messages, Whole, |it| it.totals.batch_published, "Events published in batches").export("events", "batch", "true"),
+        Row::new("publishes", Total, Requests, Whole, |it| it.totals.publishes, "Publish requests"),
         Row::unnamed(Total, Requests, |it| it.totals.publishes.saturating_sub(it.totals.batch_publishes)).export("publishes", "batch", "false"),
-        Row::new("batch_publishes", Total, Requests, Whole, |it| it.totals.batch_publishes, "Requests that published several events").export("publishes", "batch", "true"),
+        Row::new("batch_publishes", Total, Requests, Whole, |it| it.totals.batch_publishes, "Publish requests with several events").export("publishes", "batch", "true"),
         Row::new("bytes", Total, Bytes, Whole, |it| it.totals.bytes, "Bytes of the published events"),
         Row::unnamed(Total, Bytes, |it| it.totals.bytes.saturating_sub(it.totals.batch_bytes)).export("bytes", "batch", "false"),
-        Row::new("batch_bytes", Total, Bytes, Whole, |it| it.totals.batch_bytes, "Bytes of the events that were published several in one request").export("bytes", "batch", "true"),
+        Row::new("batch_bytes", Total, Bytes, Whole, |it| it.totals.batch_bytes, "Bytes of the events published in batches").export("bytes", "batch", "true"),
         Row::new("refused", Total, Messages, Whole, |it| it.arrivals.refused, "Events for which publishers got an error").export("refused", "", ""),
-        Row::new("unmatched", Total, Messages, Whole, |it| it.arrivals.unmatched, "Events that no subscription took").export("unmatched", "", ""),
-        Row::new("retained", State, Messages, Whole, |it| it.state.retained, "Events that the topic keeps").export("retained_events", "", ""),
-        Row::new("retained_bytes", State, Bytes, Whole, |it| it.state.retained_bytes, "Bytes of the events that the topic keeps").export("retained_bytes", "", ""),
+        Row::new("unmatched", Total, Messages, Whole, |it| it.arrivals.unmatched, "Events that matched no subscription").export("unmatched", "", ""),
+        Row::new("retained", State, Messages, Whole, |it| it.state.retained, "Events retained by the topic").export("retained_events", "", ""),
+        Row::new("retained_bytes", State, Bytes, Whole, |it| it.state.retained_bytes, "Bytes of the events retained by the topic").export("retained_bytes", "", ""),
     ];
 
     fn write(&self, values: &mut [u64]) {

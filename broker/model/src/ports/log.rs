@@ -168,12 +168,12 @@ pub struct Message {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Unavailable {
     /// Too much waits already: 429. Nothing was done.
-    #[error("too many requests wait: try again later")]
+    #[error("too many pending requests: retry later")]
     Overloaded,
     /// The command has more bytes than one entry of the log may have: 413. Nothing was done.
     #[error(
-        "the request comes to {bytes} bytes with all its deliveries, and may have {limit}: \
-         publish fewer events at once"
+        "the request is {bytes} bytes with all its deliveries, and the limit is {limit}: publish \
+         fewer events at once"
     )]
     TooLarge {
         /// What it comes to.
@@ -183,20 +183,18 @@ pub enum Unavailable {
     },
     /// No leader with a majority is known: 503. Nothing was done.
     #[error(
-        "nobody leads at the moment: try again in a second or two. If that does not help, no majority \
-         of the nodes can be reached: see `millrace cluster status`"
+        "no leader is available: retry in a second or two. If the error persists, a majority of \
+         the nodes is unreachable: see `millrace cluster status`"
     )]
     NoQuorum,
     /// The node is starting or stopping: 503. Nothing was done.
-    #[error("the node is not ready, try again: {0}")]
+    #[error("the node is not ready, retry later: {0}")]
     NotReady(String),
     /// Whether it took effect is not known: 504. A retry with the same `Idempotency-Key` is safe.
-    #[error(
-        "it is not known whether the request took effect: retry it with the same Idempotency-Key"
-    )]
+    #[error("the outcome of the request is unknown: retry it with the same Idempotency-Key")]
     OutcomeUnknown,
     /// The disk is full: 507. Nothing was done.
-    #[error("the disk is full: free space or consume messages; reads and acks go on")]
+    #[error("the disk is full: free space or consume messages; reads and acks still work")]
     StorageFull,
     /// IO failed, or damage was found: 503. The node stops.
     #[error("{0}")]

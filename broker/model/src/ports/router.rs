@@ -221,7 +221,7 @@ pub struct Plan {
 pub enum Rejection {
     /// A subscription's plugin refuses the publish (`on_failure: reject`): 422, or 503 when the
     /// event may succeed later.
-    #[error("subscription {subscription} refuses the event: {code}: {detail}")]
+    #[error("subscription {subscription} rejected the event: {code}: {detail}")]
     ByPlugin {
         /// The subscription.
         subscription: String,
@@ -234,7 +234,7 @@ pub enum Rejection {
     },
     /// The admission plugin of the topic refuses the event, with a code of its own and the place:
     /// 422 `refused_by_admission`.
-    #[error("the topic refuses the event: {}: {}", .0.code, .0.detail)]
+    #[error("the topic rejected the event: {}: {}", .0.code, .0.detail)]
     ByAdmission(Problem),
     /// The admission plugin of the topic failed on the event, so that nobody has judged it: 503
     /// `admission_failed`.
@@ -248,8 +248,8 @@ pub enum Rejection {
     /// The event has more deliveries, or comes past more subscriptions, than one event may: 422
     /// `too_many_deliveries`.
     #[error(
-        "the event would have more than {} deliveries over its chain of topics, or come past more \
-         than {} subscriptions: remove subscriptions that lead to the same topic",
+        "the event would have more than {} deliveries along its chain of topics, or pass through \
+         more than {} subscriptions: remove subscriptions that lead to the same topic",
         limit::EVENT_DELIVERIES_MAX,
         limit::EVENT_DECISIONS_MAX
     )]
@@ -257,15 +257,15 @@ pub enum Rejection {
     /// Filters need more steps for the event than one event may take: 422 `filters_too_expensive`.
     #[error(
         "the filters of the subscriptions need more than {} steps for this event: publish fewer \
-         values where they look, or use fewer conditions",
+         values in the filtered properties, or use fewer conditions",
         limit::EVENT_FILTER_STEPS_MAX
     )]
     FiltersTooExpensive,
     /// The plans of the request's events hold more than they may, or their filters have used the
     /// request's budget: 413 `plans_too_large`.
     #[error(
-        "the deliveries and changed forms of the request's events take more than {} bytes, or their \
-         filters more than {} steps: publish fewer events at once, and without explain",
+        "the deliveries and transformed events of the request exceed {} bytes, or their filters \
+         exceed {} steps: publish fewer events at once, and without explain",
         limit::REQUEST_PLANS_BYTES_MAX,
         limit::REQUEST_FILTER_STEPS_MAX
     )]
@@ -318,12 +318,13 @@ pub enum PlanError {
     /// Too many events wait for this topic's plugins, or the plans in the making take all memory
     /// that they may: 429.
     #[error(
-        "the plugins of the topic are busy, or too many large plans are being made: try again later"
+        "the plugins of the topic are busy, or too many large requests are being routed: retry \
+         later"
     )]
     Overloaded,
     /// A subscription has used more instructions than it may
     /// ([`crate::SubscriptionConfig::fuel_per_second`]): 429.
-    #[error("{0} uses more instructions than `fuel_per_second` grants: publish more slowly")]
+    #[error("{0} exceeds its `fuel_per_second` limit: publish more slowly")]
     FuelSpent(String),
     /// The component of a bound plugin cannot be had right now: 503.
     #[error("a plugin cannot be loaded: {0}")]
@@ -347,7 +348,7 @@ pub struct Inspection {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidComponent {
     /// It is too large: 413 `component_too_large`.
-    #[error("the component has {bytes} bytes, and {limit} are allowed")]
+    #[error("the component is {bytes} bytes, and the limit is {limit}")]
     TooLarge {
         /// Its size.
         bytes: u64,
@@ -358,7 +359,7 @@ pub enum InvalidComponent {
     #[error("{0}")]
     Invalid(String),
     /// Too many components wait for the compiler: 429.
-    #[error("the compiler is busy: try again later")]
+    #[error("the compiler is busy: retry later")]
     Overloaded,
     /// This node cannot compile it now: 503 `plugin_unavailable`.
     #[error("the component cannot be compiled now: {0}")]
@@ -369,7 +370,7 @@ pub enum InvalidComponent {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigureError {
     /// The plugin refuses it; pointers are into the plugin's configuration.
-    #[error("the plugin refuses its configuration")]
+    #[error("the plugin rejected its configuration")]
     Refused(Vec<Problem>),
     /// The plugin failed while it read it.
     #[error("the plugin failed while it read its configuration: {0}")]

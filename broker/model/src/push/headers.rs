@@ -114,7 +114,7 @@ impl Headers {
             let detail = if is_reserved(name) {
                 "this header is reserved for the broker: use another name".to_owned()
             } else if !seen.insert(name.to_ascii_lowercase()) {
-                "this header is given twice: the case of a name does not count".to_owned()
+                "duplicate header: names are case-insensitive".to_owned()
             } else if matches!(value, Value::Plain(text) if !is_value(text)) {
                 format!(
                     "must be 1 to {} printable ASCII characters on one line, without a space at \
@@ -199,10 +199,10 @@ impl Headers {
         let problem = |(name, value): (&String, &Value)| {
             let detail = match value {
                 Value::Stored(_) => {
-                    "the stored value is for another scheme, host, port or `ca`: give the value \
-                     again, or remove the header"
+                    "the stored value is for another scheme, host, port or `ca`: provide the \
+                     value again, or remove the header"
                 }
-                _ => "no value is stored for this header: give one, or remove the header",
+                _ => "no value is stored for this header: provide one, or remove the header",
             };
             problem_at(name, detail.to_owned())
         };
@@ -269,7 +269,7 @@ impl<'de> Visitor<'de> for HeadersVisitor {
         while let Some((name, value)) = map.next_entry::<String, Value>()? {
             match headers.entry(name) {
                 Entry::Vacant(free) => free.insert(value),
-                Entry::Occupied(_) => return Err(Error::custom("a header is given twice")),
+                Entry::Occupied(_) => return Err(Error::custom("duplicate header")),
             };
         }
         Ok(Headers(headers))

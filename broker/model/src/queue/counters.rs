@@ -6,18 +6,18 @@ use utoipa::ToSchema;
 /// The counters that `GET /v1/queues/{queue}` adds to the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QueueCounters {
-    /// Entries that are neither leased nor delayed. In a FIFO queue some of them wait for one
-    /// before them.
+    /// Messages that are neither leased nor delayed. In a FIFO queue, some may be blocked by an
+    /// earlier message.
     pub ready: u64,
-    /// Entries under a lease.
+    /// Leased messages.
     pub leased: u64,
-    /// Entries whose time has not come.
+    /// Delayed messages.
     pub delayed: u64,
-    /// Acked entries that can come back.
+    /// Acked messages that a rewind can restore.
     pub rewindable: u64,
-    /// Age of the oldest ready entry, in seconds; null when none is ready.
+    /// Age of the oldest ready message, in seconds; null when none is ready.
     pub oldest_ready_age_seconds: Option<u64>,
-    /// Bytes of all entries, as stored.
+    /// Stored size of all messages, in bytes.
     pub bytes: u64,
 }
 

@@ -32,7 +32,7 @@ pub enum Role {
 
 /// The name is of another account, and stands where that cannot be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is of another account: only what is in the same account can be named here")]
+#[error("{0:?} belongs to another account: only resources of the same account can be named here")]
 pub struct Foreign(pub Name);
 
 /// What looks at a name, and may change it.

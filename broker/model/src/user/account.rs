@@ -12,72 +12,72 @@ use crate::problem::Problem;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct AccountConfig {
-    /// What people call the account.
+    /// A human-readable name.
     #[schema(max_length = 256)]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub display_name: String,
-    /// Whether all users of the account are refused, and all who work together with it.
+    /// Whether all users and collaborators of the account are rejected.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub disabled: bool,
-    /// How much the account may have and do.
+    /// The account's quotas.
     pub limits: AccountLimits,
 }
 
-/// How much an account may have and do. What is absent is unlimited.
+/// The quotas of an account. An absent quota is unlimited.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct AccountLimits {
-    /// Most topics.
+    /// Maximum number of topics.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[schema(nullable = false, minimum = 0)]
     pub topics: Option<u64>,
-    /// Most queues.
+    /// Maximum number of queues.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[schema(nullable = false, minimum = 0)]
     pub queues: Option<u64>,
-    /// Most subscriptions of all topics together.
+    /// Maximum number of subscriptions across all topics.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[schema(nullable = false, minimum = 0)]
     pub subscriptions: Option<u64>,
-    /// Most requests a second of users, at one node.
+    /// Maximum user requests per second, per node.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
     pub requests_per_second: Option<u32>,
-    /// Most bytes a second of the events that users publish and send, at one node.
+    /// Maximum bytes per second of events that users publish and send, per node.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[schema(nullable = false, minimum = 1, maximum = 100_000_000)]
     pub bytes_per_second: Option<u32>,
-    /// Most requests of users at one time, at one node. Long polls and streams count.
+    /// Maximum concurrent user requests per node, including long polls and streams.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
     pub requests_in_flight: Option<u32>,
-    /// Most open connections of users, at one node.
+    /// Maximum open user connections, per node.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
     pub connections: Option<u32>,
-    /// Most bytes of messages in its queues, and of events that its topics keep. Each node counts
-    /// once a second, so the events of a second may go past the limit.
+    /// Maximum bytes of queued messages and retained events. Each node measures once a second, so
+    /// up to a second of events can exceed the limit.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
@@ -104,7 +104,7 @@ impl AccountConfig {
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let (most, length) = (limit::DISPLAY_NAME_BYTES_MAX, self.display_name.len());
-        let detail = format!("must have at most {most} bytes, has {length}");
+        let detail = format!("must be at most {most} bytes, got {length}");
         let too_long = || Problem::new("/display_name", "out_of_range", detail);
         let mut problems: Vec<_> = (length > most).then(too_long).into_iter().collect();
         problems.extend(self.limits.of_requests().problems());

@@ -6,32 +6,32 @@ use utoipa::ToSchema;
 use crate::limit;
 use crate::problem::Problem;
 
-/// How much somebody may ask of one node. An absent limit is no limit.
+/// Request limits, per node. An absent limit is unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RequestLimits {
-    /// Most requests a second.
+    /// Maximum requests per second.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
     pub requests_per_second: Option<u32>,
-    /// Most bytes a second of published and sent events.
+    /// Maximum bytes per second of published and sent events.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[schema(nullable = false, minimum = 1, maximum = 100_000_000)]
     pub bytes_per_second: Option<u32>,
-    /// Most requests at one time. Long polls and streams count until they end.
+    /// Maximum concurrent requests. Long polls and streams count until they end.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
     pub requests_in_flight: Option<u32>,
-    /// Most open connections. A connection counts from its first request on.
+    /// Maximum open connections. A connection counts from its first request.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"

@@ -24,10 +24,10 @@ pub enum LogError {
     #[error("the log has lost acknowledged records: {0}")]
     Lost(String),
     /// Another process has the log open.
-    #[error("the log in {0} is in use: stop the broker that runs on it, or name another directory")]
+    #[error("the log in {0} is in use: stop the broker that is using it, or use another directory")]
     InUse(String),
     /// An earlier write or sync failed; nothing is written any more. The node must stop.
-    #[error("the log has failed before and takes no more writes: {0}")]
+    #[error("the log has failed and accepts no more writes: {0}")]
     Poisoned(Arc<LogError>),
     /// The writer thread met a bug. The node must stop.
     #[error("the log's writer has panicked")]
@@ -62,7 +62,7 @@ pub enum LogError {
         index: u64,
     },
     /// A payload was asked for beyond the end of its entry.
-    #[error("group {group}: entry {index} has {body} bytes, {end} were asked for")]
+    #[error("group {group}: entry {index} has {body} bytes, but {end} were requested")]
     OutOfBody {
         /// The group asked.
         group: GroupId,

@@ -298,7 +298,10 @@ impl GroupLog {
             .iter()
             .find(|segment| !state.segments.contains_key(segment))
         {
-            tracing::error!(group = %self.group, segment = gone.0, "tables refer to a log segment that is gone");
+            tracing::error!(
+                group = %self.group, segment = gone.0,
+                "tables refer to a missing log segment"
+            );
         }
         state
             .groups

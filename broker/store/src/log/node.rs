@@ -111,7 +111,7 @@ impl Log {
     /// The disk cannot be asked.
     pub fn disk_used(&self) -> Result<u64, Fault> {
         let stat = disk::statvfs(&self.shared.dir);
-        let stat = stat.map_err(|error| Fault::new("ask for room for the log", error))?;
+        let stat = stat.map_err(|error| Fault::new("check free space for the log", error))?;
         let size = u128::from(stat.f_blocks) * u128::from(stat.f_frsize);
         let free = u128::from(stat.f_bavail) * u128::from(stat.f_frsize)
             + u128::from(self.space().free_bytes);
@@ -125,7 +125,7 @@ impl Log {
     /// The disk cannot be asked.
     pub fn lacking_bytes(&self) -> Result<u64, Fault> {
         let stat = disk::statvfs(&self.shared.dir);
-        let stat = stat.map_err(|error| Fault::new("ask for room for the log", error))?;
+        let stat = stat.map_err(|error| Fault::new("check free space for the log", error))?;
         let options = &self.shared.options;
         let least =
             options.disk_reserve_bytes + SEGMENTS_COMFORTABLE * u64::from(options.segment_bytes);
@@ -167,7 +167,7 @@ impl Log {
         let expired = pins.iter().filter_map(std::sync::Weak::upgrade);
         if expired.filter(|pin| pin.expire(age)).count() > 0 {
             tracing::warn!(
-                "a snapshot was read for too long; the log does not wait for it any more"
+                "a snapshot was read for too long; the log no longer retains entries for it"
             );
             self.shared.look_for_recyclable();
         }

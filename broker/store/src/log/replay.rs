@@ -159,7 +159,7 @@ pub(crate) fn decode_checkpoint(file: &SegmentFile, found: &Found) -> Result<Che
         Damage::new(
             &file.path,
             found.offset.into(),
-            "a checkpoint cannot be understood",
+            "a checkpoint cannot be decoded",
         )
     })
 }

@@ -79,7 +79,7 @@ impl Scan {
 
 fn next(file: &SegmentFile, buffer: &[u8], at: u32) -> Result<(Found, u32), &'static str> {
     let rest = buffer.get(at as usize..).unwrap_or_default();
-    let header = Header::decode(rest, file.salt, at).ok_or("no sound record header")?;
+    let header = Header::decode(rest, file.salt, at).ok_or("no valid record header")?;
     let record = rest
         .get(..header.record_bytes())
         .ok_or("a record reaches beyond the end of the segment")?;

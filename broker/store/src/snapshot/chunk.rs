@@ -48,7 +48,7 @@ pub fn chunk_bytes(header: &[u8; CHUNK_HEADER_BYTES]) -> Result<usize, Fault> {
     let length = length_and_sum.first_chunk().copied().unwrap_or_default();
     let length = u32::from_le_bytes(length) as usize;
     if !header.starts_with(MAGIC) || length > CHUNK_BYTES_MAX {
-        return Err(bad("this is no chunk of a snapshot"));
+        return Err(bad("not a snapshot chunk"));
     }
     Ok(CHUNK_HEADER_BYTES + length)
 }
@@ -76,16 +76,19 @@ impl Header {
             return Err(bad(format!("a chunk of {} bytes is too long", chunk.len())));
         }
         let Some(header) = chunk.first_chunk::<CHUNK_HEADER_BYTES>() else {
-            return Err(bad(format!("a chunk of {} bytes is cut off", chunk.len())));
+            return Err(bad(format!(
+                "a chunk of {} bytes is truncated",
+                chunk.len()
+            )));
         };
         let [m0, m1, m2, m3, f0, f1, kind, _, rest @ ..] = *header;
         if [m0, m1, m2, m3] != *MAGIC {
-            return Err(bad("this is no chunk of a snapshot"));
+            return Err(bad("not a snapshot chunk"));
         }
         let format = u16::from_le_bytes([f0, f1]);
         if format != FORMAT {
             let reason = format!(
-                "the snapshot has form {format}, this broker reads {FORMAT}: the sender is newer"
+                "the snapshot has format {format}, this broker reads {FORMAT}: the sender is newer"
             );
             return Err(bad(reason));
         }
@@ -121,7 +124,7 @@ impl Header {
         let sum = crc32c::crc32c_append(crc32c::crc32c(&header[..SUM_AT]), &payload);
         if sum != u32::from_le_bytes([c0, c1, c2, c3]) {
             return Err(bad(format!(
-                "the checksum of chunk {sequence} is wrong: it was damaged on the way"
+                "the checksum of chunk {sequence} is wrong: it was damaged in transit"
             )));
         }
         let kind = match kind {

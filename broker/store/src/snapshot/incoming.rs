@@ -92,7 +92,7 @@ impl Incoming {
             None => Ok(()),
             Some(group) => {
                 let own = self.group();
-                Err(bad(format!("it is of group {group}, not of {own}")))
+                Err(bad(format!("it belongs to group {group}, not to {own}")))
             }
         }
     }

@@ -162,7 +162,9 @@ impl Chunks {
 
     fn advance(&mut self) -> Result<Option<Bytes>, Fault> {
         if self.source.began.elapsed() > SNAPSHOT_AGE_MAX {
-            return Err(failed("it took too long to be sent, and held up too much"));
+            return Err(failed(
+                "the transfer took too long and pinned too much data",
+            ));
         }
         loop {
             if self.out.len() >= CHUNK_BYTES_MAX {

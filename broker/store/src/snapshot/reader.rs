@@ -130,7 +130,7 @@ impl Reader {
             return Err(bad(format!("chunk {sequence} belongs to another snapshot")));
         }
         if (header.kind == Kind::First) != (sequence == 0) {
-            let reason = format!("chunk {sequence} is of a kind that does not belong there");
+            let reason = format!("chunk {sequence} has an unexpected kind");
             return Err(bad(reason));
         }
         Ok(())
@@ -171,7 +171,7 @@ impl Reader {
     fn last(&mut self, payload: &Bytes) -> Result<(), Fault> {
         if payload.len() != LAST_BYTES || !self.carry.is_empty() {
             return Err(bad(
-                "the last chunk has a wrong length, or a record is cut off before it",
+                "the last chunk has a wrong length, or a record before it is truncated",
             ));
         }
         let mut rest = payload.clone();
@@ -179,7 +179,8 @@ impl Reader {
         let digest = self.digester.finish();
         if (chunks, records) != (self.sequence, self.records) || rest != digest.0[..] {
             let reason = format!(
-                "the sender tells of {records} records in {chunks} chunks, {} came in {}; or their digests differ",
+                "the sender reported {records} records in {chunks} chunks, but {} arrived in {}; \
+                 or their digests differ",
                 self.records, self.sequence
             );
             return Err(bad(reason));

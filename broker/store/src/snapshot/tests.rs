@@ -172,13 +172,13 @@ fn damaged_chunks_and_wrong_orders_are_refused_and_change_nothing() {
     );
     refused(&[&good[..], &good[..1]].concat(), "after the last");
     refused(&changed(middle, &|chunk| chunk.truncate(1_000)), "bytes of");
-    refused(&changed(middle, &|chunk| chunk.truncate(9)), "cut off");
+    refused(&changed(middle, &|chunk| chunk.truncate(9)), "is truncated");
     refused(
         &changed(middle, &|chunk| chunk.resize(3 << 20, 0)),
         "too long",
     );
     refused(&changed(0, &|chunk| chunk[4] = 9), "newer");
-    refused(&changed(0, &|chunk| chunk[0] = 0), "no chunk");
+    refused(&changed(0, &|chunk| chunk[0] = 0), "not a snapshot chunk");
     for at in 8..CHUNK_HEADER_BYTES {
         receive(&receiver, &changed(middle, &|chunk| chunk[at] ^= 1)).unwrap_err();
     }
@@ -209,7 +209,7 @@ fn chunks_that_are_sound_and_lie_are_refused() {
     group[0] ^= 7;
     let mut wrong = good.clone();
     wrong[0] = header.encode(&group);
-    refused(&wrong, "it is of group");
+    refused(&wrong, "it belongs to group");
     let last = good.len() - 1;
     let (header, payload) = chunk::Header::decode(&good[last]).unwrap();
     let mut digest = payload.to_vec();

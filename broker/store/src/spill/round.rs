@@ -63,7 +63,7 @@ impl Round {
         let mut state = cell.lock();
         state.check()?;
         if state.watch.is_some() {
-            return Err(failed("a move is under way already"));
+            return Err(failed("a move is already in progress"));
         }
         state.watch = Some(Watch::new(segments, state.spilled.copying));
         (state.spilled.copying, state.spilled_changed) = (true, true);
@@ -81,7 +81,7 @@ impl Round {
         let view = TableSnapshot::take(&round.store, &round.cell, false)?;
         let newest = round.runs.last().map_or(0, |(_, last, _)| *last);
         if newest > view.applied() {
-            return Err(failed("a segment is not wholly applied"));
+            return Err(failed("a segment is not fully applied"));
         }
         round.view = Some(view);
         Ok(round)
@@ -166,7 +166,7 @@ impl Round {
         state.check()?;
         let same = state.home.generation == view.home().generation && !state.closed;
         let watch = state.watch.as_ref().filter(|watch| same && !watch.overrun);
-        let watch = watch.ok_or_else(|| failed("the rows changed too much meanwhile"))?;
+        let watch = watch.ok_or_else(|| failed("too many rows changed concurrently"))?;
         let (changes, copying) = (watch.since(view.seq()), watch.copying);
         let changes = self.changed(changes, worth)?;
         self.check_sums(&state, &changes, worth)?;

@@ -219,7 +219,10 @@ impl GroupTables {
         let (home, applied, spilled) = staged.complete(self.id())?;
         let old = self.switch(home, Position { seq: 0, applied }, spilled)?;
         if let Err(fault) = self.store.delete_home(old) {
-            tracing::warn!(%fault, group = %self.id(), "rows that were replaced stay until the next start");
+            tracing::warn!(
+                %fault, group = %self.id(),
+                "could not remove replaced rows; retrying at the next start"
+            );
         }
         Ok(())
     }

@@ -151,7 +151,7 @@ impl TableHandle {
     }
 
     pub(crate) fn upgrade(&self) -> Result<(Arc<StoreInner>, Arc<Cell>), Fault> {
-        let closed = || Fault::new("look at tables", "they are closed");
+        let closed = || Fault::new("inspect tables", "they are closed");
         let store = self.store.upgrade().ok_or_else(closed)?;
         let cell = self.cell.upgrade().ok_or_else(closed)?;
         if cell.lock().closed {

@@ -44,7 +44,10 @@ pub(crate) fn sweep(
     let mut batch = store.db.batch().durability(Some(PersistMode::SyncAll));
     batch.insert(&home.rows, rows::SPILLED, spilled.encode());
     batch.commit().map_err(fault("remove orphans"))?;
-    tracing::info!(%group, counts, payloads = bytes, "removed what an interrupted move out of the log left behind");
+    tracing::info!(
+        %group, counts, payloads = bytes,
+        "removed data left by an interrupted move out of the log"
+    );
     Ok(())
 }
 

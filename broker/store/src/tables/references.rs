@@ -100,7 +100,7 @@ pub(crate) fn change_outside(
     let count = count.ok_or_else(|| bad("there is no count outside the log"))?;
     let count = rows::read_number(&count).ok_or_else(|| bad("the count is damaged"))?;
     let count = count.checked_add_signed(change);
-    match count.ok_or_else(|| bad("more was released than there was"))? {
+    match count.ok_or_else(|| bad("more references were released than existed"))? {
         0 => {
             state.active.remove(key);
             state.spilled.payloads = state.spilled.payloads.saturating_sub(1);

@@ -92,7 +92,7 @@ impl Room {
             .saturating_sub(lacking.next_multiple_of(STEP_BYTES));
         tracing::warn!(
             left = self.bytes,
-            "the disk is full: tables use their reserve"
+            "the disk is full: the tables are using their reserve"
         );
         let failed = |error| Fault::new("use the reserve of tables", error);
         self.reserve.set_len(self.bytes).map_err(failed)?;
@@ -134,7 +134,7 @@ pub(crate) fn is_there(dir: &Path, bytes: usize) -> Result<bool, Fault> {
 }
 
 fn free(dir: &Path) -> Result<u64, Fault> {
-    let stat = statvfs(dir).map_err(|error| Fault::new("ask for room for tables", error))?;
+    let stat = statvfs(dir).map_err(|error| Fault::new("check free space for tables", error))?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 

@@ -54,7 +54,9 @@ impl Spilled {
             .split_first()
             .ok_or_else(|| bad("an empty row".into()))?;
         if *version != VERSION {
-            return Err(bad(format!("form {version}, this broker reads {VERSION}")));
+            return Err(bad(format!(
+                "format {version}, this broker reads {VERSION}"
+            )));
         }
         let (copying, numbers) = rest
             .split_first()

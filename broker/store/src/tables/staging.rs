@@ -169,7 +169,7 @@ impl Staging {
     /// dropped when the tables have taken over what is returned.
     pub(crate) fn complete(&mut self, group: GroupId) -> Result<(Home, u64, Spilled), Fault> {
         let (Some(applied), true) = (self.applied, self.group == group) else {
-            let reason = format!("it is of group {} or incomplete", self.group);
+            let reason = format!("it belongs to group {} or is incomplete", self.group);
             return Err(Fault::new("install a snapshot", reason));
         };
         let home = self.writable(0)?;
@@ -228,7 +228,10 @@ impl Drop for Staging {
         if let Some(home) = self.home.take()
             && let Err(fault) = self.store.delete_home(home)
         {
-            tracing::warn!(%fault, group = %self.group, "a snapshot that was not installed stays until the next start");
+            tracing::warn!(
+                %fault, group = %self.group,
+                "could not remove an uninstalled snapshot; retrying at the next start"
+            );
         }
         if let Some(cell) = self.cell.upgrade() {
             cell.lock().staging = false;

@@ -206,7 +206,10 @@ impl StoreInner {
         }
         self.delete_payloads_but(group, generation)?;
         if leftovers > 0 {
-            tracing::info!(%group, leftovers, "removed what a snapshot that was not completed, or one before, left behind");
+            tracing::info!(
+                %group, leftovers,
+                "removed data left by an incomplete or earlier snapshot"
+            );
         }
         let payloads = self.keyspace(Part::Payloads, group, generation)?;
         let (counts, spilled) = (read_counts(&rows)?, read_spilled(&rows)?);

@@ -26,7 +26,7 @@ impl Accounts<'_> {
         if known.is_some() || self.own.is_none() {
             return Ok(known);
         }
-        let no_equal = |why| format!("the account {number:?} has no equal here: {why}");
+        let no_equal = |why| format!("the account {number:?} is not supported: {why}");
         parsed.map(Some).map_err(no_equal)
     }
 

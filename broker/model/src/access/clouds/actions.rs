@@ -180,8 +180,8 @@ pub(super) fn actions(texts: &[String], effect: Effect) -> Result<BTreeSet<Strin
     let mut needed = named.iter().filter(|it| it.0 != "ConfirmSubscription");
     match needed.find(|(_, ours)| !all.contains(*ours)) {
         Some((name, ours)) => Err(format!(
-            "{name} alone has no equal here, since it is a part of {ours}: leave it out, or put it \
-             into the statement that allows the other part"
+            "{name} is not supported on its own, because it is part of {ours}: remove it, or add \
+             it to the statement that allows the other part"
         )),
         None => Ok(all),
     }

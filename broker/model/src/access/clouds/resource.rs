@@ -152,7 +152,7 @@ impl Reader<'_> {
             }
         }
         match unclear.filter(|_| effect == Effect::Deny) {
-            Some(text) => Err(format!("the Resource {text:?} of a Deny is no ARN")),
+            Some(text) => Err(format!("the Resource {text:?} of a Deny is not an ARN")),
             None => Ok(false),
         }
     }
@@ -168,7 +168,7 @@ impl Reader<'_> {
             let own: Vec<_> = touched(text).into_iter().filter(is_own).collect();
             if own.is_empty() && !is_inert(text, service) {
                 return Err(format!(
-                    "{text:?} is no action of {service} that others can do"
+                    "{text:?} is not an action of {service} that can be granted to others"
                 ));
             }
             all.extend(own);

@@ -256,7 +256,7 @@ fn bounded(all: BTreeSet<String>) -> Result<BTreeSet<String>, String> {
 
 fn too_many() -> String {
     let most = limit::POLICY_ITEMS_MAX;
-    format!("a statement names at most {most} principals and source topics")
+    format!("a statement can name at most {most} principals and source topics")
 }
 
 fn is_account(text: &str) -> bool {
@@ -264,5 +264,5 @@ fn is_account(text: &str) -> bool {
 }
 
 fn unsupported(principal: &str) -> String {
-    format!("the Principal {principal} has no equal here")
+    format!("the Principal {principal} is not supported")
 }

@@ -62,7 +62,7 @@ impl<'a> Condition<'a> {
             Value::String(text) => Ok(text.as_str()),
             Value::Bool(true) => Ok("true"),
             Value::Bool(false) => Ok("false"),
-            _ => Err(format!("a value of the condition {key} is no string")),
+            _ => Err(format!("a value of the condition {key} is not a string")),
         };
         let lower = operator.to_lowercase();
         let (qualifier, name) = lower.split_once(':').unwrap_or(("", &lower));
@@ -145,7 +145,7 @@ impl<'a> Condition<'a> {
         for &value in &self.values {
             if value.contains('?') {
                 return Err(format!(
-                    "? in {value:?} has no equal here: `*` stands for any text"
+                    "? in {value:?} is not supported: use `*` to match any text"
                 ));
             }
             let matched = match identifier {
@@ -166,7 +166,8 @@ impl<'a> Condition<'a> {
                 Matched::Exactly(pattern) => patterns.extend([pattern]),
                 Matched::Unclear if rounds_up => {
                     return Err(format!(
-                        "{value:?} has no equal in a Deny: write an ARN with its service and account"
+                        "{value:?} is not supported in a Deny: use an ARN with a service and an \
+                         account"
                     ));
                 }
                 Matched::Nobody | Matched::Unclear => {}

@@ -231,7 +231,10 @@ fn what_has_no_equal_is_refused_by_its_name() {
         (json!({ "NotPrincipal": "*" }), "NotPrincipal"),
         (json!({ "Action": "sqs:Fly" }), "sqs:Fly"),
         (json!({ "Action": "sns:Publish" }), "sns:Publish"),
-        (json!({ "Effect": "Deny", "Resource": "work" }), "no ARN"),
+        (
+            json!({ "Effect": "Deny", "Resource": "work" }),
+            "not an ARN",
+        ),
         (json!({ "Effect": "Deny", "Principal": role }), "role/x"),
         (
             json!({ "Principal": { "AWS": "arn:aws:iam::000000000000:user/*" } }),
