@@ -12,7 +12,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use super::rig::{Door, JSON, Setting};
-use super::sockets::{LIVE, Server, answer, server};
+use super::sockets::{LIVE, PATIENCE, Server, answer, server};
 use crate::GatewayConfig;
 use crate::http::body::{Body, Unread};
 use crate::http::call::Call;
@@ -67,13 +67,14 @@ async fn a_crowd_that_asks_for_much_and_reads_nothing_takes_a_fixed_amount() {
         crowd.push(stream);
     }
     // One queue may take half of the memory, which holds one response of 8 MiB.
-    tokio::time::sleep(Duration::from_secs(6)).await;
+    // Nothing is read, and so freed, before all have a response.
+    for stream in &crowd {
+        let begun = timeout(PATIENCE, stream.peek(&mut [0])).await;
+        begun.expect("answered").expect("open");
+    }
     let (mut served, mut refused) = (0, 0);
     for stream in &mut crowd {
-        match timeout(Duration::from_secs(20), answer(stream))
-            .await
-            .expect("answered")
-        {
+        match timeout(PATIENCE, answer(stream)).await.expect("answered") {
             text if text.starts_with("HTTP/1.1 200 ") => served += 1,
             text => {
                 assert!(
@@ -176,15 +177,15 @@ async fn a_storm_of_connections_waits_for_nobody() {
     first.write_all(LIVE).await.expect("sent");
     answer(&mut first).await;
     // The one thread that serves requests is busy with this, so it takes nobody in.
-    let patience = Duration::from_millis(500);
-    let connect = |_| std::net::TcpStream::connect_timeout(&server.address, patience);
+
+    let connect = |_| std::net::TcpStream::connect_timeout(&server.address, PATIENCE);
     let storm: Result<Vec<_>, _> = (0..1_500).map(connect).collect();
     let mut storm = storm.expect("the kernel's queue never runs over");
     let last = storm.pop().expect("the last one");
     last.set_nonblocking(true).expect("a flag");
     let mut last = TcpStream::from_std(last).expect("a socket");
     last.write_all(LIVE).await.expect("sent");
-    let text = timeout(Duration::from_secs(10), answer(&mut last)).await;
+    let text = timeout(PATIENCE, answer(&mut last)).await;
     assert!(text.expect("answered").starts_with("HTTP/1.1 200 "));
 }
 

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::quotas::limited;
 use super::rig::Door;
-use super::sockets::{LIVE, Server, answer, behind, server};
+use super::sockets::{LIVE, PATIENCE, Server, answer, behind, server};
 use super::strangers::closed;
 use crate::GatewayConfig;
 
@@ -68,7 +68,7 @@ async fn next(connection: &mut TcpStream, wanted: u8) -> (u32, Vec<u8>) {
             }
         }
     };
-    timeout(Duration::from_secs(10), read).await.expect("told")
+    timeout(PATIENCE, read).await.expect("told")
 }
 
 async fn connect(server: &Server) -> TcpStream {
@@ -178,7 +178,7 @@ async fn a_connection_past_the_limit_of_its_user_is_told_so_and_closed() {
     assert!(ask(&mut first, 1).await.contains("\"ann\""));
     assert!(ask(&mut second, 1).await.contains("quota_exceeded"));
     let mut rest = Vec::new();
-    let closed = timeout(Duration::from_secs(10), second.read_to_end(&mut rest));
+    let closed = timeout(PATIENCE, second.read_to_end(&mut rest));
     closed.await.expect("closed").expect("not reset");
     assert!(ask(&mut first, 3).await.contains("\"ann\""));
 }

@@ -61,6 +61,8 @@ pub(super) struct MemoryLedger {
     clock: Clock,
     groups: Mutex<Vec<Group>>,
     arrived: Notify,
+    /// Each receive that is under way holds a clone.
+    pub(super) receiving: Arc<()>,
     /// What every commit answers, while it is set.
     outage: Mutex<Option<Unavailable>>,
     /// How many publishes are still to be told that their plan is stale.
@@ -85,6 +87,7 @@ impl MemoryLedger {
             clock,
             groups: Mutex::new(groups),
             arrived: Notify::new(),
+            receiving: Arc::default(),
             outage: Mutex::new(None),
             stale: Mutex::new(0),
             relays_late: Mutex::new(false),
@@ -357,6 +360,7 @@ impl ReplicatedLog for MemoryLedger {
         wait: Duration,
     ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
         Box::pin(async move {
+            let _receiving = Arc::clone(&self.receiving);
             let until = Instant::now() + wait;
             loop {
                 let arrived = self.arrived.notified();

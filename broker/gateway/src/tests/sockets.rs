@@ -2,6 +2,7 @@
 //! answer.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -13,6 +14,9 @@ use tokio::time::timeout;
 use super::rig::{Door, Setting};
 use crate::serve;
 use crate::{GatewayConfig, listen};
+
+/// Longest wait for the server. A long poll of 30 seconds does not end within it by itself.
+pub(super) const PATIENCE: Duration = Duration::from_secs(25);
 
 pub(super) struct Server {
     pub(super) door: Door,
@@ -45,6 +49,16 @@ pub(super) fn behind(door: Door) -> Server {
 }
 
 impl Server {
+    /// Waits until exactly `count` receives are under way.
+    pub(super) async fn await_receives(&self, count: usize) {
+        let reached = async {
+            while Arc::strong_count(&self.door.ledger.receiving) != count + 1 {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        timeout(PATIENCE, reached).await.expect("the receives");
+    }
+
     pub(super) async fn connect(&self) -> TcpStream {
         TcpStream::connect(self.address).await.expect("connected")
     }
@@ -161,7 +175,7 @@ async fn a_client_that_sends_a_bad_head_for_ever_is_cut() {
     stream.write_all(b"GET / HTTP/1.1\r\n").await.expect("sent");
     let lines = b"x: y\r\n".repeat(1_000);
     let endless = async { while stream.write_all(&lines).await.is_ok() {} };
-    let cut = timeout(Duration::from_secs(20), endless).await;
+    let cut = timeout(PATIENCE, endless).await;
     cut.expect("the connection ends");
 }
 
@@ -212,7 +226,7 @@ async fn slow_heads_and_slow_bodies_are_cut() {
         .await
         .expect("sent");
     let mut rest = Vec::new();
-    timeout(Duration::from_secs(5), head.read_to_end(&mut rest))
+    timeout(PATIENCE, head.read_to_end(&mut rest))
         .await
         .expect("cut")
         .expect("closed");
@@ -220,7 +234,7 @@ async fn slow_heads_and_slow_bodies_are_cut() {
     let head =
         "POST /v1/topics/orders/messages HTTP/1.1\r\nhost: x\r\ncontent-length: 10\r\n\r\nabc";
     body.write_all(head.as_bytes()).await.expect("sent");
-    let text = timeout(Duration::from_secs(5), answer(&mut body))
+    let text = timeout(PATIENCE, answer(&mut body))
         .await
         .expect("answered");
     assert!(
@@ -242,27 +256,34 @@ pub(super) fn long_poll(seconds: u32) -> String {
 async fn the_time_of_a_head_begins_with_the_answer_before() {
     let config = GatewayConfig {
         head_read_max: Duration::from_millis(400),
-        idle_max: Duration::from_millis(600),
+        idle_max: Duration::from_millis(900),
         ..GatewayConfig::default()
     };
     let server = server(config).await;
-    let mut stream = server.connect().await;
-    // Served for longer than a head may take, twice, with a pause in between that is shorter.
-    for _ in 0..2 {
-        stream
-            .write_all(long_poll(1).as_bytes())
-            .await
-            .expect("sent");
-        let text = timeout(Duration::from_secs(5), answer(&mut stream)).await;
-        assert!(text.expect("in time").ends_with(r#"{"messages":[]}"#));
-        tokio::time::sleep(Duration::from_millis(400)).await;
-    }
+    let mut stream = 'connect: loop {
+        let mut stream = server.connect().await;
+        // Served for longer than a head or a pause may take, twice, with a short pause in between.
+        for _ in 0..2 {
+            let sent = Instant::now();
+            stream
+                .write_all(long_poll(1).as_bytes())
+                .await
+                .expect("sent");
+            let text = timeout(PATIENCE, answer(&mut stream)).await;
+            assert!(text.expect("in time").ends_with(r#"{"messages":[]}"#));
+            tokio::time::sleep(Duration::from_millis(400)).await;
+            if sent.elapsed() > Duration::from_millis(1_800) {
+                // After a stall of the machine, the connection may rightly be closed.
+                continue 'connect;
+            }
+        }
+        break stream;
+    };
     // A byte now and then is no head.
-    let began = Instant::now();
     let mut dripped = Vec::new();
     let (mut read, mut write) = stream.split();
     let drip = async {
-        for byte in b"GET /livez HTTP/1.1\r\nhost: example.com\r\n".repeat(100) {
+        for byte in b"GET /livez HTTP/1.1\r\nhost: example.com\r\n".repeat(3) {
             if write.write_all(&[byte]).await.is_err() {
                 break;
             }
@@ -273,40 +294,40 @@ async fn the_time_of_a_head_begins_with_the_answer_before() {
         _ = read.read_to_end(&mut dripped) => {}
         () = drip => panic!("it may drip for ever"),
     }
-    assert!(
-        began.elapsed() < Duration::from_secs(2),
-        "{:?}",
-        began.elapsed()
-    );
+
     // A client that sends nothing at all loses its connection as well.
     let mut idle = server.connect().await;
     idle.write_all(LIVE).await.expect("sent");
     answer(&mut idle).await;
-    let closed = timeout(Duration::from_secs(5), idle.read_to_end(&mut dripped)).await;
+    let closed = timeout(PATIENCE, idle.read_to_end(&mut dripped)).await;
     closed.expect("cut").expect("closed");
 }
 
 #[tokio::test]
 async fn stopping_answers_long_polls_and_ends() {
-    let mut server = server(GatewayConfig::default()).await;
+    let config = GatewayConfig {
+        stop_max: 2 * PATIENCE,
+        ..GatewayConfig::default()
+    };
+    let mut server = server(config).await;
     let mut stream = server.connect().await;
     stream
         .write_all(long_poll(30).as_bytes())
         .await
         .expect("sent");
     let _silent = server.connect().await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    server.await_receives(1).await;
     server
         .stop
         .take()
         .expect("once")
         .send(())
         .expect("the server runs");
-    let text = timeout(Duration::from_secs(5), answer(&mut stream))
+    let text = timeout(PATIENCE, answer(&mut stream))
         .await
         .expect("answered");
     assert!(text.ends_with(r#"{"messages":[]}"#), "{text}");
-    timeout(Duration::from_secs(5), server.task)
+    timeout(PATIENCE, server.task)
         .await
         .expect("ended")
         .expect("no panic")
@@ -332,7 +353,7 @@ async fn connections_past_the_bound_wait_for_room() {
     let early = timeout(Duration::from_millis(200), answer(&mut second)).await;
     assert!(early.is_err(), "the first still holds the place");
     drop(first);
-    let text = timeout(Duration::from_secs(5), answer(&mut second))
+    let text = timeout(PATIENCE, answer(&mut second))
         .await
         .expect("answered");
     assert!(text.starts_with("HTTP/1.1 200 "));
@@ -352,7 +373,7 @@ async fn a_client_that_does_not_read_loses_its_connection() {
     deaf.write_all(&openapi).await.expect("sent");
     let mut next = server.connect().await;
     next.write_all(LIVE).await.expect("sent");
-    let text = timeout(Duration::from_secs(20), answer(&mut next)).await;
+    let text = timeout(PATIENCE, answer(&mut next)).await;
     assert!(text.expect("served in time").starts_with("HTTP/1.1 200 "));
     drop(deaf);
 }

@@ -1,14 +1,12 @@
 //! Clients that write all of their request before they look for an answer, and clients that send no
 //! more.
 
-use std::time::Duration;
-
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::sockets::{LIVE, Server, answer, long_poll, server};
+use super::sockets::{LIVE, PATIENCE, Server, answer, long_poll, server};
 use crate::GatewayConfig;
 use millrace_service::Limits;
 
@@ -26,7 +24,7 @@ async fn write_all_then_read(server: &Server, head: &str, bytes: usize) -> (TcpS
     stream.write_all(head.as_bytes()).await.expect("sent");
     let body = vec![b'x'; bytes];
     stream.write_all(&body).await.expect("the door reads on");
-    let text = timeout(Duration::from_secs(20), answer(&mut stream)).await;
+    let text = timeout(PATIENCE, answer(&mut stream)).await;
     (stream, text.expect("answered"))
 }
 
@@ -149,7 +147,7 @@ async fn a_publish_of_a_client_that_closes_its_half_behind_it_is_answered() {
         let request = head("POST /v1/topics/orders/messages HTTP/1.1", 5) + "hello";
         stream.write_all(request.as_bytes()).await.expect("sent");
         stream.shutdown().await.expect("half closed");
-        let text = timeout(Duration::from_secs(5), answer(&mut stream)).await;
+        let text = timeout(PATIENCE, answer(&mut stream)).await;
         assert!(text.expect("answered").starts_with("HTTP/1.1 200 "));
         assert_eq!(stream.read(&mut [0]).await.expect("closed, not reset"), 0);
     }
@@ -159,7 +157,7 @@ async fn a_publish_of_a_client_that_closes_its_half_behind_it_is_answered() {
         .await
         .expect("sent");
     stream.shutdown().await.expect("half closed");
-    let text = timeout(Duration::from_secs(5), answer(&mut stream)).await;
+    let text = timeout(PATIENCE, answer(&mut stream)).await;
     let text = text.expect("answered");
     assert!(text.contains("\"receive_count\":1"), "{text}");
 }
@@ -171,7 +169,7 @@ async fn half_a_body_is_no_body_though_the_client_still_reads() {
     let request = head("POST /v1/topics/orders/messages HTTP/1.1", 5) + "hel";
     stream.write_all(request.as_bytes()).await.expect("sent");
     stream.shutdown().await.expect("half closed");
-    let text = timeout(Duration::from_secs(5), answer(&mut stream)).await;
+    let text = timeout(PATIENCE, answer(&mut stream)).await;
     let text = text.expect("answered");
     assert!(
         text.starts_with("HTTP/1.1 400 ") && text.contains("incomplete_body"),
@@ -187,15 +185,15 @@ async fn a_long_poll_ends_when_its_client_leaves_and_takes_nothing_along() {
         gone.write_all(long_poll(30).as_bytes())
             .await
             .expect("sent");
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        server.await_receives(1).await;
         if leaves_whole {
             drop(gone);
         } else {
             gone.shutdown().await.expect("half closed");
-            let text = timeout(Duration::from_secs(5), answer(&mut gone)).await;
+            let text = timeout(PATIENCE, answer(&mut gone)).await;
             assert!(text.expect("answered").ends_with(r#"{"messages":[]}"#));
         }
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        server.await_receives(0).await;
         let path = "/v1/queues/work/messages";
         server.door.post(path, &json!("event")).await.expect(200);
         let messages = server.door.receive().await;
