@@ -276,7 +276,7 @@ fn what_cannot_be_read_says_why() {
             r#"{"data_base64":"e3s=","datacontenttype":"application/json"}"#,
             Some("well-formed"),
         ),
-        (r#"{"data":[1]}"#, Some("no object")),
+        (r#"{"data":[1]}"#, Some("not an object")),
         (r#"{"data":{}}"#, None),
     ] {
         let event = event_with(members);

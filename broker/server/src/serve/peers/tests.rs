@@ -112,7 +112,7 @@ async fn stays_out(host: u64, node: u64, encryption: Encryption, learns: &str, l
     let (_dir, stranger) = start(host, node, &[1], encryption).await;
     let reasons = || stranger.status().reasons.join("; ");
     wait(learns, || reasons().contains(learns)).await;
-    let line = format!("a peer is turned away: {logged}");
+    let line = format!("rejected a peer: {logged}");
     wait(&line, || log().contains(&line)).await;
     let groups = stranger.status().groups;
     assert!(groups.iter().all(|group| group.term == 0), "{groups:?}");
@@ -133,10 +133,10 @@ async fn strangers_stay_out(signer: &Signer) {
     stays_out(5, 5, encrypted(5, expired), "has expired", said).await;
 
     let of_another = signer.sign(2, in_an_hour());
-    let said = "node 3 shows a certificate of node 2";
+    let said = "node 3 presented the certificate of node 2";
     stays_out(6, 3, encrypted(2, of_another), said, said).await;
 
-    let said = "it does not encrypt";
+    let said = "it does not use encryption";
     stays_out(7, 7, Encryption::default(), "only encrypted", said).await;
 }
 
