@@ -21,6 +21,19 @@ fn dead_letters(broker: &Broker, count: u32) {
 }
 
 #[test]
+fn a_queue_has_one_redrive_at_a_time() {
+    let broker = Broker::start();
+    dead_letters(&broker, 40);
+    let start = || {
+        broker
+            .client()
+            .post("/v1/queues/dead/redrives", &json!({"per_second": 1}))
+    };
+    start().expect(202);
+    start().refused(409, "redrive_running");
+}
+
+#[test]
 fn dead_letters_go_back_at_a_set_pace() {
     let mut broker = Broker::start();
     dead_letters(&broker, 40);
@@ -35,9 +48,6 @@ fn dead_letters_go_back_at_a_set_pace() {
         (&started["state"], &started["total"]),
         (&json!("running"), &json!(40))
     );
-    client
-        .post(redrives, &json!({}))
-        .refused(409, "redrive_running");
     eventually("some have moved", Duration::from_secs(25), || {
         counter(&client, "inbox", "ready") > 2
     });
