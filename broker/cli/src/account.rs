@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::ClientArgs;
 use crate::client::Endpoint;
-use crate::edit::{self, Fields, ListArgs};
 use crate::limits::RequestLimits;
+use crate::resource::{self, Fields, ListArgs};
 
 /// The fields of an account's configuration.
 const FIELDS: [&str; 3] = ["display_name", "disabled", "limits"];
@@ -110,7 +110,7 @@ pub(crate) async fn run(args: AccountArgs) -> Result<()> {
     match args.verb {
         AccountVerb::Create { number, config } => {
             let fields = config.fields(&json!({}));
-            edit::create(client, out, endpoint(&number), &number, fields).await
+            resource::create(client, out, endpoint(&number), &number, fields).await
         }
         AccountVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "accounts"]);
@@ -124,10 +124,10 @@ pub(crate) async fn run(args: AccountArgs) -> Result<()> {
             unset,
         } => {
             let changes = |present: &Value| Ok(config.fields(present));
-            edit::update(client, out, endpoint(&number), &FIELDS, changes, &unset).await
+            resource::update(client, out, endpoint(&number), &FIELDS, changes, &unset).await
         }
         AccountVerb::Delete { number } => {
-            edit::delete(client, out, endpoint(&number), &number).await
+            resource::delete(client, out, endpoint(&number), &number).await
         }
     }
 }

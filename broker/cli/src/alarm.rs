@@ -7,9 +7,9 @@ use serde_json::{Number, Value};
 
 use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
-use crate::edit::{self, Fields, ListArgs};
 use crate::failure::{self, Usage};
 use crate::output::Output;
+use crate::resource::{self, Fields, ListArgs};
 
 /// The fields of an alarm's configuration.
 const FIELDS: [&str; 16] = [
@@ -275,7 +275,7 @@ pub(crate) async fn run(args: AlarmArgs) -> Result<()> {
     let endpoint = |name: &str| Endpoint::of(["v1", "alarms", name]);
     match args.verb {
         AlarmVerb::Create { name, config } => {
-            edit::create(client, out, endpoint(&name), &name, config.whole()?).await?;
+            resource::create(client, out, endpoint(&name), &name, config.whole()?).await?;
             if let Some(sentence) = idle(client, &config).await {
                 failure::note(&sentence);
             }
@@ -293,10 +293,10 @@ pub(crate) async fn run(args: AlarmArgs) -> Result<()> {
             unset,
         } => {
             let changes = |_: &_| Ok(config.fields());
-            edit::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
+            resource::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
         }
         AlarmVerb::Delete { name } => {
-            let deleted = edit::delete(client, out, endpoint(&name), &name).await;
+            let deleted = resource::delete(client, out, endpoint(&name), &name).await;
             deleted.map_err(|error| failure::advised(error, "already_exists", SHIPPED))
         }
         AlarmVerb::Check {
@@ -347,7 +347,7 @@ async fn check(
     (present, config): (&Value, &AlarmConfig),
     hours: Option<u64>,
 ) -> Result<()> {
-    let mut rule = edit::configuration(present, &FIELDS);
+    let mut rule = resource::configuration(present, &FIELDS);
     rule.extend(config.fields().0);
     let endpoint = Endpoint::of(["v1", "alarms", "check"]).query("hours", hours);
     let answer = client.post(endpoint, &Value::Object(rule)).await?;

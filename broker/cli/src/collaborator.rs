@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::ClientArgs;
 use crate::client::Endpoint;
-use crate::edit::{self, ListArgs};
+use crate::resource::{self, ListArgs};
 use crate::user::{FIELDS, LIST_COLUMNS, UserConfig};
 
 #[derive(Debug, Args)]
@@ -64,7 +64,7 @@ pub(crate) async fn run(args: CollaboratorArgs) -> Result<()> {
     match args.verb {
         CollaboratorVerb::Create { user, config } => {
             let fields = config.fields(&Value::Null);
-            edit::create(client, out, endpoint(&user), &user, fields).await
+            resource::create(client, out, endpoint(&user), &user, fields).await
         }
         CollaboratorVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "collaborators"]);
@@ -77,10 +77,10 @@ pub(crate) async fn run(args: CollaboratorArgs) -> Result<()> {
             unset,
         } => {
             let changes = |present: &Value| Ok(config.fields(present));
-            edit::update(client, out, endpoint(&user), &FIELDS, changes, &unset).await
+            resource::update(client, out, endpoint(&user), &FIELDS, changes, &unset).await
         }
         CollaboratorVerb::Delete { user } => {
-            edit::delete(client, out, endpoint(&user), &user).await
+            resource::delete(client, out, endpoint(&user), &user).await
         }
     }
 }

@@ -6,9 +6,9 @@ use serde_json::json;
 
 use crate::ClientArgs;
 use crate::client::Endpoint;
-use crate::edit::{self, Fields};
 use crate::failure;
 use crate::policy::Statement;
+use crate::resource::{self, Fields};
 
 #[derive(Debug, Args)]
 pub struct KeyArgs {
@@ -110,7 +110,7 @@ pub(crate) async fn run(args: KeyArgs) -> Result<()> {
         KeyVerb::Delete { user, key } => {
             let key = key.to_string();
             let endpoint = Endpoint::of(["v1", "users", &user, "keys", &key]);
-            edit::delete(client, out, endpoint, &format!("key {key}")).await
+            resource::delete(client, out, endpoint, &format!("key {key}")).await
         }
     }
 }

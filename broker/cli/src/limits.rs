@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value};
 
-use crate::edit::Fields;
+use crate::resource::Fields;
 
 #[derive(Debug, Args)]
 pub(crate) struct RequestLimits {

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::ClientArgs;
 use crate::client::Endpoint;
-use crate::edit::{self, Fields, ListArgs};
 use crate::failure::Usage;
+use crate::resource::{self, Fields, ListArgs};
 
 /// The places that a notifier can tell: it tells one.
 const PLACES: [&str; 5] = ["webhook", "slack", "email", "topic", "queue"];
@@ -156,7 +156,7 @@ pub(crate) async fn run(args: NotifierArgs) -> Result<()> {
     match args.verb {
         NotifierVerb::Create { name, config } => {
             let fields = config.fields(&Value::Null)?;
-            edit::create(client, out, endpoint(&name), &name, fields).await
+            resource::create(client, out, endpoint(&name), &name, fields).await
         }
         NotifierVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "notifiers"]);
@@ -175,9 +175,11 @@ pub(crate) async fn run(args: NotifierArgs) -> Result<()> {
                 others.retain(|place| place != "webhook");
             }
             let changes = |present: &Value| config.fields(present);
-            edit::update(client, out, endpoint(&name), &FIELDS, changes, &others).await
+            resource::update(client, out, endpoint(&name), &FIELDS, changes, &others).await
         }
-        NotifierVerb::Delete { name } => edit::delete(client, out, endpoint(&name), &name).await,
+        NotifierVerb::Delete { name } => {
+            resource::delete(client, out, endpoint(&name), &name).await
+        }
         NotifierVerb::Test { name } => {
             let endpoint = Endpoint::of(["v1", "notifiers", &name, "test"]);
             let answer = client.post(endpoint, &json!({})).await?;

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use crate::ClientArgs;
 use crate::choice::Subscription;
 use crate::client::Client;
-use crate::edit::Fields;
 use crate::output::{self, Output};
+use crate::resource::Fields;
 
 /// Which parked events are meant.
 #[derive(Debug, Default, Args)]

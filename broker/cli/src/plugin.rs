@@ -25,9 +25,9 @@ use clap::{Args, Subcommand};
 use crate::ClientArgs;
 use crate::choice::{PluginVersion, Subscription};
 use crate::client::Endpoint;
-use crate::edit::ListArgs;
 use crate::parked::DeprecatedVerb;
 use crate::publish::{self, PublishArgs};
+use crate::resource::ListArgs;
 
 #[derive(Debug, Args)]
 pub struct PluginArgs {

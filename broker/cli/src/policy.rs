@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use crate::ClientArgs;
 use crate::choice::JsonArg;
 use crate::client::Endpoint;
-use crate::edit::{self, Fields, ListArgs};
 use crate::failure::{self, Usage};
 use crate::output;
+use crate::resource::{self, Fields, ListArgs};
 
 #[derive(Debug, Args)]
 pub struct PolicyArgs {
@@ -176,7 +176,7 @@ pub(crate) async fn run(args: PolicyArgs) -> Result<()> {
     let endpoint = |name: &str| Endpoint::of(["v1", "policies", name]);
     match args.verb {
         PolicyVerb::Create { name, config } => {
-            edit::create(client, out, endpoint(&name), &name, config.fields()?).await
+            resource::create(client, out, endpoint(&name), &name, config.fields()?).await
         }
         PolicyVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "policies"]);
@@ -186,10 +186,10 @@ pub(crate) async fn run(args: PolicyArgs) -> Result<()> {
         PolicyVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
         PolicyVerb::Update { name, config } => {
             let changes = |_: &_| config.fields();
-            edit::update(client, out, endpoint(&name), &["statements"], changes, &[]).await
+            resource::update(client, out, endpoint(&name), &["statements"], changes, &[]).await
         }
         PolicyVerb::Delete { name } => {
-            let deleted = edit::delete(client, out, endpoint(&name), &name).await;
+            let deleted = resource::delete(client, out, endpoint(&name), &name).await;
             deleted.map_err(|error| failure::in_use(error, USERS))
         }
         PolicyVerb::Convert {

@@ -14,9 +14,9 @@ use serde_json::{Value, json};
 use crate::ClientArgs;
 use crate::choice::{Pair, SecondsOrUnlimited, labels};
 use crate::client::{Client, Endpoint};
-use crate::edit::{self, Fields, ListArgs};
 use crate::failure::{self, Usage};
 use crate::output::{self, Output};
+use crate::resource::{self, Fields, ListArgs};
 use crate::resource_policy::ResourcePolicyVerb;
 use kind::Kind;
 
@@ -312,7 +312,7 @@ pub(crate) async fn run(args: QueueArgs) -> Result<()> {
             let fields = config.fields(&Value::Null)?;
             kind::look_at_name(&name, kind);
             let fields = fields.with("kind", kind);
-            edit::create(client, out, endpoint(&name), &name, fields).await
+            resource::create(client, out, endpoint(&name), &name, fields).await
         }
         QueueVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "queues"]).query("usage", Some(true));
@@ -327,11 +327,11 @@ pub(crate) async fn run(args: QueueArgs) -> Result<()> {
             unset,
         } => {
             let changes = |present: &_| config.fields(present);
-            edit::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
+            resource::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
         }
         QueueVerb::Delete { name, if_empty } => {
             let endpoint = endpoint(&name).query("if_empty", if_empty.then_some(true));
-            let deleted = edit::delete(client, out, endpoint, &name).await;
+            let deleted = resource::delete(client, out, endpoint, &name).await;
             deleted.map_err(|error| failure::in_use(error, USERS))
         }
         QueueVerb::Purge { name, sequence } => purge(client, out, &name, sequence).await,

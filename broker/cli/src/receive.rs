@@ -7,8 +7,8 @@ use clap::Args;
 use serde_json::Value;
 
 use crate::client::{Client, Endpoint};
-use crate::edit::Fields;
 use crate::output::{self, Output, Verbatim};
+use crate::resource::Fields;
 use crate::{ClientArgs, failure, settle};
 
 #[derive(Debug, Args)]

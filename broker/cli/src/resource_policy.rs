@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 
 use crate::choice::JsonArg;
 use crate::client::{Client, Endpoint};
-use crate::edit;
 use crate::failure::Usage;
 use crate::output::Output;
 use crate::policy::{network, trimmed};
+use crate::resource;
 
 /// Who may do what with a queue or topic, beside what the policies of users say.
 #[derive(Debug, Subcommand)]
@@ -106,7 +106,7 @@ impl ResourcePolicyVerb {
             }
             Self::Delete { name } => {
                 let what = format!("the policy of {name}");
-                edit::delete(client, out, endpoint(&name), &what).await
+                resource::delete(client, out, endpoint(&name), &what).await
             }
         }
     }

@@ -9,9 +9,9 @@ use serde_json::{Map, Value};
 use crate::ClientArgs;
 use crate::choice::Pair;
 use crate::client::Endpoint;
-use crate::edit::{self, Fields, ListArgs};
 use crate::failure::Usage;
 use crate::output;
+use crate::resource::{self, Fields, ListArgs};
 use crate::subscription::Destination;
 
 /// The fields of a schedule's configuration.
@@ -182,7 +182,7 @@ pub(crate) async fn run(args: ScheduleArgs) -> Result<()> {
     let endpoint = |name: &str| Endpoint::of(["v1", "schedules", name]);
     match args.verb {
         ScheduleVerb::Create { name, config } => {
-            edit::create(client, out, endpoint(&name), &name, config.whole()?).await
+            resource::create(client, out, endpoint(&name), &name, config.whole()?).await
         }
         ScheduleVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "schedules"]);
@@ -198,9 +198,11 @@ pub(crate) async fn run(args: ScheduleArgs) -> Result<()> {
                 _ => Vec::new(),
             };
             let changes = |present: &_| Ok(config.fields(present));
-            edit::update(client, out, endpoint(&name), &FIELDS, changes, &other).await
+            resource::update(client, out, endpoint(&name), &FIELDS, changes, &other).await
         }
-        ScheduleVerb::Delete { name } => edit::delete(client, out, endpoint(&name), &name).await,
+        ScheduleVerb::Delete { name } => {
+            resource::delete(client, out, endpoint(&name), &name).await
+        }
     }
 }
 

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
-use crate::edit::Fields;
 use crate::failure::{Judged, Usage};
+use crate::resource::Fields;
 
 /// Receipts of one request (the contract's limit).
 const RECEIPTS_MAX: usize = 1000;

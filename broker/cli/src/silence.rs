@@ -6,8 +6,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
-use crate::edit::{self, Fields, ListArgs};
 use crate::failure::Usage;
+use crate::resource::{self, Fields, ListArgs};
 
 /// The fields of a silence's configuration.
 const FIELDS: [&str; 5] = ["alarm", "object", "from", "to", "reason"];
@@ -117,7 +117,7 @@ pub(crate) async fn run(args: SilenceArgs) -> Result<()> {
             }
             let fields = config.fields()?;
             make_room(client, endpoint(&name)).await;
-            edit::create(client, out, endpoint(&name), &name, fields).await
+            resource::create(client, out, endpoint(&name), &name, fields).await
         }
         SilenceVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "silences"]);
@@ -127,9 +127,9 @@ pub(crate) async fn run(args: SilenceArgs) -> Result<()> {
         SilenceVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
         SilenceVerb::Update { name, config } => {
             let changes = |_: &_| config.fields();
-            edit::update(client, out, endpoint(&name), &FIELDS, changes, &[]).await
+            resource::update(client, out, endpoint(&name), &FIELDS, changes, &[]).await
         }
-        SilenceVerb::Delete { name } => edit::delete(client, out, endpoint(&name), &name).await,
+        SilenceVerb::Delete { name } => resource::delete(client, out, endpoint(&name), &name).await,
     }
 }
 

@@ -14,8 +14,8 @@ use serde_json::{Map, Value, json};
 use crate::ClientArgs;
 use crate::choice::{JsonArg, Pair, PluginVersion, binding, labels};
 use crate::client::Endpoint;
-use crate::edit::{self, Fields, ListArgs};
 use crate::failure::Usage;
+use crate::resource::{self, Fields, ListArgs};
 
 /// The fields of a subscription.
 const FIELDS: [&str; 12] = [
@@ -332,7 +332,7 @@ pub(crate) async fn run(args: SubscriptionArgs) -> Result<()> {
                 )
                 .into());
             }
-            edit::create(client, out, name.endpoint(), &name.name, fields).await
+            resource::create(client, out, name.endpoint(), &name.name, fields).await
         }
         SubscriptionVerb::List { topic: None, list } => {
             let columns: Vec<_> = ["topic"].into_iter().chain(LIST_COLUMNS).collect();
@@ -358,12 +358,12 @@ pub(crate) async fn run(args: SubscriptionArgs) -> Result<()> {
             unset,
         } => {
             let changes = |present: &_| config.fields(present);
-            edit::update(client, out, name.endpoint(), &FIELDS, changes, &unset).await
+            resource::update(client, out, name.endpoint(), &FIELDS, changes, &unset).await
         }
         SubscriptionVerb::Cursor { name } => cursor::show(client, out, &name).await,
         SubscriptionVerb::Replay(replay) => replay.run(client, out).await,
         SubscriptionVerb::Delete { name } => {
-            edit::delete(client, out, name.endpoint(), &name.name).await
+            resource::delete(client, out, name.endpoint(), &name.name).await
         }
     }
 }

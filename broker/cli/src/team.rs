@@ -5,8 +5,8 @@ use clap::{Args, Subcommand};
 
 use crate::ClientArgs;
 use crate::client::Endpoint;
-use crate::edit::{self, Fields, ListArgs};
 use crate::failure;
+use crate::resource::{self, Fields, ListArgs};
 
 #[derive(Debug, Args)]
 pub struct TeamArgs {
@@ -72,7 +72,7 @@ pub(crate) async fn run(args: TeamArgs) -> Result<()> {
     let endpoint = |name: &str| Endpoint::of(["v1", "teams", name]);
     match args.verb {
         TeamVerb::Create { name, config } => {
-            edit::create(client, out, endpoint(&name), &name, config.fields()).await
+            resource::create(client, out, endpoint(&name), &name, config.fields()).await
         }
         TeamVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "teams"]);
@@ -82,10 +82,10 @@ pub(crate) async fn run(args: TeamArgs) -> Result<()> {
         TeamVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
         TeamVerb::Update { name, config } => {
             let changes = |_: &_| Ok(config.fields());
-            edit::update(client, out, endpoint(&name), &["policies"], changes, &[]).await
+            resource::update(client, out, endpoint(&name), &["policies"], changes, &[]).await
         }
         TeamVerb::Delete { name } => {
-            let deleted = edit::delete(client, out, endpoint(&name), &name).await;
+            let deleted = resource::delete(client, out, endpoint(&name), &name).await;
             deleted.map_err(|error| failure::in_use(error, USERS))
         }
     }

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use crate::ClientArgs;
 use crate::choice::{JsonArg, Pair, PluginVersion, SecondsOrUnlimited, binding, labels};
 use crate::client::Endpoint;
-use crate::edit::{self, Fields, ListArgs};
 use crate::failure::{self, Usage};
+use crate::resource::{self, Fields, ListArgs};
 use crate::resource_policy::ResourcePolicyVerb;
 
 /// The fields of a topic's configuration.
@@ -171,7 +171,7 @@ pub(crate) async fn run(args: TopicArgs) -> Result<()> {
     match args.verb {
         TopicVerb::Create { name, config } => {
             let fields = config.fields(&Value::Null)?;
-            edit::create(client, out, endpoint(&name), &name, fields).await
+            resource::create(client, out, endpoint(&name), &name, fields).await
         }
         TopicVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "topics"]);
@@ -185,13 +185,13 @@ pub(crate) async fn run(args: TopicArgs) -> Result<()> {
             unset,
         } => {
             let changes = |present: &_| config.fields(present);
-            edit::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
+            resource::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
         }
         TopicVerb::Events(events) => events.run(client, out).await,
         TopicVerb::Policy(verb) => verb.run(client, out, "topics").await,
         TopicVerb::Delete { name, cascade } => {
             let endpoint = endpoint(&name).query("cascade", cascade.then_some(true));
-            let deleted = edit::delete(client, out, endpoint, &name).await;
+            let deleted = resource::delete(client, out, endpoint, &name).await;
             deleted.map_err(|error| failure::in_use(error, USERS))
         }
     }

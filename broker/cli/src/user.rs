@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
-use crate::edit::{self, Fields, ListArgs};
 use crate::failure::Judged;
 use crate::limits::RequestLimits;
 use crate::output::Output;
+use crate::resource::{self, Fields, ListArgs};
 
 /// The fields of a user's configuration.
 pub(crate) const FIELDS: [&str; 4] = ["policies", "teams", "disabled", "limits"];
@@ -114,7 +114,7 @@ pub(crate) async fn run(args: UserArgs) -> Result<()> {
     match args.verb {
         UserVerb::Create { name, config } => {
             let fields = config.fields(&Value::Null);
-            edit::create(client, out, endpoint(&name), &name, fields).await
+            resource::create(client, out, endpoint(&name), &name, fields).await
         }
         UserVerb::List(list) => {
             let endpoint = Endpoint::of(["v1", "users"]);
@@ -129,7 +129,7 @@ pub(crate) async fn run(args: UserArgs) -> Result<()> {
             unset,
         } => {
             let changes = |present: &Value| Ok(config.fields(present));
-            edit::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
+            resource::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
         }
         UserVerb::Can {
             name,
@@ -150,7 +150,7 @@ pub(crate) async fn run(args: UserArgs) -> Result<()> {
             }
             Err(Judged::new(3, format!("{name} may not {action} on {resource}")).into())
         }
-        UserVerb::Delete { name } => edit::delete(client, out, endpoint(&name), &name).await,
+        UserVerb::Delete { name } => resource::delete(client, out, endpoint(&name), &name).await,
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::document::Document;
 use super::listing::{self, RESOURCE_POLICIES, SUBSCRIPTIONS, Things, kinds, policy_of};
 use crate::client::{Client, Endpoint};
-use crate::edit::has;
+use crate::resource::has;
 use crate::{failure, output};
 
 /// A difference between the file and the broker.

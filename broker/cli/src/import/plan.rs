@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::item::{self, Gap, Inventory, List, Place};
 use crate::config::{self, Change, Things};
-use crate::edit::has;
+use crate::resource::has;
 
 /// The changes to one account of the target.
 pub(super) struct Plan {

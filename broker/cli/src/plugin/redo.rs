@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use crate::choice::{JsonArg, PluginVersion, Start, Subscription};
 use crate::client::Client;
-use crate::edit::Fields;
 use crate::failure::note;
 use crate::output::{Output, progress};
+use crate::resource::Fields;
 
 /// How often a redo is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(250);

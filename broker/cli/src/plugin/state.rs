@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use crate::choice::Subscription;
 use crate::client::{Client, Endpoint};
-use crate::edit::ListArgs;
 use crate::json_file;
 use crate::output::{self, Output};
+use crate::resource::ListArgs;
 
 /// Most keys of one request (the contract's limit).
 const REQUEST_KEYS_MAX: usize = 1_000;

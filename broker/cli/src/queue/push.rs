@@ -7,8 +7,8 @@ use millrace_trust::ClientTls;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use crate::edit::Fields;
 use crate::failure::Usage;
+use crate::resource::Fields;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Push")]

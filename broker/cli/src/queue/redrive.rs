@@ -7,9 +7,9 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint};
-use crate::edit::Fields;
 use crate::failure;
 use crate::output::{self, Output};
+use crate::resource::Fields;
 
 /// Most events that one request moves.
 const STEP_MAX: u64 = 1_000;

@@ -8,8 +8,8 @@ use serde_json::Value;
 use super::Name;
 use crate::choice::Start;
 use crate::client::{Client, Endpoint};
-use crate::edit::Fields;
 use crate::output::Output;
+use crate::resource::Fields;
 
 /// When a subscription runs.
 #[derive(Debug, Args)]
