@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use serde::Deserialize;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -14,12 +15,11 @@ use crate::stage::Stage;
 use crate::tally::Tally;
 use crate::target::Target;
 use millrace_cli::client::Client;
+use millrace_cli::job::{Progress, Wait, wait_for_job};
+use millrace_cli::response::decode;
 
 /// Pause between filling the broker and measuring it, in which it writes to the disk.
 const CALM: Duration = Duration::from_secs(3);
-
-/// How often the backtest is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Fills a topic whose events go through the plugin, and compares the plugin with itself on them.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
@@ -40,23 +40,31 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     Ok(report)
 }
 
+#[derive(Deserialize)]
+struct Backtest {
+    id: u64,
+    state: String,
+    report: Totals,
+}
+
+#[derive(Deserialize)]
+struct Totals {
+    events: u64,
+}
+
 /// Compares on all events of the topic, and gives the number of requests and events.
 async fn compare(client: &mut Client, stage: &Stage) -> Result<(u64, u64)> {
     let asked = json!({"plugin": stage.plugin(), "from_sequence": 0});
-    let mut task = client.post(stage.backtests(), &asked).await?;
-    let endpoint = stage.backtests().then(&task["id"].to_string());
+    let Backtest { id, .. } = decode(&client.post(stage.backtests(), &asked).await?)?;
     let mut requests = 1;
-    while task["state"] == "running" {
-        sleep(LOOK_EVERY).await;
-        task = client.get(endpoint.clone()).await?;
+    let poll = async || {
         requests += 1;
-    }
-    ensure!(
-        task["state"] == "done",
-        "the backtest did not complete: {task}"
-    );
-    Ok((
-        requests,
-        task["report"]["events"].as_u64().unwrap_or_default(),
-    ))
+        let json = client.get(stage.backtests().then(&id.to_string())).await?;
+        let is_running = decode::<Backtest>(&json)?.state == "running";
+        Ok((json, is_running.then(Progress::default)))
+    };
+    let json = wait_for_job(Wait::default(), poll).await?;
+    let Backtest { state, report, .. } = decode(&json)?;
+    ensure!(state == "done", "the backtest did not complete: {json}");
+    Ok((requests, report.events))
 }

@@ -2,15 +2,20 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::ClientArgs;
-use crate::client::Endpoint;
 use crate::limits::RequestLimits;
-use crate::resource::{self, Fields, ListArgs};
+use crate::resource::{Collection, Fields, Kind, ListArgs};
 
-/// The fields of an account's configuration.
-const FIELDS: [&str; 3] = ["display_name", "disabled", "limits"];
+const ACCOUNTS: Kind = Kind {
+    noun: "account",
+    path: "accounts",
+    fields: &["display_name", "disabled", "limits"],
+    columns: &["name", "display_name", "disabled", "limits"],
+    empty: "only the default account exists; see `millrace account create --help`",
+    delete_advice: None,
+};
 
 #[derive(Debug, Args)]
 pub struct AccountArgs {
@@ -104,35 +109,21 @@ impl AccountConfig {
 
 /// Runs an `account` command.
 pub(crate) async fn run(args: AccountArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
-    let endpoint = |number: &str| Endpoint::of(["v1", "accounts", number]);
+    let mut accounts = Collection::open(&args.client, &ACCOUNTS)?;
     match args.verb {
         AccountVerb::Create { number, config } => {
-            let fields = config.fields(&json!({}));
-            resource::create(client, out, endpoint(&number), &number, fields).await
+            accounts.create(&number, config.fields(&Value::Null)).await
         }
-        AccountVerb::List(list) => {
-            let endpoint = Endpoint::of(["v1", "accounts"]);
-            list.run(client, out, endpoint, &LIST_COLUMNS, NO_ACCOUNTS)
-                .await
-        }
-        AccountVerb::Show { number } => out.object(&client.get(endpoint(&number)).await?),
+        AccountVerb::List(list) => accounts.list(&list).await,
+        AccountVerb::Show { number } => accounts.show(&number).await,
         AccountVerb::Update {
             number,
             config,
             unset,
         } => {
-            let changes = |present: &Value| Ok(config.fields(present));
-            resource::update(client, out, endpoint(&number), &FIELDS, changes, &unset).await
+            let changes = |present: &_| Ok(config.fields(present));
+            accounts.update(&number, changes, &unset).await
         }
-        AccountVerb::Delete { number } => {
-            resource::delete(client, out, endpoint(&number), &number).await
-        }
+        AccountVerb::Delete { number } => accounts.delete(&number, None).await,
     }
 }
-
-/// Said of a broker with the default account alone.
-const NO_ACCOUNTS: &str = "only the default account exists; see `millrace account create --help`";
-
-const LIST_COLUMNS: [&str; 4] = ["name", "display_name", "disabled", "limits"];

@@ -2,34 +2,50 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Number, Value};
 
 use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Usage};
 use crate::output::Output;
-use crate::resource::{self, Fields, ListArgs};
+use crate::resource::{self, Collection, Fields, Kind, ListArgs};
+use crate::response::{Named, decode};
 
-/// The fields of an alarm's configuration.
-const FIELDS: [&str; 16] = [
-    "metric",
-    "match",
-    "except",
-    "dead_letter_queues",
-    "statistic",
-    "comparison",
-    "threshold",
-    "clear_threshold",
-    "period_seconds",
-    "consecutive",
-    "missing",
-    "repeat_seconds",
-    "severity",
-    "notify",
-    "note",
-    "enabled",
-];
+const ALARMS: Kind = Kind {
+    noun: "alarm",
+    path: "alarms",
+    fields: &[
+        "metric",
+        "match",
+        "except",
+        "dead_letter_queues",
+        "statistic",
+        "comparison",
+        "threshold",
+        "clear_threshold",
+        "period_seconds",
+        "consecutive",
+        "missing",
+        "repeat_seconds",
+        "severity",
+        "notify",
+        "note",
+        "enabled",
+    ],
+    columns: &[
+        "name",
+        "metric",
+        "match",
+        "comparison",
+        "threshold",
+        "severity",
+        "notify",
+        "enabled",
+    ],
+    empty: "there are no alarms",
+    delete_advice: Some(("already_exists", SHIPPED)),
+};
 
 #[derive(Debug, Args)]
 pub struct AlarmArgs {
@@ -270,45 +286,37 @@ impl AlarmConfig {
 
 /// Runs an `alarm` command.
 pub(crate) async fn run(args: AlarmArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
-    let endpoint = |name: &str| Endpoint::of(["v1", "alarms", name]);
+    let mut alarms = Collection::open(&args.client, &ALARMS)?;
+    let (client, out) = (&mut alarms.client, alarms.out);
     match args.verb {
         AlarmVerb::Create { name, config } => {
-            resource::create(client, out, endpoint(&name), &name, config.whole()?).await?;
-            if let Some(sentence) = idle(client, &config).await {
+            alarms.create(&name, config.whole()?).await?;
+            if let Some(sentence) = idle(&mut alarms.client, &config).await {
                 failure::note(&sentence);
             }
             Ok(())
         }
-        AlarmVerb::List(list) => {
-            let endpoint = Endpoint::of(["v1", "alarms"]);
-            list.run(client, out, endpoint, &LIST_COLUMNS, "there are no alarms")
-                .await
-        }
-        AlarmVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
+        AlarmVerb::List(list) => alarms.list(&list).await,
+        AlarmVerb::Show { name } => alarms.show(&name).await,
         AlarmVerb::Update {
             name,
             config,
             unset,
         } => {
             let changes = |_: &_| Ok(config.fields());
-            resource::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
+            alarms.update(&name, changes, &unset).await
         }
-        AlarmVerb::Delete { name } => {
-            let deleted = resource::delete(client, out, endpoint(&name), &name).await;
-            deleted.map_err(|error| failure::advised(error, "already_exists", SHIPPED))
-        }
+        AlarmVerb::Delete { name } => alarms.delete(&name, None).await,
         AlarmVerb::Check {
             name,
             config,
             hours,
         } => {
             let present = match &name {
-                Some(name) => client.get(endpoint(name)).await?,
+                Some(name) => alarms.get(name).await?,
                 None => Value::Object(config.whole()?.0),
             };
-            check(client, out, (&present, &config), hours).await
+            check(&mut alarms.client, out, (&present, &config), hours).await
         }
         AlarmVerb::States { name, state, page } => {
             let endpoint = Endpoint::of(["v1", "alarm-states"])
@@ -331,14 +339,35 @@ impl Page {
     }
 }
 
+#[derive(Deserialize)]
+struct Check {
+    objects: u64,
+    would_fire: Vec<Value>,
+    partial: bool,
+}
+
+#[derive(Deserialize)]
+struct Record {
+    objects: Vec<Named>,
+    more: u64,
+    notified: Vec<Notification>,
+    silenced: bool,
+}
+
+#[derive(Deserialize)]
+struct Notification {
+    notifier: String,
+    state: String,
+}
+
 /// Says that an alarm watches nothing, as one with a mistyped name does.
 async fn idle(client: &mut Client, config: &AlarmConfig) -> Option<String> {
     let endpoint = Endpoint::of(["v1", "alarms", "check"]).query("hours", Some(1));
     let rule = Value::Object(config.whole().ok()?.0);
-    let answer = client.post(endpoint, &rule).await.ok()?;
+    let check: Check = decode(&client.post(endpoint, &rule).await.ok()?).ok()?;
     let (kind, _) = config.metric.as_ref()?.split_once('.')?;
     let names = config.matches.as_deref().unwrap_or("*");
-    (answer["objects"] == 0).then(|| format!("no {kind} matches {names} yet"))
+    (check.objects == 0).then(|| format!("no {kind} matches {names} yet"))
 }
 
 async fn check(
@@ -347,68 +376,47 @@ async fn check(
     (present, config): (&Value, &AlarmConfig),
     hours: Option<u64>,
 ) -> Result<()> {
-    let mut rule = resource::configuration(present, &FIELDS);
+    let mut rule = resource::configuration(present, ALARMS.fields);
     rule.extend(config.fields().0);
     let endpoint = Endpoint::of(["v1", "alarms", "check"]).query("hours", hours);
     let answer = client.post(endpoint, &Value::Object(rule)).await?;
-    let episodes = answer["would_fire"].as_array();
-    let episodes = episodes.map(Vec::as_slice).unwrap_or_default();
-    let times = match episodes.len() {
+    let Check {
+        objects,
+        would_fire,
+        partial,
+    } = decode(&answer)?;
+    let times = match would_fire.len() {
         1 => "once".to_owned(),
         count => format!("{count} times"),
     };
-    let more = match answer["partial"] == true {
-        true => ", or more",
-        false => "",
-    };
-    let sentence = format!(
-        "{} watched; the alarm would have fired {times}{more}",
-        answer["objects"]
-    );
-    out.headed_rows(&sentence, episodes, &CHECK_COLUMNS, &answer)
+    let more = if partial { ", or more" } else { "" };
+    let sentence = format!("{objects} watched; the alarm would have fired {times}{more}");
+    out.headed_rows(&sentence, &would_fire, &CHECK_COLUMNS, &answer)
 }
 
 /// Prints records, for people with names and notifiers on one line.
 fn log(out: Output, mut answer: Value) -> Result<()> {
-    let records = answer["items"].as_array_mut().into_iter().flatten();
-    for record in records.filter(|_| !out.is_json()) {
-        let objects = list(&record["objects"], |object| text(&object["name"]));
-        let more = record["more"].as_u64().filter(|more| *more > 0);
-        let more = more.map_or_else(String::new, |more| format!(" and {more} more"));
-        record["objects"] = Value::from(objects + &more);
-        let notified = list(&record["notified"], |one| {
-            format!("{} {}", text(&one["notifier"]), text(&one["state"]))
-        });
-        record["notified"] = Value::from(match record["silenced"] == true {
-            true => "(silenced)".to_owned(),
-            false => notified,
-        });
+    let rows = answer["items"].as_array_mut().into_iter().flatten();
+    for row in rows.filter(|_| !out.is_json()) {
+        let record: Record = decode(row)?;
+        let mut objects = Vec::from_iter(record.objects.into_iter().map(|it| it.name)).join(", ");
+        if record.more > 0 {
+            objects += &format!(" and {} more", record.more);
+        }
+        let notified = record.notified.iter();
+        let notified = Vec::from_iter(notified.map(|it| format!("{} {}", it.notifier, it.state)));
+        row["objects"] = objects.into();
+        row["notified"] = if record.silenced {
+            "(silenced)".into()
+        } else {
+            notified.join(", ").into()
+        };
     }
     out.rows(&answer, "items", &LOG_COLUMNS, "no alarm has fired yet")
 }
 
-fn list(items: &Value, show: impl Fn(&Value) -> String) -> String {
-    let items = items.as_array().into_iter().flatten();
-    items.map(show).collect::<Vec<_>>().join(", ")
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
-}
-
 /// What to do about an alarm that every account has.
 const SHIPPED: &str = "`millrace alarm update NAME --enabled false` disables it.";
-
-const LIST_COLUMNS: [&str; 8] = [
-    "name",
-    "metric",
-    "match",
-    "comparison",
-    "threshold",
-    "severity",
-    "notify",
-    "enabled",
-];
 
 const CHECK_COLUMNS: [&str; 4] = ["object", "from", "to", "peak"];
 
@@ -434,7 +442,8 @@ mod tests {
     async fn an_alarm_that_watches_nothing_is_told_from_others() {
         let words = "x --metric queue.ready --above -1 --match order-*";
         let Line { config } = Line::parse_from(words.split(' '));
-        let answers = [0, 2].map(|count| reply(200, &json!({ "objects": count }).to_string()));
+        let check = |count| json!({"objects": count, "would_fire": [], "partial": false});
+        let answers = [0, 2].map(|count| reply(200, &check(count).to_string()));
         let server = Scripted::start(answers.into()).await;
         let mut client = Client::new(&server.url).expect("an address");
         let told = idle(&mut client, &config).await;

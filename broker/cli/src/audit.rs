@@ -7,13 +7,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use millrace_trust::text;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
-
-/// The number of records that `--save` asks for in one request.
-const PAGE: u32 = 1_000;
+use crate::response::{Pages, decode};
 
 #[derive(Debug, Args)]
 pub struct AuditArgs {
@@ -33,6 +32,13 @@ pub struct AuditArgs {
     save: Option<PathBuf>,
 }
 
+#[derive(Deserialize)]
+struct Record {
+    sequence: u64,
+    operator: bool,
+    subject: Option<String>,
+}
+
 /// Runs `audit`.
 pub(crate) async fn run(args: AuditArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
@@ -41,16 +47,16 @@ pub(crate) async fn run(args: AuditArgs) -> Result<()> {
         let sentence = format!("changes added to {}: {saved}", file.display());
         return out.done(&sentence, &json!({ "saved": saved }));
     }
-    let mut answer = client.get(page(args.limit, args.after)).await?;
-    let records = answer["items"].as_array_mut().into_iter().flatten();
-    if !out.is_json() {
-        for record in records {
-            // An operator is no user, and has no name.
-            if record["operator"] == true {
-                record["user"] = Value::from("(operator)");
-            } else if !record["subject"].is_null() {
-                record["user"] = record["subject"].take();
-            }
+    let endpoint = Endpoint::of(["v1", "audit"]).query("limit", args.limit);
+    let mut answer = client.get(endpoint.query("after", args.after)).await?;
+    let rows = answer["items"].as_array_mut().into_iter().flatten();
+    for row in rows.filter(|_| !out.is_json()) {
+        let record: Record = decode(row)?;
+        // An operator is no user, and has no name.
+        if record.operator {
+            row["user"] = "(operator)".into();
+        } else if let Some(subject) = record.subject {
+            row["user"] = subject.into();
         }
     }
     out.rows(&answer, "items", &COLUMNS, "the audit log is empty")
@@ -58,31 +64,27 @@ pub(crate) async fn run(args: AuditArgs) -> Result<()> {
 
 const COLUMNS: [&str; 5] = ["at", "user", "from", "action", "resource"];
 
-fn page(limit: Option<u32>, after: Option<impl ToString>) -> Endpoint {
-    let endpoint = Endpoint::of(["v1", "audit"]);
-    endpoint.query("limit", limit).query("after", after)
-}
-
 /// Appends the records that `file` lacks, oldest first, and returns their number. Fails without
 /// writing if the broker does not have the last record of the file, or has a different one.
 async fn save(client: &mut Client, file: &Path) -> Result<usize> {
     let name = file.display();
     let last = last_of(file).with_context(|| format!("cannot read the last record of {name}"))?;
     let number = last["sequence"].as_u64().unwrap_or(0);
-    let (mut lines, mut next) = (Vec::new(), None);
-    let known = loop {
-        let answer = client.get(page(Some(PAGE), next.take())).await?;
-        let records = answer["items"].as_array().into_iter().flatten();
-        let is_new = |record: &&Value| record["sequence"].as_u64() > Some(number);
-        let (new, old): (Vec<_>, Vec<_>) = records.partition(is_new);
-        lines.extend(new.into_iter().map(|record| format!("{record}\n")));
-        next = answer["next"].as_str().map(str::to_owned);
-        if next.is_none() || !old.is_empty() {
-            break old.first().copied().cloned();
+    let mut pages = Pages::new(Endpoint::of(["v1", "audit"]));
+    let (mut lines, mut known) = (Vec::new(), Value::Null);
+    while known.is_null()
+        && let Some(records) = pages.next(client).await?
+    {
+        for record in records {
+            if decode::<Record>(&record)?.sequence <= number {
+                known = record;
+                break;
+            }
+            lines.push(format!("{record}\n"));
         }
-    };
+    }
     ensure!(
-        known.unwrap_or_default() == last,
+        known == last,
         "change {number} in {name} does not match the broker's audit log: it was modified, or is \
          too old. Save to another file and compare"
     );

@@ -6,17 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use hyper::Method;
-use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
 use crate::address::member;
-use crate::client::{Client, Endpoint, Payload};
-use crate::output::{self, Output};
+use crate::client::{Client, Endpoint};
+use crate::job::{Progress, Wait, wait_for_job};
+use crate::output::Output;
+use crate::response::{Cluster, decode};
 use crate::{ClientArgs, moving};
-
-/// Interval between two looks at a node that catches up.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
@@ -90,25 +87,14 @@ pub(crate) async fn run(args: ClusterArgs) -> Result<()> {
                 || json!({ "node": node }),
                 |group| json!({ "node": node, "group": group }),
             );
-            post(
-                &mut client,
-                Endpoint::of(["v1", "cluster", "transfer"]),
-                &body,
-            )
-            .await?;
+            let endpoint = Endpoint::of(["v1", "cluster", "transfer"]);
+            client.post(endpoint, &body).await?;
         }
         ClusterVerb::Move { queue, group, wait } => {
             return moving::run(&mut client, out, &queue, group, wait).await;
         }
     }
     status(&mut client, out).await
-}
-
-async fn post(client: &mut Client, endpoint: Endpoint, body: &Value) -> Result<()> {
-    let headers = [("content-type", "application/json")];
-    let body = Payload::json(body);
-    client.send(Method::POST, endpoint, &headers, body).await?;
-    Ok(())
 }
 
 async fn show(client: &mut Client) -> Result<Value> {
@@ -120,7 +106,7 @@ async fn status(client: &mut Client, out: Output) -> Result<()> {
     if out.is_json() {
         return out.object(&answer);
     }
-    let rows: Vec<_> = members(&answer).into_iter().map(marked).collect();
+    let rows = members(&decode(&answer)?);
     out.rows(
         &json!({ "items": rows }),
         "items",
@@ -149,80 +135,59 @@ async fn add(client: &mut Client, member: (u64, String), wait: u64) -> Result<()
 /// Adds a waiting node as a member. The node then begins to catch up.
 async fn take_in(client: &mut Client, (node, address): &(u64, String)) -> Result<()> {
     let body = json!({ "node": node, "address": address });
-    post(client, Endpoint::of(["v1", "cluster", "members"]), &body).await
+    let endpoint = Endpoint::of(["v1", "cluster", "members"]);
+    client.post(endpoint, &body).await.map(drop)
 }
 
-/// Waits until a new member has caught up.
+/// Waits until a new member votes in every group.
 async fn join(client: &mut Client, node: u64, deadline: Instant) -> Result<()> {
-    let bar = output::progress(0, "entries", "catching up");
-    let caught_up = catch_up(client, node, deadline, &bar).await;
-    bar.finish_and_clear();
-    if !caught_up? {
+    let poll = async || {
+        let cluster: Cluster = decode(&show(client).await?)?;
+        let (mut progress, mut is_member, mut is_learner) = (Progress::default(), false, false);
+        for group in &cluster.groups {
+            for member in &group.members {
+                let index = member.match_index.unwrap_or(0);
+                if group.leader == Some(member.node) {
+                    progress.total += index;
+                }
+                if member.node == node {
+                    progress.done += index;
+                    is_member = true;
+                    is_learner |= member.state == "learner";
+                }
+            }
+        }
+        let votes = is_member && !is_learner;
+        Ok((votes, (!votes).then_some(progress)))
+    };
+    let wait = Wait {
+        label: Some("catching up"),
+        deadline: Some(deadline),
+        hint: None,
+    };
+    if !wait_for_job(wait, poll).await? {
         bail!("node {node} was added but has not caught up yet; see `millrace cluster status`");
     }
     Ok(())
 }
 
-/// Whether the node votes in every group before `deadline`.
-async fn catch_up(
-    client: &mut Client,
-    node: u64,
-    deadline: Instant,
-    bar: &ProgressBar,
-) -> Result<bool> {
-    loop {
-        let rows = members(&show(client).await?);
-        let index = |row: &&Value| row["match_index"].as_u64().unwrap_or(0);
-        let of_leader = |row: &&Value| row["node"] == row["leader"];
-        let own = |row: &&Value| row["node"] == node;
-        bar.set_length(rows.iter().filter(of_leader).map(|row| index(&row)).sum());
-        bar.set_position(rows.iter().filter(own).map(|row| index(&row)).sum());
-        let own: Vec<_> = rows.iter().filter(own).collect();
-        let votes = own.iter().all(|row| row["state"] != "learner");
-        if !own.is_empty() && votes {
-            return Ok(true);
-        }
-        if Instant::now() >= deadline {
-            return Ok(false);
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-}
-
-/// The row of a member, whose state says so when the leader does not hear from it.
-fn marked(mut row: Value) -> Value {
-    if row["reachable"] == false {
-        let state = row["state"].as_str().unwrap_or_default();
-        row["state"] = json!(format!("{state}, unreachable"));
-    }
-    row
-}
-
 /// One row for each member of each group.
-fn members(answer: &Value) -> Vec<Value> {
-    let none = Vec::new();
+fn members(cluster: &Cluster) -> Vec<Value> {
     let mut rows = Vec::new();
-    for group in answer["groups"].as_array().unwrap_or(&none) {
-        for member in group["members"].as_array().unwrap_or(&none) {
-            let mut row = member.clone();
-            row["group"] = group["id"].clone();
-            row["leader"] = group["leader"].clone();
-            row["term"] = group["term"].clone();
-            row["format"] = answer["format_version"].clone();
-            row["supports"] = supported(answer, &row["node"]);
-            rows.push(row);
+    for group in &cluster.groups {
+        for member in &group.members {
+            let mut state = member.state.clone();
+            if member.reachable == Some(false) {
+                state += ", unreachable";
+            }
+            let node = cluster.nodes.iter().find(|it| it.node == member.node);
+            let formats = node.and_then(|it| it.format_version_min.zip(it.format_version_max));
+            rows.push(json!({
+                "group": group.id, "leader": group.leader, "term": group.term, "node": member.node,
+                "state": state, "match_index": member.match_index, "format": cluster.format_version,
+                "supports": formats.map(|(min, max)| format!("{min}–{max}")),
+            }));
         }
     }
     rows
-}
-
-/// The formats that a node supports, for people; `null` when that is not known.
-fn supported(answer: &Value, node: &Value) -> Value {
-    let mut nodes = answer["nodes"].as_array().into_iter().flatten();
-    let node = nodes.find(|one| one["node"] == *node);
-    let range = node.and_then(|node| {
-        let end = |key: &str| node[key].as_u64();
-        Some((end("format_version_min")?, end("format_version_max")?))
-    });
-    range.map_or(Value::Null, |(min, max)| json!(format!("{min}–{max}")))
 }

@@ -5,9 +5,15 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use crate::ClientArgs;
-use crate::client::Endpoint;
-use crate::resource::{self, ListArgs};
-use crate::user::{FIELDS, LIST_COLUMNS, UserConfig};
+use crate::resource::{Collection, Kind, ListArgs};
+use crate::user::{USERS, UserConfig};
+
+const COLLABORATORS: Kind = Kind {
+    noun: "collaborator",
+    path: "collaborators",
+    empty: "there are no collaborators; see `millrace collaborator create --help`",
+    ..USERS
+};
 
 #[derive(Debug, Args)]
 pub struct CollaboratorArgs {
@@ -58,32 +64,21 @@ their existing key and selects this account with --account.")]
 
 /// Runs a `collaborator` command.
 pub(crate) async fn run(args: CollaboratorArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
-    let endpoint = |user: &str| Endpoint::of(["v1", "collaborators", user]);
+    let mut users = Collection::open(&args.client, &COLLABORATORS)?;
     match args.verb {
         CollaboratorVerb::Create { user, config } => {
-            let fields = config.fields(&Value::Null);
-            resource::create(client, out, endpoint(&user), &user, fields).await
+            users.create(&user, config.fields(&Value::Null)).await
         }
-        CollaboratorVerb::List(list) => {
-            let endpoint = Endpoint::of(["v1", "collaborators"]);
-            list.run(client, out, endpoint, &LIST_COLUMNS, NOBODY).await
-        }
-        CollaboratorVerb::Show { user } => out.object(&client.get(endpoint(&user)).await?),
+        CollaboratorVerb::List(list) => users.list(&list).await,
+        CollaboratorVerb::Show { user } => users.show(&user).await,
         CollaboratorVerb::Update {
             user,
             config,
             unset,
         } => {
-            let changes = |present: &Value| Ok(config.fields(present));
-            resource::update(client, out, endpoint(&user), &FIELDS, changes, &unset).await
+            let changes = |present: &_| Ok(config.fields(present));
+            users.update(&user, changes, &unset).await
         }
-        CollaboratorVerb::Delete { user } => {
-            resource::delete(client, out, endpoint(&user), &user).await
-        }
+        CollaboratorVerb::Delete { user } => users.delete(&user, None).await,
     }
 }
-
-/// Said of an account where nobody else works.
-const NOBODY: &str = "there are no collaborators; see `millrace collaborator create --help`";

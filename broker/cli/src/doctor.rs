@@ -8,6 +8,7 @@ mod member;
 mod node;
 mod picture;
 mod queue;
+mod redact;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -68,7 +69,7 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
         // The other findings may say why: nobody tells of queues without a majority of the nodes.
         Err(error) => findings.push(queue::unseen(&error)),
     }
-    let firing = alarms::look(&mut nodes[0], &findings).await;
+    let firing = alarms::look(&mut nodes[0], &findings).await?;
     findings.extend(firing);
     for finding in &mut findings {
         finding.fix = nodes[0].hints.complete(&finding.fix);

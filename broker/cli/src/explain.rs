@@ -2,10 +2,12 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint};
 use crate::output::{self, Output};
+use crate::response::{Decision, Page, Published, decode};
 use crate::{ClientArgs, log_line};
 
 #[derive(Debug, Args)]
@@ -24,6 +26,32 @@ pub struct ExplainArgs {
 
 const COLUMNS: [&str; 5] = ["name", "outcome", "to", "plugin", "reason"];
 
+#[derive(Deserialize)]
+struct Explanation {
+    event: Event,
+    accepted_at: String,
+    #[serde(default)]
+    subscriptions: Vec<Decision<Place>>,
+}
+
+#[derive(Deserialize)]
+struct Event {
+    id: String,
+}
+
+#[derive(Deserialize)]
+struct Stored {
+    sequence: u64,
+}
+
+#[derive(Deserialize)]
+struct Place {
+    topic: Option<String>,
+    queue: Option<String>,
+    sequence: Option<u64>,
+    state: Option<String>,
+}
+
 /// Prints what became of an event that a topic keeps.
 pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
@@ -38,20 +66,28 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     if out.is_json() {
         return out.event_object(&response);
     }
-    let answer = response.view();
-    let (id, at) = (&answer["event"]["id"], &answer["accepted_at"]);
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let (id, at, topic) = (text(id), text(at), &args.topic);
-    out.done(
-        &format!("event {id}, number {sequence} of {topic}, accepted at {at}"),
-        &answer,
+    let explained: Explanation = decode(&response.view())?;
+    let (id, at, topic) = (explained.event.id, explained.accepted_at, &args.topic);
+    let sentence = format!("event {id}, number {sequence} of {topic}, accepted at {at}");
+    out.done(&sentence, &Value::Null)?;
+    let rows = explained.subscriptions.iter().map(|it| {
+        let name = match (&it.topic, &it.name) {
+            (Some(topic), Some(name)) => Some(format!("{topic}/{name}")),
+            (_, name) => name.clone(),
+        };
+        let to = Vec::from_iter(it.to.iter().map(place));
+        json!({
+            "name": name, "outcome": it.outcome, "to": to, "plugin": it.plugin, "reason": it.reason,
+        })
+    });
+    out.rows(
+        &json!({ "items": Value::from_iter(rows) }),
+        "items",
+        &COLUMNS,
+        NOBODY,
     )?;
-    out.rows(&rows(&answer), "items", &COLUMNS, NOBODY)?;
-    let subscriptions = answer["subscriptions"].as_array().into_iter().flatten();
-    let lines = subscriptions
-        .filter_map(|one| one["log"].as_array())
-        .flatten();
-    let text: String = lines.map(|line| log_line::told(line) + "\n").collect();
+    let lines = explained.subscriptions.iter().flat_map(|it| &it.log);
+    let text: String = lines.map(|line| log_line::format(line) + "\n").collect();
     output::write(text.as_bytes())
 }
 
@@ -64,40 +100,27 @@ async fn find(client: &mut Client, topic: &str, id: &str) -> Result<u64> {
             .query("id", Some(id))
             .query("limit", Some(1))
             .query("after", after.as_ref());
-        let answer = client.get_events(endpoint).await?.view();
-        if let Some(sequence) = answer["items"][0]["sequence"].as_u64() {
-            return Ok(sequence);
+        let page: Page<Stored> = decode(&client.get_events(endpoint).await?.view())?;
+        if let Some(event) = page.items.first() {
+            return Ok(event.sequence);
         }
-        after = answer["next"].as_str().map(str::to_owned);
+        after = page.next;
         if after.is_none() {
             bail!("{topic} has no retained event with ID {id}");
         }
     }
 }
 
-/// The subscriptions of an answer as rows, with their destinations in words. A subscription of
-/// another topic is named `TOPIC/NAME`.
-fn rows(answer: &Value) -> Value {
-    let subscriptions = answer["subscriptions"].as_array().into_iter().flatten();
-    let rows = subscriptions.map(|subscription| {
-        let mut row = subscription.clone();
-        let places = subscription["to"].as_array().into_iter().flatten();
-        row["to"] = places.map(place).collect();
-        if let (Some(topic), Some(name)) = (row["topic"].as_str(), row["name"].as_str()) {
-            row["name"] = format!("{topic}/{name}").into();
-        }
-        row
-    });
-    json!({ "items": rows.collect::<Vec<_>>() })
-}
-
 /// A place in words: `eu 17 (ready)`, `topic audit`, `parked 3`.
-fn place(place: &Value) -> String {
-    if let Some(topic) = place["topic"].as_str() {
+fn place(place: &Place) -> String {
+    if let Some(topic) = &place.topic {
         return format!("topic {topic}");
     }
-    let (queue, state) = (place["queue"].as_str(), place["state"].as_str());
-    let sequence = place["sequence"].as_u64();
+    let (queue, state, sequence) = (
+        place.queue.as_deref(),
+        place.state.as_deref(),
+        place.sequence,
+    );
     let number = sequence.map_or_else(String::new, |sequence| format!(" {sequence}"));
     match (queue, state.unwrap_or_default()) {
         (None, "parked") => format!("parked{number}"),
@@ -114,17 +137,16 @@ pub(crate) fn print(out: Output, answer: &Value) -> Result<()> {
     if out.is_json() {
         return out.object(answer);
     }
-    let none = Vec::new();
-    let mut items = Vec::new();
-    for message in answer["messages"].as_array().unwrap_or(&none) {
-        for subscription in message["subscriptions"].as_array().unwrap_or(&none) {
-            let mut row = subscription.clone();
-            row["event"] = message["id"].clone();
-            items.push(row);
+    let (mut items, mut lacks_reasons) = (Vec::new(), false);
+    for message in decode::<Published>(answer)?.messages {
+        for it in message.subscriptions {
+            lacks_reasons |= it.outcome == "filtered" && it.reason.is_none();
+            items.push(json!({
+                "event": message.id, "name": it.name, "outcome": it.outcome, "to": it.to,
+                "plugin": it.plugin, "reason": it.reason,
+            }));
         }
     }
-    let is_filtered = |row: &Value| row["outcome"] == "filtered" && row["reason"].is_null();
-    let lacks_reasons = items.iter().any(is_filtered);
     let columns = ["event", "name", "outcome", "to", "plugin", "reason"];
     out.rows(&json!({ "items": items }), "items", &columns, NOBODY)?;
     if lacks_reasons {
@@ -139,7 +161,7 @@ mod tests {
 
     #[test]
     fn places_are_told_in_words() {
-        let told = |value: Value| place(&value);
+        let told = |value: Value| place(&decode(&value).expect("a place"));
         let queue = json!({"queue": "eu", "sequence": 17, "state": "ready"});
         assert_eq!(told(queue), "eu 17 (ready)");
         assert_eq!(

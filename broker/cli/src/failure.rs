@@ -122,11 +122,6 @@ impl std::fmt::Display for Problem {
     }
 }
 
-/// Adds `advice` to the error if it says that a thing is in use and cannot be deleted.
-pub(crate) fn in_use(error: anyhow::Error, advice: &'static str) -> anyhow::Error {
-    advised(error, "in_use", advice)
-}
-
 /// Adds `advice` to the error if it is a problem with this `code`.
 pub(crate) fn advised(error: anyhow::Error, code: &str, advice: &'static str) -> anyhow::Error {
     match error.downcast::<Problem>() {

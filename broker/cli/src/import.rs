@@ -109,8 +109,8 @@ impl Account {
         let present = target.inventory().await?;
         let is_same_address = source.authority() == target.authority();
         if (is_same_address && from.account == to.account) || inventory.is_same_as(&present) {
-            let why = "the source is the target, or one was restored from a backup of the other: select \
-                 the new broker with --server or --profile";
+            let why = "the source is the target, or one was restored from a backup of the other: \
+                       select the new broker with --server or --profile";
             return Err(Usage::new(why).into());
         }
         Ok(Self {

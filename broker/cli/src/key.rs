@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::ClientArgs;
@@ -9,6 +10,7 @@ use crate::client::Endpoint;
 use crate::failure;
 use crate::policy::Statement;
 use crate::resource::{self, Fields};
+use crate::response::decode;
 
 #[derive(Debug, Args)]
 pub struct KeyArgs {
@@ -56,6 +58,12 @@ MILLRACE_TOKEN or from the file given with --token-file.")]
     },
 }
 
+#[derive(Deserialize)]
+struct NewKey {
+    id: u64,
+    token: Option<String>,
+}
+
 /// Runs a `key` command.
 pub(crate) async fn run(args: KeyArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
@@ -82,11 +90,11 @@ pub(crate) async fn run(args: KeyArgs) -> Result<()> {
                 .with("access_key", access_key.then_some(true));
             let endpoint = Endpoint::of(["v1", "users", &user, "keys"]);
             let key = client.post(endpoint, &body.into()).await?;
-            match key["token"].as_str() {
+            let NewKey { id, token } = decode(&key)?;
+            match &token {
                 // Alone on standard output, so that `>FILE` makes a file for --token-file.
                 Some(token) => {
                     if !out.is_json() {
-                        let id = &key["id"];
                         failure::note(&format!("the token of key {id} is shown only once"));
                     }
                     out.done(token, &key)

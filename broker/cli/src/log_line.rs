@@ -1,37 +1,43 @@
 //! A line that a plugin wrote, for people.
 
-use serde_json::Value;
+use serde::Deserialize;
 
 use crate::output;
 
+#[derive(Deserialize)]
+pub(crate) struct LogLine {
+    at: String,
+    level: String,
+    text: String,
+    topic: Option<String>,
+    subscription: Option<String>,
+    event: Option<String>,
+    events: u64,
+}
+
 /// The line as it is printed: `2026-01-31T12:00:00.000Z warn orders/route order-17: no tenant`.
-pub(crate) fn told(line: &Value) -> String {
-    let text = |name: &str| line[name].as_str().unwrap_or_default();
-    let topic = line["topic"].as_str();
-    let place = topic.map_or_else(String::new, |topic| {
-        format!(" {topic}/{}", text("subscription"))
-    });
-    let about = match (line["event"].as_str(), line["events"].as_u64()) {
+pub(crate) fn format(line: &LogLine) -> String {
+    let subscription = line.subscription.as_deref().unwrap_or_default();
+    let topic = line.topic.as_ref();
+    let place = topic.map_or_else(String::new, |topic| format!(" {topic}/{subscription}"));
+    let about = match (&line.event, line.events) {
         (Some(event), _) => format!(" {event}"),
-        (None, Some(events @ 1..)) => format!(" ({})", output::count(events, "event")),
-        _ => String::new(),
+        (None, 0) => String::new(),
+        (None, events) => format!(" ({})", output::count(events, "event")),
     };
-    output::one_line(&format!(
-        "{} {}{place}{about}: {}",
-        text("at"),
-        text("level"),
-        text("text")
-    ))
+    let (at, level, text) = (&line.at, &line.level, &line.text);
+    output::one_line(&format!("{at} {level}{place}{about}: {text}"))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     #[test]
     fn a_line_says_who_wrote_it_about_what() {
+        let told = |line: &Value| format(&LogLine::deserialize(line).expect("a line"));
         let mut line = json!({
             "at": "2026-01-31T12:00:00.000Z", "level": "warn", "text": "no tenant", "node": 1,
             "topic": "orders", "subscription": "route", "event": "order-17", "events": 1,

@@ -13,6 +13,7 @@ use crate::client::Endpoint;
 use crate::failure;
 use crate::output::harmless;
 use crate::profile::{self, Profile, Profiles};
+use crate::response::{Me, Named, decode};
 
 /// The help of `login` ends with this text.
 pub(crate) const EXAMPLES: &str = "\
@@ -42,7 +43,7 @@ pub(crate) async fn login(args: LoginArgs) -> Result<()> {
     let me = prove(&mut profile).await?;
     profile.ca = absolute(profile.ca)?;
     profile.cert = absolute(profile.cert)?;
-    let (sentence, json) = described(&me, &profile, Some(name));
+    let (sentence, json) = described(&me, &profile, Some(name))?;
     profiles.0.insert(name.to_owned(), profile);
     let file = profiles.write()?;
     let sentence = format!("{sentence}; saved in {}", file.display());
@@ -65,7 +66,7 @@ pub(crate) async fn whoami(args: LoginArgs) -> Result<()> {
     let (args, saved) = (&args.client, args.client.saved()?);
     let name = saved.is_some().then(|| args.profile_name());
     let profile = args.over(saved)?;
-    let (sentence, json) = described(&me(&profile).await?, &profile, name);
+    let (sentence, json) = described(&me(&profile).await?, &profile, name)?;
     args.output().done(&sentence, &json)
 }
 
@@ -114,14 +115,15 @@ fn absolute(file: Option<PathBuf>) -> Result<Option<PathBuf>> {
 }
 
 /// The answer of `GET /v1/me` with the broker and the profile: as a sentence, and as JSON.
-fn described(me: &Value, profile: &Profile, name: Option<&str>) -> (String, Value) {
-    let who = match (me["user"]["name"].as_str(), me["subject"]["name"].as_str()) {
-        (Some(user), _) => format!("you are user {}", harmless(user)),
-        (_, Some(subject)) => format!("you are {}", harmless(subject)),
+fn described(me: &Value, profile: &Profile, name: Option<&str>) -> Result<(String, Value)> {
+    let Me::<Named> { user, subject } = decode(me)?;
+    let who = match (user, subject) {
+        (Some(user), _) => format!("you are user {}", harmless(&user.name)),
+        (_, Some(subject)) => format!("you are {}", harmless(&subject.name)),
         _ => "you have full access".to_owned(),
     };
     let named = name.filter(|name| *name != profile::DEFAULT);
     let named = named.map_or_else(String::new, |name| format!(" (profile {name})"));
     let json = json!({ "server": profile.server, "profile": name, "me": me });
-    (format!("{who} at {}{named}", profile.server), json)
+    Ok((format!("{who} at {}{named}", profile.server), json))
 }

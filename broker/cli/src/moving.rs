@@ -3,15 +3,19 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use hyper::Method;
-use indicatif::ProgressBar;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::client::{Client, Endpoint, Payload};
-use crate::output::{self, Output};
+use crate::client::{Client, Endpoint};
+use crate::job::{Progress, Wait, wait_for_job};
+use crate::output::Output;
+use crate::response::decode;
 
-/// Interval between two looks at a queue that moves.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+#[derive(Deserialize)]
+struct Move {
+    is_moving: bool,
+    entries_left: Option<u64>,
+}
 
 /// Moves a queue and waits until it is there, for at most `wait` seconds; 0 does not wait.
 pub(crate) async fn run(
@@ -22,58 +26,45 @@ pub(crate) async fn run(
     wait: u64,
 ) -> Result<()> {
     let deadline = Instant::now() + Duration::from_secs(wait);
-    let bar = output::progress(0, "entries", "moving");
-    let answer = follow(client, (queue, group), deadline, &bar).await;
-    bar.finish_and_clear();
-    let answer = answer?;
-    if answer["is_moving"] == true && wait > 0 {
+    let json = follow(client, &json!({ "queue": queue, "group": group }), deadline).await?;
+    let Move { is_moving, .. } = decode(&json)?;
+    if is_moving && wait > 0 {
         bail!(
             "queue {queue} is still moving to group {group}; run the same command to keep waiting"
         );
     }
-    let sentence = match &answer["is_moving"] {
-        Value::Bool(true) => format!("queue {queue} is moving to group {group}"),
-        _ => format!("queue {queue} is in group {group}"),
-    };
-    out.done(&sentence, &answer)
+    let state = if is_moving { "moving to" } else { "in" };
+    out.done(&format!("queue {queue} is {state} group {group}"), &json)
 }
 
-/// Repeats the request until the move is over or `deadline` has come, and returns the last answer.
-/// After the first answer, errors are retried until the deadline.
-async fn follow(
-    client: &mut Client,
-    (queue, group): (&str, u32),
-    deadline: Instant,
-    bar: &ProgressBar,
-) -> Result<Value> {
-    let body = json!({ "queue": queue, "group": group });
-    let (mut most, mut last) = (0, None);
-    loop {
-        match ask(client, &body).await {
-            Ok(answer) => {
-                if let Some(left) = answer["entries_left"].as_u64() {
-                    most = most.max(left);
-                    bar.set_length(most);
-                    bar.set_position(most - left);
-                }
-                if answer["is_moving"] != true || Instant::now() >= deadline {
-                    return Ok(answer);
-                }
-                last = Some(answer);
-            }
-            Err(error) if last.is_none() || Instant::now() >= deadline => return Err(error),
+/// Repeats the request until the move ends or `deadline` passes, and returns the last response.
+/// After the first response, errors are retried until the deadline.
+async fn follow(client: &mut Client, body: &Value, deadline: Instant) -> Result<Value> {
+    let (mut total, mut left, mut last) = (0, 0, Value::Null);
+    let poll = async || {
+        match client
+            .post(Endpoint::of(["v1", "cluster", "move"]), body)
+            .await
+        {
+            Ok(json) => last = json,
+            Err(error) if last.is_null() || Instant::now() >= deadline => return Err(error),
             Err(_) => {}
         }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-}
-
-async fn ask(client: &mut Client, body: &Value) -> Result<Value> {
-    let headers = [("content-type", "application/json")];
-    let endpoint = Endpoint::of(["v1", "cluster", "move"]);
-    let body = Payload::json(body);
-    let answer = client.send(Method::POST, endpoint, &headers, body).await?;
-    answer.json()
+        let status: Move = decode(&last)?;
+        left = status.entries_left.unwrap_or(left);
+        total = left.max(total);
+        let done = total - left;
+        Ok((
+            last.clone(),
+            status.is_moving.then_some(Progress { done, total }),
+        ))
+    };
+    let wait = Wait {
+        label: Some("moving"),
+        deadline: Some(deadline),
+        hint: None,
+    };
+    wait_for_job(wait, poll).await
 }
 
 #[cfg(test)]

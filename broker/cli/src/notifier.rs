@@ -1,27 +1,34 @@
 //! `millrace notifier …`
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::ClientArgs;
-use crate::client::Endpoint;
 use crate::failure::Usage;
-use crate::resource::{self, Fields, ListArgs};
+use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::response::decode;
 
 /// The places that a notifier can tell: it tells one.
 const PLACES: [&str; 5] = ["webhook", "slack", "email", "topic", "queue"];
 
-/// The fields of a notifier's configuration.
-const FIELDS: [&str; 7] = [
-    "webhook",
-    "slack",
-    "email",
-    "topic",
-    "queue",
-    "emergency",
-    "heartbeat_seconds",
-];
+const NOTIFIERS: Kind = Kind {
+    noun: "notifier",
+    path: "notifiers",
+    fields: &[
+        "webhook",
+        "slack",
+        "email",
+        "topic",
+        "queue",
+        "emergency",
+        "heartbeat_seconds",
+    ],
+    columns: &["name", "webhook/url", "slack", "email/to", "topic", "queue"],
+    empty: "there are no notifiers; see `millrace notifier create --help`",
+    delete_advice: None,
+};
 
 #[derive(Debug, Args)]
 pub struct NotifierArgs {
@@ -148,22 +155,22 @@ impl NotifierConfig {
     }
 }
 
+#[derive(Deserialize)]
+struct TestResult {
+    told: bool,
+    reason: Option<String>,
+}
+
 /// Runs a `notifier` command.
 pub(crate) async fn run(args: NotifierArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
-    let endpoint = |name: &str| Endpoint::of(["v1", "notifiers", name]);
+    let mut notifiers = Collection::open(&args.client, &NOTIFIERS)?;
     match args.verb {
         NotifierVerb::Create { name, config } => {
-            let fields = config.fields(&Value::Null)?;
-            resource::create(client, out, endpoint(&name), &name, fields).await
+            notifiers.create(&name, config.fields(&Value::Null)?).await
         }
-        NotifierVerb::List(list) => {
-            let endpoint = Endpoint::of(["v1", "notifiers"]);
-            list.run(client, out, endpoint, &LIST_COLUMNS, NO_NOTIFIERS)
-                .await
-        }
-        NotifierVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
+        NotifierVerb::List(list) => notifiers.list(&list).await,
+        NotifierVerb::Show { name } => notifiers.show(&name).await,
+        NotifierVerb::Delete { name } => notifiers.delete(&name, None).await,
         NotifierVerb::Update { name, config } => {
             // A notifier has one target, so a new target replaces the old one.
             let mut others = match config.has_place() || !config.secret.is_empty() {
@@ -175,29 +182,20 @@ pub(crate) async fn run(args: NotifierArgs) -> Result<()> {
                 others.retain(|place| place != "webhook");
             }
             let changes = |present: &Value| config.fields(present);
-            resource::update(client, out, endpoint(&name), &FIELDS, changes, &others).await
-        }
-        NotifierVerb::Delete { name } => {
-            resource::delete(client, out, endpoint(&name), &name).await
+            notifiers.update(&name, changes, &others).await
         }
         NotifierVerb::Test { name } => {
-            let endpoint = Endpoint::of(["v1", "notifiers", &name, "test"]);
-            let answer = client.post(endpoint, &json!({})).await?;
-            if answer["told"] != true {
-                bail!(
-                    "the test notification to {name} failed: {}",
-                    answer["reason"].as_str().unwrap_or("")
-                );
-            }
-            out.done(&format!("test notification sent to {name}"), &answer)
+            let endpoint = notifiers.item(&name).then("test");
+            let json = notifiers.client.post(endpoint, &json!({})).await?;
+            let TestResult { told, reason } = decode(&json)?;
+            let reason = reason.unwrap_or_default();
+            ensure!(told, "the test notification to {name} failed: {reason}");
+            notifiers
+                .out
+                .done(&format!("test notification sent to {name}"), &json)
         }
     }
 }
-
-/// Said of a broker without notifiers.
-const NO_NOTIFIERS: &str = "there are no notifiers; see `millrace notifier create --help`";
-
-const LIST_COLUMNS: [&str; 6] = ["name", "webhook/url", "slack", "email/to", "topic", "queue"];
 
 #[cfg(test)]
 mod tests {

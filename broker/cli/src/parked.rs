@@ -3,6 +3,7 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::ClientArgs;
@@ -10,6 +11,7 @@ use crate::choice::Subscription;
 use crate::client::Client;
 use crate::output::{self, Output};
 use crate::resource::Fields;
+use crate::response::decode;
 
 /// Which parked events are meant.
 #[derive(Debug, Default, Args)]
@@ -219,6 +221,19 @@ impl ListArgs {
     }
 }
 
+#[derive(Deserialize)]
+struct Redriven {
+    redriven: u64,
+    parked: u64,
+    next: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct Purged {
+    purged: u64,
+    next: Option<u64>,
+}
+
 impl RedriveArgs {
     async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
         let named = Some(&self.sequences).filter(|named| !named.is_empty());
@@ -230,20 +245,20 @@ impl RedriveArgs {
         let endpoint = || self.on.endpoint("parked").then("redrive");
         let (mut redriven, mut stay) = (0, 0);
         loop {
-            let answer = client.post(endpoint(), &body).await?;
-            redriven += answer["redriven"].as_u64().unwrap_or(0);
-            stay += answer["parked"].as_u64().unwrap_or(0);
-            let next = &answer["next"];
-            if next.is_null() || self.max.is_some() {
+            let step: Redriven = decode(&client.post(endpoint(), &body).await?)?;
+            redriven += step.redriven;
+            stay += step.parked;
+            let next = step.next;
+            if next.is_none() || self.max.is_some() {
                 let events = output::count(redriven, "event");
                 let mut said = format!("{events} redriven, still parked: {stay}");
-                if !next.is_null() {
+                if let Some(next) = next {
                     said += &format!("\nmore: --after {next}");
                 }
                 let done = json!({"redriven": redriven, "parked": stay, "next": next});
                 return out.done(&said, &done);
             }
-            body["after"] = next.clone();
+            body["after"] = next.into();
         }
     }
 }
@@ -256,10 +271,10 @@ impl DiscardArgs {
         let endpoint = || self.on.endpoint("parked").then("purge");
         let mut purged = 0;
         loop {
-            let answer = client.post(endpoint(), &body).await?;
-            purged += answer["purged"].as_u64().unwrap_or(0);
-            body["after"] = answer["next"].clone();
-            if body["after"].is_null() {
+            let step: Purged = decode(&client.post(endpoint(), &body).await?)?;
+            purged += step.purged;
+            body["after"] = step.next.into();
+            if step.next.is_none() {
                 let done = json!({"purged": purged});
                 return out.done(&format!("{purged} parked events discarded"), &done);
             }

@@ -88,7 +88,7 @@ enum PluginVerb {
     /// Reprocess retained events with another plugin version
     Redo(redo::RedoArgs),
     /// Follow a deployment until it ends
-    Progress(progress::ProgressArgs),
+    Progress(deployment::ProgressArgs),
     /// List a subscription's deployments
     History(deployment::HistoryArgs),
     /// Inspect and edit the key-value state of a subscription's plugin

@@ -4,14 +4,24 @@ use std::net::IpAddr;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::ClientArgs;
 use crate::choice::JsonArg;
-use crate::client::Endpoint;
-use crate::failure::{self, Usage};
+use crate::failure::Usage;
 use crate::output;
-use crate::resource::{self, Fields, ListArgs};
+use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::response::decode;
+
+const POLICIES: Kind = Kind {
+    noun: "policy",
+    path: "policies",
+    fields: &["statements"],
+    columns: &["name", "statements"],
+    empty: "",
+    delete_advice: Some(("in_use", USERS)),
+};
 
 #[derive(Debug, Args)]
 pub struct PolicyArgs {
@@ -169,40 +179,33 @@ impl PolicyConfig {
     }
 }
 
+#[derive(Deserialize)]
+struct Converted {
+    statements: Value,
+}
+
 /// Runs a `policy` command.
 pub(crate) async fn run(args: PolicyArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
-    let endpoint = |name: &str| Endpoint::of(["v1", "policies", name]);
+    let mut policies = Collection::open(&args.client, &POLICIES)?;
     match args.verb {
-        PolicyVerb::Create { name, config } => {
-            resource::create(client, out, endpoint(&name), &name, config.fields()?).await
-        }
-        PolicyVerb::List(list) => {
-            let endpoint = Endpoint::of(["v1", "policies"]);
-            list.run(client, out, endpoint, &["name", "statements"], "")
-                .await
-        }
-        PolicyVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
+        PolicyVerb::Create { name, config } => policies.create(&name, config.fields()?).await,
+        PolicyVerb::List(list) => policies.list(&list).await,
+        PolicyVerb::Show { name } => policies.show(&name).await,
         PolicyVerb::Update { name, config } => {
             let changes = |_: &_| config.fields();
-            resource::update(client, out, endpoint(&name), &["statements"], changes, &[]).await
+            policies.update(&name, changes, &[]).await
         }
-        PolicyVerb::Delete { name } => {
-            let deleted = resource::delete(client, out, endpoint(&name), &name).await;
-            deleted.map_err(|error| failure::in_use(error, USERS))
-        }
+        PolicyVerb::Delete { name } => policies.delete(&name, None).await,
         PolicyVerb::Convert {
             document,
             own_account,
         } => {
-            let endpoint = endpoint("convert");
-            let mut document = json!({ "document": document.0 });
-            if let Some(account) = own_account {
-                document["own_account"] = account.into();
-            }
-            let policy = client.post(endpoint, &document).await?;
-            output::write_json(&policy["statements"])
+            let Fields(body) = Fields::default()
+                .with("document", Some(document))
+                .with("own_account", own_account);
+            let (endpoint, body) = (policies.item("convert"), body.into());
+            let policy: Converted = decode(&policies.client.post(endpoint, &body).await?)?;
+            output::write_json(&policy.statements)
         }
     }
 }

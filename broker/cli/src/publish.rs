@@ -14,6 +14,7 @@ use crate::event::EventArgs;
 use crate::failure::{self, Usage};
 use crate::header::Headers;
 use crate::output::Output;
+use crate::response::{Published, decode};
 use crate::{ClientArgs, explain};
 
 #[derive(Debug, Args)]
@@ -106,15 +107,6 @@ impl What {
     }
 }
 
-/// Tells a person that nobody will receive a published event: the topic has no subscription, or
-/// none took the event.
-fn note_of_no_delivery(out: Output, answer: &Value) {
-    let mut messages = answer["messages"].as_array().into_iter().flatten();
-    if !out.is_json() && messages.any(|message| message["deliveries"] == 0) {
-        failure::note("0 deliveries: no subscription matched the event; --explain shows why");
-    }
-}
-
 /// Runs `publish`.
 pub(crate) async fn publish(args: PublishArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
@@ -133,9 +125,7 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<()> {
         &["id", "sequence", "deliveries"],
         NOTHING,
     )?;
-    note_of_no_delivery(out, &answer);
-    note_of_duplicates(out, &answer);
-    Ok(())
+    print_notes(out, &answer, true)
 }
 
 /// Runs `publish --explain`, under its other name `plugin explain`.
@@ -152,22 +142,26 @@ pub(crate) async fn send(args: SendArgs) -> Result<()> {
     match args.what.post(&mut client, out, endpoint, &place).await? {
         Some(answer) => {
             out.rows(&answer, "messages", &["id", "sequence"], NOTHING)?;
-            note_of_duplicates(out, &answer);
-            Ok(())
+            print_notes(out, &answer, false)
         }
         None => Ok(()),
     }
 }
 
-/// Says how many events were duplicates.
-fn note_of_duplicates(out: Output, answer: &Value) {
-    let messages = answer["messages"].as_array().into_iter().flatten();
-    let count = messages
-        .filter(|message| message["duplicate"] == true)
-        .count();
-    if count > 0 && !out.is_json() {
+/// Points out events that were not delivered anywhere, or were duplicates.
+fn print_notes(out: Output, json: &Value, is_topic: bool) -> Result<()> {
+    if out.is_json() {
+        return Ok(());
+    }
+    let Published { messages } = decode(json)?;
+    if is_topic && messages.iter().any(|it| it.deliveries == Some(0)) {
+        failure::note("0 deliveries: no subscription matched the event; --explain shows why");
+    }
+    let count = messages.iter().filter(|it| it.duplicate).count();
+    if count > 0 {
         failure::note(&format!("duplicate events ignored: {count}"));
     }
+    Ok(())
 }
 
 /// The text for an answer without events, which no broker gives.

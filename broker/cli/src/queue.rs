@@ -8,44 +8,58 @@ mod transaction;
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::ClientArgs;
 use crate::choice::{Pair, SecondsOrUnlimited, labels};
 use crate::client::{Client, Endpoint};
-use crate::failure::{self, Usage};
+use crate::failure::Usage;
 use crate::output::{self, Output};
-use crate::resource::{self, Fields, ListArgs};
+use crate::resource::{Collection, Fields, Kind, ListArgs};
 use crate::resource_policy::ResourcePolicyVerb;
-use kind::Kind;
+use crate::response::{Counters, Queue, decode};
+use kind::QueueKind;
 
-/// The fields of a queue's configuration.
-const FIELDS: [&str; 23] = [
-    "visibility_seconds",
-    "retention_seconds",
-    "delay_seconds",
-    "wait_seconds",
-    "max_message_bytes",
-    "max_entries",
-    "max_bytes",
-    "overflow",
-    "max_sent_per_second",
-    "max_received_per_second",
-    "idle_seconds",
-    "ttl_seconds",
-    "kind",
-    "content_deduplication",
-    "deduplication_by_key",
-    "deduplication_seconds",
-    "retry_seconds",
-    "dead_letter",
-    "dead_letter_sources",
-    "rewind_seconds",
-    "transactions",
-    "push",
-    "labels",
-];
+const QUEUES: Kind = Kind {
+    noun: "queue",
+    path: "queues",
+    fields: &[
+        "visibility_seconds",
+        "retention_seconds",
+        "delay_seconds",
+        "wait_seconds",
+        "max_message_bytes",
+        "max_entries",
+        "max_bytes",
+        "overflow",
+        "max_sent_per_second",
+        "max_received_per_second",
+        "idle_seconds",
+        "ttl_seconds",
+        "kind",
+        "content_deduplication",
+        "deduplication_by_key",
+        "deduplication_seconds",
+        "retry_seconds",
+        "dead_letter",
+        "dead_letter_sources",
+        "rewind_seconds",
+        "transactions",
+        "push",
+        "labels",
+    ],
+    columns: &[
+        "name",
+        "counters/ready",
+        "counters/leased",
+        "counters/delayed",
+        "counters/oldest_ready_age_seconds",
+        "dead_letter/queue",
+    ],
+    empty: "there are no queues; create one with `millrace queue create NAME`",
+    delete_advice: Some(("in_use", USERS)),
+};
 
 #[derive(Debug, Args)]
 pub struct QueueArgs {
@@ -63,7 +77,7 @@ enum QueueVerb {
         name: String,
         /// Delivery order [default: standard]
         #[arg(long, value_enum)]
-        kind: Option<Kind>,
+        kind: Option<QueueKind>,
         #[command(flatten)]
         config: QueueConfig,
     },
@@ -305,21 +319,23 @@ struct PeekArgs {
 
 /// Runs a `queue` command.
 pub(crate) async fn run(args: QueueArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
+    let mut queues = Collection::open(&args.client, &QUEUES)?;
+    let (client, out) = (&mut queues.client, queues.out);
     match args.verb {
         QueueVerb::Create { name, kind, config } => {
             let fields = config.fields(&Value::Null)?;
             kind::look_at_name(&name, kind);
-            let fields = fields.with("kind", kind);
-            resource::create(client, out, endpoint(&name), &name, fields).await
+            queues.create(&name, fields.with("kind", kind)).await
         }
         QueueVerb::List(list) => {
-            let endpoint = Endpoint::of(["v1", "queues"]).query("usage", Some(true));
-            list.run(client, out, endpoint, &LIST_COLUMNS, NO_QUEUES)
-                .await
+            queues.endpoint = queues.endpoint.query("usage", Some(true));
+            queues.list(&list).await
         }
-        QueueVerb::Show { name } => show(client, out, &name).await,
+        QueueVerb::Show { name } => {
+            let json = queues.get(&name).await?;
+            let counters = decode::<Queue>(&json)?.counters.unwrap_or_default();
+            out.headed_object(&counts(&name, &counters), &json)
+        }
         QueueVerb::Diagnose { name } => diagnosis::run(client, out, &name).await,
         QueueVerb::Update {
             name,
@@ -327,12 +343,10 @@ pub(crate) async fn run(args: QueueArgs) -> Result<()> {
             unset,
         } => {
             let changes = |present: &_| config.fields(present);
-            resource::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
+            queues.update(&name, changes, &unset).await
         }
         QueueVerb::Delete { name, if_empty } => {
-            let endpoint = endpoint(&name).query("if_empty", if_empty.then_some(true));
-            let deleted = resource::delete(client, out, endpoint, &name).await;
-            deleted.map_err(|error| failure::in_use(error, USERS))
+            queues.delete(&name, if_empty.then_some("if_empty")).await
         }
         QueueVerb::Purge { name, sequence } => purge(client, out, &name, sequence).await,
         QueueVerb::Peek(peek) => peek.run(client, out).await,
@@ -349,17 +363,20 @@ fn endpoint(name: &str) -> Endpoint {
     Endpoint::of(["v1", "queues", name])
 }
 
-/// Shows the configuration and the counters; people get the counters in a sentence first.
-async fn show(client: &mut Client, out: Output, name: &str) -> Result<()> {
-    let queue = client.get(endpoint(name)).await?;
-    out.headed_object(&counts(name, &queue["counters"]), &queue)
+#[derive(Deserialize)]
+struct Purged {
+    purged: u64,
 }
 
-fn counts(name: &str, counters: &Value) -> String {
-    let count = |state: &str| counters[state].as_u64().unwrap_or(0);
-    let (ready, leased, delayed) = (count("ready"), count("leased"), count("delayed"));
+#[derive(Deserialize)]
+struct Rewound {
+    rewound: u64,
+}
+
+fn counts(name: &str, counters: &Counters) -> String {
+    let (ready, leased, delayed) = (counters.ready, counters.leased, counters.delayed);
     let mut text = format!("{name}: {ready} ready, {leased} leased, {delayed} delayed");
-    if let Some(age) = counters["oldest_ready_age_seconds"].as_u64() {
+    if let Some(age) = counters.oldest_ready_age_seconds {
         text.push_str(&format!("; the oldest ready event is {age} s old"));
     }
     text
@@ -375,7 +392,7 @@ async fn purge(client: &mut Client, out: Output, name: &str, sequence: Option<u6
     let answer = client
         .post(endpoint(name).then("purge"), &json!({}))
         .await?;
-    let deleted = output::count(answer["purged"].as_u64().unwrap_or(0), "event");
+    let deleted = output::count(decode::<Purged>(&answer)?.purged, "event");
     out.done(&format!("{deleted} deleted from {name}"), &answer)
 }
 
@@ -389,7 +406,7 @@ async fn rewind(
     let body = Fields::default().with("to", to).with("sequence", sequence);
     let body = Value::Object(body.0);
     let answer = client.post(endpoint(name).then("rewind"), &body).await?;
-    let back = output::count(answer["rewound"].as_u64().unwrap_or(0), "event");
+    let back = output::count(decode::<Rewound>(&answer)?.rewound, "event");
     out.done(&format!("{back} restored to {name}"), &answer)
 }
 
@@ -416,17 +433,6 @@ const USERS: &str = "\
   `millrace schedule delete NAME` deletes a schedule that sends to it;
   `millrace queue update NAME --unset dead_letter` stops another queue from dead-lettering to it.";
 
-/// Said of a broker without queues.
-const NO_QUEUES: &str = "there are no queues; create one with `millrace queue create NAME`";
-
-const LIST_COLUMNS: [&str; 6] = [
-    "name",
-    "counters/ready",
-    "counters/leased",
-    "counters/delayed",
-    "counters/oldest_ready_age_seconds",
-    "dead_letter/queue",
-];
 const PEEK_COLUMNS: [&str; 6] = [
     "sequence",
     "state",
@@ -477,13 +483,17 @@ mod tests {
 
     #[test]
     fn the_counts_are_told_in_words() {
-        let counters =
-            json!({"ready": 2, "leased": 1, "delayed": 0, "oldest_ready_age_seconds": 7});
+        let counters = Counters {
+            ready: 2,
+            leased: 1,
+            oldest_ready_age_seconds: Some(7),
+            ..Counters::default()
+        };
         assert_eq!(
             counts("q", &counters),
             "q: 2 ready, 1 leased, 0 delayed; the oldest ready event is 7 s old"
         );
-        let counters = json!({"ready": 0, "oldest_ready_age_seconds": null});
+        let counters = Counters::default();
         assert_eq!(counts("q", &counters), "q: 0 ready, 0 leased, 0 delayed");
     }
 }

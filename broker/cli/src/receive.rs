@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::client::{Client, Endpoint};
 use crate::output::{self, Output, Verbatim};
 use crate::resource::Fields;
+use crate::response::decode;
 use crate::{ClientArgs, failure, settle};
 
 #[derive(Debug, Args)]
@@ -48,6 +50,13 @@ pub struct ReceiveArgs {
     follow: bool,
 }
 
+#[derive(Deserialize)]
+struct Message {
+    sequence: u64,
+    receipt: String,
+    event: Value,
+}
+
 /// Receives, prints, and acknowledges if asked.
 pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
@@ -68,23 +77,15 @@ pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
         args.queue
     );
     out.event_rows(&answer, "messages", &COLUMNS, &empty)?;
-    let receipts = receipts(&answer.into_items("messages"));
+    let receipts = receipts(&answer.into_items("messages"))?;
     if receipts.is_empty() {
         return Ok(());
     }
     if !args.ack {
         return tell_receipts(&client, out, &args.queue, &receipts);
     }
-    settle::check(
-        &settle::post(
-            &mut client,
-            &args.queue,
-            "ack",
-            &receipts,
-            Fields::default(),
-        )
-        .await?,
-    )
+    let fields = Fields::default();
+    settle::check(&settle::post(&mut client, &args.queue, "ack", &receipts, fields).await?)
 }
 
 /// Pause before a broker that went away is asked again.
@@ -123,10 +124,12 @@ async fn print_next(client: &mut Client, out: Output, args: &ReceiveArgs) -> Res
     let body = Value::Object(body.0);
     let response = client.post_for_events(endpoint, &body).await?;
     let messages = response.into_items("messages");
-    for message in &messages {
-        out.line(message, || line(&message.view()))?;
+    let mut receipts = Vec::new();
+    for json in &messages {
+        let message: Message = decode(&json.view())?;
+        out.line(json, || line(&message))?;
+        receipts.push(message.receipt);
     }
-    let receipts = receipts(&messages);
     if receipts.is_empty() {
         return Ok(());
     }
@@ -135,15 +138,16 @@ async fn print_next(client: &mut Client, out: Output, args: &ReceiveArgs) -> Res
 }
 
 /// A message in a line for people.
-fn line(message: &Value) -> String {
-    let event = &message["event"];
+fn line(message: &Message) -> String {
+    let event = &message.event;
     let text = |value: &Value| {
         value
             .as_str()
             .map_or_else(|| value.to_string(), str::to_owned)
     };
     let data = event.get("data").or_else(|| event.get("data_base64"));
-    let parts = [&message["sequence"], &event["type"], &event["id"]];
+    let sequence = message.sequence.into();
+    let parts = [&sequence, &event["type"], &event["id"]];
     let parts = parts.into_iter().chain(data).map(text);
     parts.collect::<Vec<_>>().join("  ")
 }
@@ -163,9 +167,7 @@ fn tell_receipts(client: &Client, out: Output, queue: &str, receipts: &[String])
     output::write(text.as_bytes())
 }
 
-fn receipts(messages: &[Verbatim]) -> Vec<String> {
-    messages
-        .iter()
-        .filter_map(|message| message.view()["receipt"].as_str().map(str::to_owned))
-        .collect()
+fn receipts(messages: &[Verbatim]) -> Result<Vec<String>> {
+    let receipt = |json: &Verbatim| Ok(decode::<Message>(&json.view())?.receipt);
+    messages.iter().map(receipt).collect()
 }

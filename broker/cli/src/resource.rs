@@ -1,13 +1,14 @@
-//! Creating, changing, listing and deleting things that have a configuration: topics, queues,
-//! subscriptions.
+//! List, show, create, update and delete for named resources, such as topics, queues and users.
 
 use anyhow::{Result, bail};
 use clap::Args;
+use hyper::Method;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use crate::ClientArgs;
 use crate::client::{Client, Endpoint, Payload};
-use crate::failure::Usage;
+use crate::failure::{self, Usage};
 use crate::output::Output;
 
 /// The fields of a configuration, as far as they were given.
@@ -62,34 +63,122 @@ impl ListArgs {
     }
 }
 
-/// Creates a thing. One that exists is left as it is, and must have these fields.
-pub(crate) async fn create(
-    client: &mut Client,
-    out: Output,
-    endpoint: Endpoint,
-    name: &str,
-    fields: Fields,
-) -> Result<()> {
-    let wanted = Value::Object(fields.0);
-    if let Some(created) = client.create(endpoint.clone(), &wanted).await? {
-        return out.done(&format!("{name} created"), &created.json()?);
+/// Describes one kind of named resource.
+pub(crate) struct Kind {
+    /// The singular name, for messages.
+    pub(crate) noun: &'static str,
+    /// The path of the collection below `/v1`.
+    pub(crate) path: &'static str,
+    /// The writable fields. An update does not send back the rest of a response, such as counters.
+    pub(crate) fields: &'static [&'static str],
+    /// The columns of `list`.
+    pub(crate) columns: &'static [&'static str],
+    /// The message for an empty list.
+    pub(crate) empty: &'static str,
+    /// An error code of `delete`, and the advice to print with it.
+    pub(crate) delete_advice: Option<(&'static str, &'static str)>,
+}
+
+/// The resources of one kind in a broker.
+pub(crate) struct Collection {
+    kind: &'static Kind,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) client: Client,
+    pub(crate) out: Output,
+}
+
+impl Collection {
+    pub(crate) fn open(args: &ClientArgs, kind: &'static Kind) -> Result<Self> {
+        let (client, out) = args.open()?;
+        let endpoint = Endpoint::of(["v1", kind.path]);
+        Ok(Self {
+            kind,
+            endpoint,
+            client,
+            out,
+        })
     }
-    let present = client.get(endpoint).await?;
-    if has(&present, &wanted) {
-        return out.done(&format!("{name} exists already"), &present);
+
+    pub(crate) fn item(&self, name: &str) -> Endpoint {
+        self.endpoint.clone().then(name)
     }
-    let fields = wanted.as_object().into_iter().flatten();
-    let different = fields.filter(|(field, value)| !has_field(&present, field, value));
-    let different: Vec<_> = different
-        .map(|(field, value)| {
+
+    pub(crate) async fn list(&mut self, list: &ListArgs) -> Result<()> {
+        let (endpoint, Kind { columns, empty, .. }) = (self.endpoint.clone(), self.kind);
+        list.run(&mut self.client, self.out, endpoint, columns, empty)
+            .await
+    }
+
+    pub(crate) async fn get(&mut self, name: &str) -> Result<Value> {
+        self.client.get(self.item(name)).await
+    }
+
+    pub(crate) async fn show(&mut self, name: &str) -> Result<()> {
+        self.out.object(&self.get(name).await?)
+    }
+
+    /// Creates a resource. An existing one is left unchanged, and must have these fields.
+    pub(crate) async fn create(&mut self, name: &str, fields: Fields) -> Result<()> {
+        let (noun, out, wanted) = (self.kind.noun, self.out, Value::Object(fields.0));
+        if let Some(created) = self.client.create(self.item(name), &wanted).await? {
+            return out.done(&format!("{noun} {name} created"), &created.json()?);
+        }
+        let present = self.get(name).await?;
+        if has(&present, &wanted) {
+            return out.done(&format!("{noun} {name} already exists"), &present);
+        }
+        let fields = wanted.as_object().into_iter().flatten();
+        let different = fields.filter(|(field, value)| !has_field(&present, field, value));
+        let different = different.map(|(field, value)| {
             let value = without_secrets(field, value);
             format!("{field} is {}, not {value}", present[field])
-        })
-        .collect();
-    bail!(
-        "{name} exists with another configuration: {}. `update` changes it.",
-        different.join("; ")
-    )
+        });
+        let different = different.collect::<Vec<_>>().join("; ");
+        bail!("{noun} {name} exists with another configuration: {different}. `update` changes it.")
+    }
+
+    /// Changes some fields and keeps the rest. Fails if the resource is changed concurrently.
+    ///
+    /// `changes` gets the current configuration without the `unset` fields, so that it can merge
+    /// fields that are given only in part.
+    pub(crate) async fn update(
+        &mut self,
+        name: &str,
+        changes: impl FnOnce(&Value) -> Result<Fields, Usage>,
+        unset: &[String],
+    ) -> Result<()> {
+        let (endpoint, Kind { noun, fields, .. }) = (self.item(name), self.kind);
+        let client = &mut self.client;
+        let current = client.send(Method::GET, endpoint.clone(), &[], Payload::empty());
+        let current = current.await?;
+        let mut config = configuration(&current.json()?, fields);
+        for field in unset {
+            if !fields.contains(&field.as_str()) {
+                let known = fields.join(", ");
+                bail!(Usage::new(format!("--unset {field}: choose from {known}")));
+            }
+            config.remove(field);
+        }
+        let Fields(given) = changes(&Value::Object(config.clone()))?;
+        config.extend(given);
+        let config = Value::Object(config);
+        let updated = client.put(endpoint, &config, current.etag.as_deref());
+        let sentence = format!("{noun} {name} updated");
+        self.out.done(&sentence, &updated.await?.json()?)
+    }
+
+    /// Deletes a resource. `flag` is a query parameter to set, such as `cascade`.
+    pub(crate) async fn delete(&mut self, name: &str, flag: Option<&str>) -> Result<()> {
+        let endpoint = self.item(name);
+        let endpoint = endpoint.query(flag.unwrap_or_default(), flag.map(|_| true));
+        let deleted = self.client.delete(endpoint).await;
+        deleted.map_err(|error| match self.kind.delete_advice {
+            Some((code, advice)) => failure::advised(error, code, advice),
+            None => error,
+        })?;
+        let sentence = format!("{} {name} deleted", self.kind.noun);
+        self.out.done(&sentence, &json!({ "deleted": name }))
+    }
 }
 
 /// The value of a field as a message may quote it.
@@ -140,41 +229,6 @@ fn has_field(present: &Value, name: &str, wanted: &Value) -> bool {
     }
 }
 
-/// Changes some fields and leaves the rest, unless somebody else changed it meanwhile.
-///
-/// `known` are the fields that a configuration has; the rest of what `GET` shows (counters, say) is
-/// not sent back. `changes` sees the present configuration without the `unset` fields, for fields
-/// of which only a part is given.
-pub(crate) async fn update(
-    client: &mut Client,
-    out: Output,
-    endpoint: Endpoint,
-    known: &[&str],
-    changes: impl FnOnce(&Value) -> Result<Fields, Usage>,
-    unset: &[String],
-) -> Result<()> {
-    let current = client
-        .send(hyper::Method::GET, endpoint.clone(), &[], Payload::empty())
-        .await?;
-    let shown = current.json()?;
-    let mut config = configuration(&shown, known);
-    for field in unset {
-        if !known.contains(&field.as_str()) {
-            return Err(
-                Usage::new(format!("--unset {field}: choose from {}", known.join(", "))).into(),
-            );
-        }
-        config.remove(field);
-    }
-    let Fields(given) = changes(&Value::Object(config.clone()))?;
-    config.extend(given);
-    let answer = client
-        .put(endpoint, &Value::Object(config), current.etag.as_deref())
-        .await?;
-    let name = shown["name"].as_str().unwrap_or_default();
-    out.done(&format!("{name} updated"), &answer.json()?)
-}
-
 /// The configuration within what `GET` shows.
 pub(crate) fn configuration(shown: &Value, known: &[&str]) -> Map<String, Value> {
     let fields = known
@@ -183,7 +237,7 @@ pub(crate) fn configuration(shown: &Value, known: &[&str]) -> Map<String, Value>
     fields.collect()
 }
 
-/// Deletes the thing at `endpoint`.
+/// Deletes something that is not in a [`Collection`], such as a key.
 pub(crate) async fn delete(
     client: &mut Client,
     out: Output,
@@ -201,15 +255,24 @@ mod tests {
     use crate::output::OutputForm;
 
     const SHOWN: &str = r#"{"name":"q","visibility_seconds":30,"dead_letter":{"queue":"d","max_receives":3},"counters":{"ready":1}}"#;
-    const KNOWN: [&str; 2] = ["visibility_seconds", "dead_letter"];
+    const QUEUES: Kind = Kind {
+        noun: "queue",
+        path: "queues",
+        fields: &["visibility_seconds", "dead_letter"],
+        columns: &[],
+        empty: "",
+        delete_advice: None,
+    };
 
     async fn update_with(changes: Fields, unset: &[String]) -> (Result<()>, Scripted) {
         let server = Scripted::start(vec![reply(200, SHOWN), reply(200, "{}")]).await;
-        let mut client = Client::new(&server.url).expect("a URL");
-        let endpoint = Endpoint::of(["v1", "queues", "q"]);
-        let out = Output::new(OutputForm::Json);
-        let changes = |_: &Value| Ok(changes);
-        let result = update(&mut client, out, endpoint, &KNOWN, changes, unset).await;
+        let mut queues = Collection {
+            kind: &QUEUES,
+            endpoint: Endpoint::of(["v1", "queues"]),
+            client: Client::new(&server.url).expect("a URL"),
+            out: Output::new(OutputForm::Json),
+        };
+        let result = queues.update("q", |_| Ok(changes), unset).await;
         (result, server)
     }
 

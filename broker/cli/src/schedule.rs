@@ -8,22 +8,34 @@ use serde_json::{Map, Value};
 
 use crate::ClientArgs;
 use crate::choice::Pair;
-use crate::client::Endpoint;
 use crate::failure::Usage;
 use crate::output;
-use crate::resource::{self, Fields, ListArgs};
+use crate::resource::{Collection, Fields, Kind, ListArgs};
 use crate::subscription::Destination;
 
-/// The fields of a schedule's configuration.
-const FIELDS: [&str; 7] = [
-    "cron",
-    "every_seconds",
-    "time_zone",
-    "to",
-    "event",
-    "enabled",
-    "missed",
-];
+const SCHEDULES: Kind = Kind {
+    noun: "schedule",
+    path: "schedules",
+    fields: &[
+        "cron",
+        "every_seconds",
+        "time_zone",
+        "to",
+        "event",
+        "enabled",
+        "missed",
+    ],
+    columns: &[
+        "name",
+        "cron",
+        "every_seconds",
+        "event/type",
+        "enabled",
+        "next_at",
+    ],
+    empty: "there are no schedules; see `millrace schedule create --help`",
+    delete_advice: None,
+};
 
 #[derive(Debug, Args)]
 pub struct ScheduleArgs {
@@ -177,19 +189,12 @@ impl ScheduleConfig {
 
 /// Runs a `schedule` command.
 pub(crate) async fn run(args: ScheduleArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
-    let endpoint = |name: &str| Endpoint::of(["v1", "schedules", name]);
+    let mut schedules = Collection::open(&args.client, &SCHEDULES)?;
     match args.verb {
-        ScheduleVerb::Create { name, config } => {
-            resource::create(client, out, endpoint(&name), &name, config.whole()?).await
-        }
-        ScheduleVerb::List(list) => {
-            let endpoint = Endpoint::of(["v1", "schedules"]);
-            list.run(client, out, endpoint, &LIST_COLUMNS, NO_SCHEDULES)
-                .await
-        }
-        ScheduleVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
+        ScheduleVerb::Create { name, config } => schedules.create(&name, config.whole()?).await,
+        ScheduleVerb::List(list) => schedules.list(&list).await,
+        ScheduleVerb::Show { name } => schedules.show(&name).await,
+        ScheduleVerb::Delete { name } => schedules.delete(&name, None).await,
         ScheduleVerb::Update { name, config } => {
             // A schedule has either `cron` or `every_seconds`: setting one removes the other.
             let other = match (&config.cron, config.every_seconds) {
@@ -198,25 +203,10 @@ pub(crate) async fn run(args: ScheduleArgs) -> Result<()> {
                 _ => Vec::new(),
             };
             let changes = |present: &_| Ok(config.fields(present));
-            resource::update(client, out, endpoint(&name), &FIELDS, changes, &other).await
-        }
-        ScheduleVerb::Delete { name } => {
-            resource::delete(client, out, endpoint(&name), &name).await
+            schedules.update(&name, changes, &other).await
         }
     }
 }
-
-/// Said of a broker without schedules.
-const NO_SCHEDULES: &str = "there are no schedules; see `millrace schedule create --help`";
-
-const LIST_COLUMNS: [&str; 6] = [
-    "name",
-    "cron",
-    "every_seconds",
-    "event/type",
-    "enabled",
-    "next_at",
-];
 
 #[cfg(test)]
 mod tests {

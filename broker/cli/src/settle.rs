@@ -2,12 +2,14 @@
 
 use anyhow::Result;
 use clap::Args;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
 use crate::failure::{Judged, Usage};
 use crate::resource::Fields;
+use crate::response::decode;
 
 /// Receipts of one request (the contract's limit).
 const RECEIPTS_MAX: usize = 1000;
@@ -69,6 +71,24 @@ struct What {
     receipts: Vec<String>,
 }
 
+#[derive(Deserialize)]
+struct Settled {
+    #[serde(
+        rename = "acked",
+        alias = "nacked",
+        alias = "rejected",
+        alias = "extended"
+    )]
+    count: u64,
+    failed: Vec<FailedReceipt>,
+}
+
+#[derive(Deserialize)]
+struct FailedReceipt {
+    receipt: String,
+    code: String,
+}
+
 impl What {
     async fn settle(
         &self,
@@ -79,7 +99,8 @@ impl What {
     ) -> Result<()> {
         let (mut client, out) = args.open()?;
         let answer = post(&mut client, &self.queue, verb, &self.receipts()?, fields).await?;
-        out.done(&format!("{} {done}", answer[done]), &answer)?;
+        let count = decode::<Settled>(&answer)?.count;
+        out.done(&format!("{count} {done}"), &answer)?;
         check(&answer)
     }
 
@@ -121,16 +142,13 @@ pub(crate) async fn post(
 
 /// Makes receipts that were no longer valid a failure.
 pub(crate) fn check(answer: &Value) -> Result<()> {
-    let failed = answer["failed"]
-        .as_array()
-        .map(Vec::as_slice)
-        .unwrap_or_default();
+    let Settled { failed, .. } = decode(answer)?;
     if failed.is_empty() {
         return Ok(());
     }
     let lines: Vec<String> = failed
         .iter()
-        .map(|one| format!("\n  {}: {}", text(&one["receipt"]), text(&one["code"])))
+        .map(|one| format!("\n  {}: {}", one.receipt, one.code))
         .collect();
     let receipts = match failed.len() {
         1 => "1 receipt is".to_owned(),
@@ -142,10 +160,6 @@ pub(crate) fn check(answer: &Value) -> Result<()> {
         lines.concat()
     );
     Err(Judged::new(1, sentence).into())
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or("?")
 }
 
 /// Runs `ack`.

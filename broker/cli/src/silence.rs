@@ -7,10 +7,16 @@ use jiff::{SignedDuration, Timestamp};
 use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
 use crate::failure::Usage;
-use crate::resource::{self, Fields, ListArgs};
+use crate::resource::{Collection, Fields, Kind, ListArgs};
 
-/// The fields of a silence's configuration.
-const FIELDS: [&str; 5] = ["alarm", "object", "from", "to", "reason"];
+const SILENCES: Kind = Kind {
+    noun: "silence",
+    path: "silences",
+    fields: &["alarm", "object", "from", "to", "reason"],
+    columns: &["name", "alarm", "object", "from", "to", "reason"],
+    empty: "there are no silences; see `millrace silence create --help`",
+    delete_advice: None,
+};
 
 #[derive(Debug, Args)]
 pub struct SilenceArgs {
@@ -106,9 +112,7 @@ fn text(time: Timestamp) -> String {
 
 /// Runs a `silence` command.
 pub(crate) async fn run(args: SilenceArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
-    let endpoint = |name: &str| Endpoint::of(["v1", "silences", name]);
+    let mut silences = Collection::open(&args.client, &SILENCES)?;
     match args.verb {
         SilenceVerb::Create { name, config } => {
             if config.minutes.is_none() && config.to.is_none() {
@@ -116,25 +120,22 @@ pub(crate) async fn run(args: SilenceArgs) -> Result<()> {
                 return Err(Usage::new(when).into());
             }
             let fields = config.fields()?;
-            make_room(client, endpoint(&name)).await;
-            resource::create(client, out, endpoint(&name), &name, fields).await
+            let endpoint = silences.item(&name);
+            delete_expired(&mut silences.client, endpoint).await;
+            silences.create(&name, fields).await
         }
-        SilenceVerb::List(list) => {
-            let endpoint = Endpoint::of(["v1", "silences"]);
-            list.run(client, out, endpoint, &LIST_COLUMNS, NO_SILENCES)
-                .await
-        }
-        SilenceVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
+        SilenceVerb::List(list) => silences.list(&list).await,
+        SilenceVerb::Show { name } => silences.show(&name).await,
         SilenceVerb::Update { name, config } => {
             let changes = |_: &_| config.fields();
-            resource::update(client, out, endpoint(&name), &FIELDS, changes, &[]).await
+            silences.update(&name, changes, &[]).await
         }
-        SilenceVerb::Delete { name } => resource::delete(client, out, endpoint(&name), &name).await,
+        SilenceVerb::Delete { name } => silences.delete(&name, None).await,
     }
 }
 
 /// Deletes an expired silence of the same name, so that each deployment can use the name again.
-async fn make_room(client: &mut Client, endpoint: Endpoint) {
+async fn delete_expired(client: &mut Client, endpoint: Endpoint) {
     let Ok(present) = client.get(endpoint.clone()).await else {
         return;
     };
@@ -144,11 +145,6 @@ async fn make_room(client: &mut Client, endpoint: Endpoint) {
         let _ = client.delete(endpoint).await;
     }
 }
-
-/// Said of a broker without silences.
-const NO_SILENCES: &str = "there are no silences; see `millrace silence create --help`";
-
-const LIST_COLUMNS: [&str; 6] = ["name", "alarm", "object", "from", "to", "reason"];
 
 #[cfg(test)]
 mod tests {
@@ -182,7 +178,7 @@ mod tests {
         let server = Scripted::start(answers.collect()).await;
         let mut client = Client::new(&server.url).expect("an address");
         for asked in [1, 3] {
-            make_room(&mut client, Endpoint::of(["v1", "silences", "deploy"])).await;
+            delete_expired(&mut client, Endpoint::of(["v1", "silences", "deploy"])).await;
             assert_eq!(server.requests().len(), asked);
         }
         assert!(server.requests()[2].head.starts_with("DELETE "));

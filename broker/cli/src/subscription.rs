@@ -15,23 +15,37 @@ use crate::ClientArgs;
 use crate::choice::{JsonArg, Pair, PluginVersion, binding, labels};
 use crate::client::Endpoint;
 use crate::failure::Usage;
-use crate::resource::{self, Fields, ListArgs};
+use crate::resource::{Collection, Fields, Kind, ListArgs};
 
-/// The fields of a subscription.
-const FIELDS: [&str; 12] = [
-    "filter",
-    "unmatched",
-    "plugin",
-    "canary",
-    "fuel_per_second",
-    "to",
-    "run",
-    "start",
-    "on_failure",
-    "paused",
-    "labels",
-    "notification",
-];
+const SUBSCRIPTIONS: Kind = Kind {
+    noun: "subscription",
+    path: "subscriptions",
+    fields: &[
+        "filter",
+        "unmatched",
+        "plugin",
+        "canary",
+        "fuel_per_second",
+        "to",
+        "run",
+        "start",
+        "on_failure",
+        "paused",
+        "labels",
+        "notification",
+    ],
+    columns: &[
+        "topic",
+        "name",
+        "to",
+        "filter",
+        "plugin",
+        "on_failure",
+        "paused",
+    ],
+    empty: "there are no subscriptions; see `millrace subscription create --help`",
+    delete_advice: None,
+};
 
 #[derive(Debug, Args)]
 pub struct SubscriptionArgs {
@@ -112,10 +126,10 @@ fn topic(text: &str) -> Result<String, String> {
     }
 }
 
-impl Name {
-    fn endpoint(&self) -> Endpoint {
-        Endpoint::of(["v1", "topics", &self.topic, "subscriptions", &self.name])
-    }
+/// Narrows the collection of all subscriptions to those of one topic.
+fn of_topic<'a>(all: &'a mut Collection, topic: &str) -> &'a mut Collection {
+    all.endpoint = Endpoint::of(["v1", "topics", topic, "subscriptions"]);
+    all
 }
 
 #[derive(Debug, Args)]
@@ -320,8 +334,7 @@ impl SubscriptionConfig {
 
 /// Runs a `subscription` command.
 pub(crate) async fn run(args: SubscriptionArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
+    let mut all = Collection::open(&args.client, &SUBSCRIPTIONS)?;
     match args.verb {
         SubscriptionVerb::Create { name, config } => {
             let fields = config.fields(&Value::Null)?;
@@ -332,43 +345,38 @@ pub(crate) async fn run(args: SubscriptionArgs) -> Result<()> {
                 )
                 .into());
             }
-            resource::create(client, out, name.endpoint(), &name.name, fields).await
+            let subscriptions = of_topic(&mut all, &name.topic);
+            subscriptions.create(&name.name, fields).await
         }
-        SubscriptionVerb::List { topic: None, list } => {
-            let columns: Vec<_> = ["topic"].into_iter().chain(LIST_COLUMNS).collect();
-            let endpoint = Endpoint::of(["v1", "subscriptions"]);
-            list.run(client, out, endpoint, &columns, NO_SUBSCRIPTIONS)
-                .await
-        }
+        SubscriptionVerb::List { topic: None, list } => all.list(&list).await,
         SubscriptionVerb::List {
             topic: Some(topic),
             list,
         } => {
-            let endpoint = Endpoint::of(["v1", "topics", &topic, "subscriptions"]);
+            let endpoint = of_topic(&mut all, &topic).endpoint.clone();
             let empty = format!(
                 "{topic} has no subscriptions; create one with `millrace subscription create \
                  {topic} NAME --to QUEUE`"
             );
-            list.run(client, out, endpoint, &LIST_COLUMNS, &empty).await
+            let columns = &SUBSCRIPTIONS.columns[1..];
+            list.run(&mut all.client, all.out, endpoint, columns, &empty)
+                .await
         }
-        SubscriptionVerb::Show { name } => out.object(&client.get(name.endpoint()).await?),
+        SubscriptionVerb::Show { name } => of_topic(&mut all, &name.topic).show(&name.name).await,
         SubscriptionVerb::Update {
             name,
             config,
             unset,
         } => {
             let changes = |present: &_| config.fields(present);
-            resource::update(client, out, name.endpoint(), &FIELDS, changes, &unset).await
+            let subscriptions = of_topic(&mut all, &name.topic);
+            subscriptions.update(&name.name, changes, &unset).await
         }
-        SubscriptionVerb::Cursor { name } => cursor::show(client, out, &name).await,
-        SubscriptionVerb::Replay(replay) => replay.run(client, out).await,
+        SubscriptionVerb::Cursor { name } => cursor::show(&mut all.client, all.out, &name).await,
+        SubscriptionVerb::Replay(replay) => replay.run(&mut all.client, all.out).await,
         SubscriptionVerb::Delete { name } => {
-            resource::delete(client, out, name.endpoint(), &name.name).await
+            let subscriptions = of_topic(&mut all, &name.topic);
+            subscriptions.delete(&name.name, None).await
         }
     }
 }
-
-const NO_SUBSCRIPTIONS: &str = "there are no subscriptions; create one with `millrace subscription create TOPIC NAME --to \
-     QUEUE`";
-
-const LIST_COLUMNS: [&str; 6] = ["name", "to", "filter", "plugin", "on_failure", "paused"];

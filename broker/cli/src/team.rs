@@ -4,9 +4,16 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 
 use crate::ClientArgs;
-use crate::client::Endpoint;
-use crate::failure;
-use crate::resource::{self, Fields, ListArgs};
+use crate::resource::{Collection, Fields, Kind, ListArgs};
+
+const TEAMS: Kind = Kind {
+    noun: "team",
+    path: "teams",
+    fields: &["policies"],
+    columns: &["name", "policies"],
+    empty: "there are no teams; see `millrace team create --help`",
+    delete_advice: Some(("in_use", USERS)),
+};
 
 #[derive(Debug, Args)]
 pub struct TeamArgs {
@@ -67,32 +74,18 @@ impl TeamConfig {
 
 /// Runs a `team` command.
 pub(crate) async fn run(args: TeamArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
-    let endpoint = |name: &str| Endpoint::of(["v1", "teams", name]);
+    let mut teams = Collection::open(&args.client, &TEAMS)?;
     match args.verb {
-        TeamVerb::Create { name, config } => {
-            resource::create(client, out, endpoint(&name), &name, config.fields()).await
-        }
-        TeamVerb::List(list) => {
-            let endpoint = Endpoint::of(["v1", "teams"]);
-            list.run(client, out, endpoint, &["name", "policies"], NO_TEAMS)
-                .await
-        }
-        TeamVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
+        TeamVerb::Create { name, config } => teams.create(&name, config.fields()).await,
+        TeamVerb::List(list) => teams.list(&list).await,
+        TeamVerb::Show { name } => teams.show(&name).await,
         TeamVerb::Update { name, config } => {
             let changes = |_: &_| Ok(config.fields());
-            resource::update(client, out, endpoint(&name), &["policies"], changes, &[]).await
+            teams.update(&name, changes, &[]).await
         }
-        TeamVerb::Delete { name } => {
-            let deleted = resource::delete(client, out, endpoint(&name), &name).await;
-            deleted.map_err(|error| failure::in_use(error, USERS))
-        }
+        TeamVerb::Delete { name } => teams.delete(&name, None).await,
     }
 }
-
-/// Said of a broker without teams.
-const NO_TEAMS: &str = "there are no teams; see `millrace team create --help`";
 
 /// What can be done about the users of a team.
 const USERS: &str = "`millrace user update NAME --team OTHER` assigns a different team.";

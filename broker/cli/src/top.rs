@@ -7,15 +7,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use serde_json::{Map, Value, json};
+use serde::Deserialize;
+use serde_json::{Number, Value, json};
 
 use crate::client::{Client, Endpoint};
 use crate::output::{self, Output};
+use crate::response::{self, Counters, Live, decode};
 use crate::{ClientArgs, failure};
-
-/// The page size and the most pages when queues are listed. Further queues are ignored.
-const PAGE: u32 = 1_000;
-const PAGES_MAX: usize = 100;
 
 /// Most objects in one request to `/v1/live`.
 const TOLD_MAX: usize = 200;
@@ -83,10 +81,10 @@ impl Sort {
     }
 
     /// The counter in the list of queues by which the watched queues are chosen.
-    fn counter(self) -> &'static str {
+    fn counter(self, counters: Counters) -> Option<u64> {
         match self {
-            Self::Ready | Self::In | Self::Out => "ready",
-            Self::Oldest => "oldest_ready_age_seconds",
+            Self::Ready | Self::In | Self::Out => Some(counters.ready),
+            Self::Oldest => counters.oldest_ready_age_seconds,
         }
     }
 
@@ -97,6 +95,20 @@ impl Sort {
         }
     }
 }
+
+/// The statistics of a queue, of all queues, or of all topics.
+#[derive(Deserialize)]
+struct Stats {
+    ready: Option<Number>,
+    leased: Option<Number>,
+    delayed: Option<Number>,
+    oldest_seconds: Option<Number>,
+    #[serde(rename = "in")]
+    incoming: Option<f64>,
+    published: Option<f64>,
+}
+
+type Sample = Live<Stats>;
 
 /// Runs `top`.
 pub(crate) async fn run(args: TopArgs) -> Result<()> {
@@ -136,26 +148,24 @@ impl Watched {
     }
 
     /// The live figures of the watched queues, and the totals of all queues and topics.
-    async fn look(&self, client: &mut Client) -> Result<Value> {
+    async fn look(&self, client: &mut Client) -> Result<Sample> {
         let sums = ["queues".to_owned(), "topics".to_owned()].into_iter();
         let queues = self.names.iter().map(|name| format!("queue:{name}"));
         let objects: Vec<_> = sums.chain(queues).collect();
-        let (mut at, mut looks) = (Value::Null, Map::new());
+        let (mut at, mut looks) = (String::new(), BTreeMap::new());
         for objects in objects.chunks(TOLD_MAX) {
             let live = Endpoint::of(["v1", "live"]).query("watch", Some(objects.join(",")));
-            let mut told = client.get(live).await?;
-            at = told["at"].take();
-            if let Value::Object(told) = told["objects"].take() {
-                looks.extend(told);
-            }
+            let sample: Sample = decode(&client.get(live).await?)?;
+            at = sample.at;
+            looks.extend(sample.objects);
         }
-        Ok(json!({ "at": at, "objects": looks }))
+        Ok(Live { at, objects: looks })
     }
 }
 
 impl TopArgs {
     /// The live figures of the queues that may come first, and the totals.
-    async fn look(&self, client: &mut Client, watched: &mut Option<Watched>) -> Result<Value> {
+    async fn look(&self, client: &mut Client, watched: &mut Option<Watched>) -> Result<Sample> {
         let mut tries = 1;
         loop {
             let known = match watched.take().filter(|it| !it.is_old()) {
@@ -178,24 +188,11 @@ impl TopArgs {
     /// Finds the queues that may come first among all.
     async fn find(&self, client: &mut Client) -> Result<Watched> {
         let began = Instant::now();
-        let mut found = Vec::new();
-        let mut after = None;
-        for _ in 0..PAGES_MAX {
-            let list = Endpoint::of(["v1", "queues"])
-                .query("usage", Some(true))
-                .query("limit", Some(PAGE))
-                .query("prefix", self.prefix.as_ref());
-            let page = client.get(list.query("after", after.as_ref())).await?;
-            let queues = page["items"].as_array().into_iter().flatten();
-            found.extend(queues.filter_map(|queue| {
-                let size = queue["counters"][self.sort.counter()].as_u64();
-                Some((Reverse(size), queue["name"].as_str()?.to_owned()))
-            }));
-            match page["next"].as_str() {
-                Some(next) => after = Some(next.to_owned()),
-                None => break,
-            }
-        }
+        let queues = response::queues(client, self.prefix.as_deref()).await?;
+        let mut found = Vec::from_iter(queues.into_iter().map(|queue| {
+            let size = queue.counters.and_then(|it| self.sort.counter(it));
+            (Reverse(size), queue.name)
+        }));
         found.sort_unstable();
         let most = self.sort.watched_max().max(self.limit);
         Ok(Watched {
@@ -205,7 +202,7 @@ impl TopArgs {
         })
     }
 
-    fn print(&self, out: Output, now: &Value, before: &Value, seconds: f64) -> Result<()> {
+    fn print(&self, out: Output, now: &Sample, before: &Sample, seconds: f64) -> Result<()> {
         let rows = rows(now, before, seconds);
         let mut queues: Vec<_> = rows
             .iter()
@@ -220,7 +217,7 @@ impl TopArgs {
             .map(|(_, row)| row.clone())
             .collect();
         let all = rows.get("queues").cloned().unwrap_or_default();
-        let published = change(now, before, "topics", "published") / seconds;
+        let published = change(now, before, "topics", |it| it.published) / seconds;
         let sentence = format!(
             "{published:.1} published, {} in, {} out per second; {} ready, {} leased, {} delayed",
             all["in_per_second"],
@@ -229,7 +226,7 @@ impl TopArgs {
             all["leased"],
             all["delayed"],
         );
-        let json = json!({"at": now["at"], "all": all, "queues": shown});
+        let json = json!({"at": now.at, "all": all, "queues": shown});
         let rows: Vec<_> = shown.into_iter().map(clipped).collect();
         out.headed_rows(&sentence, &rows, &COLUMNS, &json)
     }
@@ -246,31 +243,32 @@ const COLUMNS: [&str; 7] = [
 ];
 
 /// A row for each object with queues, by its name.
-fn rows(now: &Value, before: &Value, seconds: f64) -> BTreeMap<String, Value> {
-    let objects = now["objects"].as_object().into_iter().flatten();
-    let row = |(name, figures): (&String, &Value)| {
-        let count = |figures: &Value, series: &str| figures[series].as_f64().unwrap_or(0.0);
-        let entries = |figures| {
-            ["ready", "leased", "delayed"]
-                .map(|it| count(figures, it))
-                .iter()
-                .sum::<f64>()
-        };
+fn rows(now: &Sample, before: &Sample, seconds: f64) -> BTreeMap<String, Value> {
+    let entries = |stats: &Stats| {
+        let counts = [&stats.ready, &stats.leased, &stats.delayed].into_iter();
+        counts.flatten().filter_map(Number::as_f64).sum::<f64>()
+    };
+    let row = |name: &String| {
+        let stats = stats_of(now, name)?;
         // Events out = events in, less the growth of the queue.
-        let came = change(now, before, name, "in");
-        let grew = entries(figures) - entries(&before["objects"][name]);
+        let came = change(now, before, name, |it| it.incoming);
+        let grew = entries(stats) - stats_of(before, name).map_or(0.0, entries);
         let row = json!({
             "queue": name.strip_prefix("queue:"),
-            "ready": figures["ready"],
-            "leased": figures["leased"],
-            "delayed": figures["delayed"],
-            "oldest_seconds": figures["oldest_seconds"],
+            "ready": stats.ready,
+            "leased": stats.leased,
+            "delayed": stats.delayed,
+            "oldest_seconds": stats.oldest_seconds,
             "in_per_second": tenths(came / seconds),
             "out_per_second": tenths((came - grew).max(0.0) / seconds),
         });
-        (name.clone(), row)
+        Some((name.clone(), row))
     };
-    objects.map(row).collect()
+    now.objects.keys().filter_map(row).collect()
+}
+
+fn stats_of<'a>(sample: &'a Sample, object: &str) -> Option<&'a Stats> {
+    sample.objects.get(object)?.as_ref()
 }
 
 /// A row whose name leaves room for the figures.
@@ -283,8 +281,8 @@ fn clipped(mut row: Value) -> Value {
 }
 
 /// By how much a total of an object has grown; 0 if it was not known before.
-fn change(now: &Value, before: &Value, object: &str, series: &str) -> f64 {
-    let total = |look: &Value| look["objects"][object][series].as_f64();
+fn change(now: &Sample, before: &Sample, object: &str, series: fn(&Stats) -> Option<f64>) -> f64 {
+    let total = |sample| stats_of(sample, object).and_then(series);
     total(now)
         .zip(total(before))
         .map_or(0.0, |(now, before)| (now - before).max(0.0))
@@ -311,7 +309,10 @@ mod tests {
     /// The first queues are quiet, and the list has more than one page.
     #[tokio::test]
     async fn the_longest_queue_is_shown_wherever_its_name_stands() {
-        let queue = |name: &str, ready: u64| json!({"name": name, "counters": {"ready": ready}});
+        let queue = |name: &str, ready: u64| {
+            let counters = json!({"ready": ready, "leased": 0, "delayed": 0, "bytes": 0});
+            json!({"name": name, "counters": counters})
+        };
         let pages = [
             json!({"items": [queue("a", 0), queue("b", 2)], "next": "b"}),
             json!({"items": [queue("y", 1), queue("z", 9)]}),
@@ -322,7 +323,8 @@ mod tests {
         let mut client = Client::new(&server.url).expect("an address");
         let args = Line::parse_from(["top"]).args;
         let looked = args.look(&mut client, &mut None).await.expect("answers");
-        assert_eq!(looked["objects"]["queue:z"]["ready"], 9);
+        let stats = stats_of(&looked, "queue:z").expect("a queue");
+        assert_eq!(stats.ready, Some(9.into()));
         let asked = server.requests();
         assert!(asked[1].head.contains("after=b"), "{}", asked[1].head);
         let watched = "queues%2Ctopics%2Cqueue%3Az%2Cqueue%3Ab%2Cqueue%3Ay%2Cqueue%3Aa";
@@ -331,7 +333,10 @@ mod tests {
 
     #[test]
     fn speeds_follow_from_two_looks() {
-        let look = |total: u64, ready: u64| json!({"objects": {"queue:a": {"in": total, "ready": ready, "leased": 1, "delayed": 0}}});
+        let look = |total: u64, ready: u64| {
+            let stats = json!({"in": total, "ready": ready, "leased": 1, "delayed": 0});
+            decode(&json!({"at": "now", "objects": {"queue:a": stats}})).expect("a sample")
+        };
         let rows = rows(&look(150, 30), &look(100, 10), 10.0);
         let row = &rows["queue:a"];
         assert_eq!((&row["queue"], &row["ready"]), (&json!("a"), &json!(30)));

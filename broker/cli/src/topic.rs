@@ -9,26 +9,36 @@ use serde_json::{Value, json};
 
 use crate::ClientArgs;
 use crate::choice::{JsonArg, Pair, PluginVersion, SecondsOrUnlimited, binding, labels};
-use crate::client::Endpoint;
-use crate::failure::{self, Usage};
-use crate::resource::{self, Fields, ListArgs};
+use crate::failure::Usage;
+use crate::resource::{Collection, Fields, Kind, ListArgs};
 use crate::resource_policy::ResourcePolicyVerb;
 
-/// The fields of a topic's configuration.
-const FIELDS: [&str; 12] = [
-    "retention_seconds",
-    "retention_bytes",
-    "max_message_bytes",
-    "content_deduplication",
-    "deduplication_by_key",
-    "deduplication_seconds",
-    "key_required",
-    "max_published_per_second",
-    "schema",
-    "schema_mode",
-    "admission",
-    "labels",
-];
+const TOPICS: Kind = Kind {
+    noun: "topic",
+    path: "topics",
+    fields: &[
+        "retention_seconds",
+        "retention_bytes",
+        "max_message_bytes",
+        "content_deduplication",
+        "deduplication_by_key",
+        "deduplication_seconds",
+        "key_required",
+        "max_published_per_second",
+        "schema",
+        "schema_mode",
+        "admission",
+        "labels",
+    ],
+    columns: &[
+        "name",
+        "retention_seconds",
+        "retention_bytes",
+        "schema_mode",
+    ],
+    empty: "there are no topics; create one with `millrace topic create NAME`",
+    delete_advice: Some(("in_use", USERS)),
+};
 
 #[derive(Debug, Args)]
 pub struct TopicArgs {
@@ -165,35 +175,26 @@ impl TopicConfig {
 
 /// Runs a `topic` command.
 pub(crate) async fn run(args: TopicArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
-    let endpoint = |name: &str| Endpoint::of(["v1", "topics", name]);
+    let mut topics = Collection::open(&args.client, &TOPICS)?;
     match args.verb {
         TopicVerb::Create { name, config } => {
-            let fields = config.fields(&Value::Null)?;
-            resource::create(client, out, endpoint(&name), &name, fields).await
+            topics.create(&name, config.fields(&Value::Null)?).await
         }
-        TopicVerb::List(list) => {
-            let endpoint = Endpoint::of(["v1", "topics"]);
-            list.run(client, out, endpoint, &LIST_COLUMNS, NO_TOPICS)
-                .await
-        }
-        TopicVerb::Show { name } => out.object(&client.get(endpoint(&name)).await?),
+        TopicVerb::List(list) => topics.list(&list).await,
+        TopicVerb::Show { name } => topics.show(&name).await,
         TopicVerb::Update {
             name,
             config,
             unset,
         } => {
             let changes = |present: &_| config.fields(present);
-            resource::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
+            topics.update(&name, changes, &unset).await
         }
-        TopicVerb::Events(events) => events.run(client, out).await,
-        TopicVerb::Policy(verb) => verb.run(client, out, "topics").await,
         TopicVerb::Delete { name, cascade } => {
-            let endpoint = endpoint(&name).query("cascade", cascade.then_some(true));
-            let deleted = resource::delete(client, out, endpoint, &name).await;
-            deleted.map_err(|error| failure::in_use(error, USERS))
+            topics.delete(&name, cascade.then_some("cascade")).await
         }
+        TopicVerb::Events(events) => events.run(&mut topics.client, topics.out).await,
+        TopicVerb::Policy(verb) => verb.run(&mut topics.client, topics.out, "topics").await,
     }
 }
 
@@ -202,13 +203,3 @@ const USERS: &str = "\
 `millrace topic delete NAME --cascade` also deletes the topic's subscriptions;
   `millrace subscription delete TOPIC NAME` deletes a subscription that publishes to it;
   `millrace schedule delete NAME` deletes a schedule that publishes to it.";
-
-/// Said of a broker without topics.
-const NO_TOPICS: &str = "there are no topics; create one with `millrace topic create NAME`";
-
-const LIST_COLUMNS: [&str; 4] = [
-    "name",
-    "retention_seconds",
-    "retention_bytes",
-    "schema_mode",
-];

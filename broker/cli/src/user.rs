@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::ClientArgs;
@@ -11,10 +12,17 @@ use crate::client::{Client, Endpoint};
 use crate::failure::Judged;
 use crate::limits::RequestLimits;
 use crate::output::Output;
-use crate::resource::{self, Fields, ListArgs};
+use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::response::{Me, decode};
 
-/// The fields of a user's configuration.
-pub(crate) const FIELDS: [&str; 4] = ["policies", "teams", "disabled", "limits"];
+pub(crate) const USERS: Kind = Kind {
+    noun: "user",
+    path: "users",
+    fields: &["policies", "teams", "disabled", "limits"],
+    columns: &["name", "policies", "teams", "disabled"],
+    empty: "there are no users; see `millrace user create --help`",
+    delete_advice: None,
+};
 
 #[derive(Debug, Args)]
 pub struct UserArgs {
@@ -106,67 +114,58 @@ impl UserConfig {
     }
 }
 
+#[derive(Deserialize)]
+struct Access {
+    allowed: bool,
+}
+
 /// Runs a `user` command.
 pub(crate) async fn run(args: UserArgs) -> Result<()> {
-    let (mut client, out) = args.client.open()?;
-    let client = &mut client;
-    let endpoint = |name: &str| Endpoint::of(["v1", "users", name]);
+    let mut users = Collection::open(&args.client, &USERS)?;
     match args.verb {
-        UserVerb::Create { name, config } => {
-            let fields = config.fields(&Value::Null);
-            resource::create(client, out, endpoint(&name), &name, fields).await
-        }
-        UserVerb::List(list) => {
-            let endpoint = Endpoint::of(["v1", "users"]);
-            list.run(client, out, endpoint, &LIST_COLUMNS, NO_USERS)
-                .await
-        }
-        UserVerb::Show { name: Some(name) } => out.object(&client.get(endpoint(&name)).await?),
-        UserVerb::Show { name: None } => show_own(client, out).await,
+        UserVerb::Create { name, config } => users.create(&name, config.fields(&Value::Null)).await,
+        UserVerb::List(list) => users.list(&list).await,
         UserVerb::Update {
             name,
             config,
             unset,
         } => {
-            let changes = |present: &Value| Ok(config.fields(present));
-            resource::update(client, out, endpoint(&name), &FIELDS, changes, &unset).await
+            let changes = |present: &_| Ok(config.fields(present));
+            users.update(&name, changes, &unset).await
         }
+        UserVerb::Delete { name } => users.delete(&name, None).await,
+        UserVerb::Show { name: Some(name) } => users.show(&name).await,
+        UserVerb::Show { name: None } => show_own(&mut users.client, users.out).await,
         UserVerb::Can {
             name,
             action,
             resource,
             from,
         } => {
-            let endpoint = Endpoint::of(["v1", "users", &name, "access"])
+            let endpoint = users
+                .item(&name)
+                .then("access")
                 .query("action", Some(&action))
                 .query("resource", Some(&resource))
                 .query("from", from);
-            let answer = client.get(endpoint).await?;
-            if answer["allowed"] == true {
-                return out.done(&format!("{name} may {action} on {resource}"), &answer);
+            let (json, out) = (users.client.get(endpoint).await?, users.out);
+            if decode::<Access>(&json)?.allowed {
+                return out.done(&format!("{name} may {action} on {resource}"), &json);
             }
             if out.is_json() {
-                out.object(&answer)?;
+                out.object(&json)?;
             }
             Err(Judged::new(3, format!("{name} may not {action} on {resource}")).into())
         }
-        UserVerb::Delete { name } => resource::delete(client, out, endpoint(&name), &name).await,
     }
 }
 
 /// Shows whose token the commands send.
 async fn show_own(client: &mut Client, out: Output) -> Result<()> {
     let me = client.get(Endpoint::of(["v1", "me"])).await?;
-    match (&me["user"], &me["subject"]) {
-        (Value::Null, Value::Null) => {
-            out.done("you have full access and are not signed in as a user", &me)
-        }
-        (Value::Null, subject) => out.object(subject),
-        (user, _) => out.object(user),
+    let Me::<Value> { user, subject } = decode(&me)?;
+    match user.or(subject) {
+        Some(own) => out.object(&own),
+        None => out.done("you have full access and are not signed in as a user", &me),
     }
 }
-
-/// Said of a broker without users.
-const NO_USERS: &str = "there are no users; see `millrace user create --help`";
-
-pub(crate) const LIST_COLUMNS: [&str; 4] = ["name", "policies", "teams", "disabled"];

@@ -1,11 +1,13 @@
 //! Sends changes to a broker, for real or as a dry run.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::change::Change;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Problem};
+use crate::response::decode;
 
 /// The errors of refused changes, each with the index of its change.
 pub(super) type Refusals = Vec<(usize, anyhow::Error)>;
@@ -92,6 +94,17 @@ pub(super) enum DryRun {
     Unchecked(anyhow::Error),
 }
 
+#[derive(Deserialize)]
+struct Results {
+    results: Vec<Outcome>,
+}
+
+#[derive(Deserialize)]
+struct Outcome {
+    problem: Option<Problem>,
+    changed: bool,
+}
+
 /// Finds out what [`attempt`] would do. The broker keeps nothing of a dry run, so each round begins
 /// with the changes that earlier rounds have accepted.
 pub(super) async fn dry_run(client: &mut Client, changes: &[Change]) -> Result<DryRun> {
@@ -107,16 +120,14 @@ pub(super) async fn dry_run(client: &mut Client, changes: &[Change]) -> Result<D
             }
             response => response?,
         };
-        let results = response["results"].as_array();
-        let results = results.context("the dry run has no results")?;
+        let Results { mut results } = decode(&response)?;
         let is_complete = results.len() == earlier + rounds.pending.len();
         ensure!(is_complete, "the dry run lacks results");
         let mut refusals = Vec::new();
-        for (&at, result) in rounds.pending.iter().zip(&results[earlier..]) {
-            if let Some(problem) = result.get("problem") {
-                let problem: Problem = serde_json::from_value(problem.clone())?;
+        for (&at, result) in rounds.pending.iter().zip(results.split_off(earlier)) {
+            if let Some(problem) = result.problem {
                 refusals.push((at, anyhow::Error::from(problem)));
-            } else if result["changed"] == true {
+            } else if result.changed {
                 effective.push(at);
             }
         }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use serde_json::Value;
 
 use crate::client::{Client, Endpoint};
 use crate::failure;
+use crate::response::{Named, Pages, decode};
 
 /// The kinds of things in the document, each with its API path, in the order of their dependencies.
 const KINDS: [(&str, &str); 11] = [
@@ -46,9 +47,6 @@ const ADDED: [&str; 10] = [
     "next_at",
     "has_policy",
 ];
-
-/// Most things of one answer.
-const PAGE: u32 = 1_000;
 
 /// Configurations by kind and name; subscriptions by topic and name.
 pub(crate) type Things = BTreeMap<String, BTreeMap<String, Value>>;
@@ -156,18 +154,11 @@ pub(crate) async fn list(
     client: &mut Client,
     endpoint: &Endpoint,
 ) -> Result<BTreeMap<String, Value>> {
-    let mut things = BTreeMap::new();
-    let mut after = None;
-    loop {
-        let endpoint = endpoint.clone().query("limit", Some(PAGE));
-        let answer = client.get(endpoint.query("after", after.as_ref())).await?;
-        for item in answer["items"].as_array().into_iter().flatten() {
-            let name = item["name"].as_str().context("a thing without a name")?;
-            things.insert(name.to_owned(), item.clone());
-        }
-        match answer["next"].as_str() {
-            Some(next) => after = Some(next.to_owned()),
-            None => return Ok(things),
+    let (mut pages, mut things) = (Pages::new(endpoint.clone()), BTreeMap::new());
+    while let Some(items) = pages.next(client).await? {
+        for item in items {
+            things.insert(decode::<Named>(&item)?.name, item);
         }
     }
+    Ok(things)
 }

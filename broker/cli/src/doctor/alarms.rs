@@ -3,41 +3,56 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use anyhow::Result;
+use serde::Deserialize;
 
 use super::finding::{Finding, Severity};
 use crate::client::{Client, Endpoint};
+use crate::response::{Page, decode};
 
 /// Most objects that the finding of one alarm names.
 const NAMED_MAX: usize = 3;
 
+#[derive(Deserialize)]
+struct State {
+    alarm: String,
+    metric: String,
+    object: String,
+    severity: String,
+}
+
+#[derive(Deserialize)]
+struct Alarm {
+    note: Option<String>,
+}
+
 /// Reports firing alarms, except for objects that a `known` finding already covers.
-pub(super) async fn look(client: &mut Client, known: &[Finding]) -> Vec<Finding> {
+pub(super) async fn look(client: &mut Client, known: &[Finding]) -> Result<Vec<Finding>> {
     let states = Endpoint::of(["v1", "alarm-states"]).query("state", Some("firing"));
     // A user who may not see alarms still gets the other findings.
     let Ok(states) = client.get(states.query("limit", Some(1_000))).await else {
-        return Vec::new();
+        return Ok(Vec::new());
     };
-    let mut firing: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
-    let states = states["items"].as_array().into_iter().flatten();
-    for state in states.filter(|state| !is_known(state, known)) {
-        let alarm = text(&state["alarm"]);
-        firing.entry(alarm).or_default().push(state);
+    let states: Page<State> = decode(&states)?;
+    let mut firing: BTreeMap<&str, Vec<&State>> = BTreeMap::new();
+    for state in states.items.iter().filter(|state| !is_known(state, known)) {
+        firing.entry(&state.alarm).or_default().push(state);
     }
     let mut findings = Vec::new();
     for (name, states) in firing {
         let alarm = client.get(Endpoint::of(["v1", "alarms", name])).await;
-        let note = alarm.map(|alarm| text(&alarm["note"]).to_owned());
+        let alarm = alarm.and_then(|alarm| decode::<Alarm>(&alarm));
+        let note = alarm.ok().and_then(|alarm| alarm.note);
         findings.push(found(name, &states, note.unwrap_or_default()));
     }
-    findings
+    Ok(findings)
 }
 
 /// Whether a finding is about the object of an alarm.
-fn is_known(state: &Value, known: &[Finding]) -> bool {
-    let object = text(&state["object"]);
+fn is_known(state: &State, known: &[Finding]) -> bool {
+    let object = &state.object;
     let mut texts = known.iter().map(|finding| &finding.text);
-    match text(&state["metric"]).split('.').next() {
+    match state.metric.split('.').next() {
         // The name of one queue may be the end of the name of another.
         Some("queue") => texts.any(|it| it.starts_with(&format!("{object}: "))),
         Some(kind @ ("node" | "group")) => {
@@ -47,24 +62,20 @@ fn is_known(state: &Value, known: &[Finding]) -> bool {
     }
 }
 
-fn found(alarm: &str, states: &[&Value], note: String) -> Finding {
+fn found(alarm: &str, states: &[&State], note: String) -> Finding {
     let names = states.iter().take(NAMED_MAX);
-    let names: Vec<_> = names.map(|state| text(&state["object"])).collect();
+    let names: Vec<_> = names.map(|state| &*state.object).collect();
     let more = match states.len().saturating_sub(NAMED_MAX) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let severity = match text(&states[0]["severity"]) {
+    let severity = match &*states[0].severity {
         "critical" => Severity::Bad,
         "info" => Severity::Info,
         _ => Severity::Warn,
     };
     let sentence = format!("alarm {alarm} is firing for {}{more}", names.join(", "));
     Finding::new(severity, "alarm_fires", sentence, note)
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -94,7 +105,7 @@ mod tests {
         let mut client = Client::new(&server.url).expect("an address");
         let known = ["orders: The queue is full.", "node 3 is unreachable"];
         let known = known.map(|text| Finding::new(Severity::Bad, "x", text, ""));
-        let found = look(&mut client, &known).await;
+        let found = look(&mut client, &known).await.expect("findings");
         let text = "alarm parked is firing for t/a, t/b, t/c and 1 more";
         let expected = Finding::new(Severity::Bad, "alarm_fires", text, "Look at the reasons.");
         assert_eq!(found, [expected]);
@@ -103,7 +114,12 @@ mod tests {
     #[test]
     fn a_finding_covers_the_alarms_of_its_own_queue_alone() {
         let known = [Finding::new(Severity::Bad, "x", "big-orders: Full.", "")];
-        let state = |queue: &str| json!({"metric": "queue.ready", "object": queue});
+        let state = |queue: &str| State {
+            alarm: String::new(),
+            metric: "queue.ready".to_owned(),
+            object: queue.to_owned(),
+            severity: String::new(),
+        };
         assert!(is_known(&state("big-orders"), &known));
         assert!(!is_known(&state("orders"), &known));
     }

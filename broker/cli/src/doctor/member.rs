@@ -1,46 +1,55 @@
 //! What is wrong with the machines of the members. Nodes tell each other, so any of them can be
 //! asked.
 
-use serde_json::Value;
+use anyhow::Result;
+use serde::Deserialize;
 
 use super::finding::{Finding, Severity};
 use super::node::{CERTIFICATE_LEFT_MIN, CLOCK_OFFSET_MAX};
 use crate::client::{Client, Endpoint};
+use crate::response::{Cluster, Live, decode};
 
 /// With a smaller part of its disk free, a node soon refuses events.
 const DISK_FREE_MIN: f64 = 0.05;
 
+#[derive(Deserialize)]
+struct Stats {
+    up: Option<f64>,
+    disk_free_ratio: Option<f64>,
+    clock_offset_seconds: Option<f64>,
+    certificate_seconds: Option<f64>,
+}
+
 /// Asks a node for the figures of the members that `cluster`, its earlier answer, lists.
-pub(super) async fn look(client: &mut Client, cluster: &Value) -> Vec<Finding> {
-    let nodes = cluster["nodes"].as_array().into_iter().flatten();
-    let nodes: Vec<_> = nodes.map(|node| format!("node:{}", node["node"])).collect();
+pub(super) async fn look(client: &mut Client, cluster: &Cluster) -> Result<Vec<Finding>> {
+    let nodes = Vec::from_iter(cluster.nodes.iter().map(|it| format!("node:{}", it.node)));
     let live = Endpoint::of(["v1", "live"]).query("watch", Some(nodes.join(",")));
     // A member that is removed just now is no finding.
     let Ok(live) = client.get(live).await else {
-        return Vec::new();
+        return Ok(Vec::new());
     };
-    let members = live["objects"].as_object().into_iter().flatten();
-    let asked = format!("node:{}", cluster["node"]);
-    let judge = |(name, figures): (&String, &Value)| {
-        judge(&name.replace(':', " "), figures, *name == asked)
-    };
-    members.flat_map(judge).collect()
+    let asked = format!("node:{}", cluster.node);
+    let members = decode::<Live<Stats>>(&live)?.objects.into_iter();
+    let findings = members
+        .filter_map(|(name, stats)| Some(judge(&name.replace(':', " "), &stats?, name == asked)));
+    Ok(findings.flatten().collect())
 }
 
 /// The findings for one member. The clock and certificate of the node that was asked are left out:
 /// `node.rs` checks them.
-fn judge(name: &str, figures: &Value, is_asked: bool) -> Vec<Finding> {
-    let figure = |series: &str| figures[series].as_f64();
-    if figure("up") != Some(1.0) {
+fn judge(name: &str, stats: &Stats, is_asked: bool) -> Vec<Finding> {
+    if stats.up != Some(1.0) {
         return Vec::new();
     }
-    let disk = figure("disk_free_ratio").filter(|free| *free < DISK_FREE_MIN);
+    let disk = stats.disk_free_ratio.filter(|free| *free < DISK_FREE_MIN);
     let disk = disk.map(|free| {
         let text = format!("{:.1} % of the disk of {name} is free", free * 100.0);
         let fix = "Events are refused once the disk is full. `millrace top` shows what grows.";
         Finding::new(Severity::Warn, "disk_low", text, fix)
     });
-    let offset = figure("clock_offset_seconds").filter(|it| it.abs() > CLOCK_OFFSET_MAX);
+    let offset = stats
+        .clock_offset_seconds
+        .filter(|it| it.abs() > CLOCK_OFFSET_MAX);
     let clock = offset.map(|offset| {
         let text = format!("the clock of {name} differs from the queried node's by {offset:.0} s");
         Finding::new(
@@ -50,7 +59,9 @@ fn judge(name: &str, figures: &Value, is_asked: bool) -> Vec<Finding> {
             "Synchronize both clocks with NTP.",
         )
     });
-    let left = figure("certificate_seconds").filter(|left| *left < CERTIFICATE_LEFT_MIN);
+    let left = stats
+        .certificate_seconds
+        .filter(|left| *left < CERTIFICATE_LEFT_MIN);
     let certificate = left.map(|left| {
         let text = format!(
             "a certificate of {name} expires in {:.0} days",
@@ -65,14 +76,14 @@ fn judge(name: &str, figures: &Value, is_asked: bool) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     #[test]
     fn members_are_judged_by_what_they_tell() {
         let codes = |figures: &Value, is_asked| -> Vec<String> {
-            let findings = judge("node 2", figures, is_asked).into_iter();
+            let findings = judge("node 2", &decode(figures).unwrap(), is_asked).into_iter();
             findings.map(|finding| finding.code).collect()
         };
         let well = json!({"up": 1, "disk_free_ratio": 0.2, "clock_offset_seconds": 1});

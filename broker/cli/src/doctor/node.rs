@@ -3,11 +3,12 @@
 use anyhow::{Context as _, Result};
 use hyper::Method;
 use jiff::Timestamp;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::finding::{Finding, Severity};
 use crate::client::{Client, Endpoint, Payload};
+use crate::failure::Problem;
+use crate::response::decode;
 
 /// Clocks may differ so much, in seconds. Signed requests and times of events need no more.
 pub(super) const CLOCK_OFFSET_MAX: f64 = 5.0;
@@ -42,6 +43,16 @@ pub(super) struct View {
     metrics: String,
 }
 
+#[derive(Deserialize)]
+struct OpenApi {
+    info: Info,
+}
+
+#[derive(Deserialize)]
+struct Info {
+    version: String,
+}
+
 /// Asks a node for its readiness, clock, version and metrics.
 pub(super) async fn look(client: &mut Client) -> Result<View> {
     let ready = ask(client, "readyz").await?;
@@ -49,13 +60,13 @@ pub(super) async fn look(client: &mut Client) -> Result<View> {
     let offset = clock.duration_since(Timestamp::now()).as_secs();
     let reasons = match ready.status.is_success() {
         true => Vec::new(),
-        false => reasons(&ready.json()?),
+        false => reasons(decode(&ready.json()?)?),
     };
     let description = ask(client, "openapi.json").await?.json()?;
     let metrics = client.get_text(Endpoint::of(["metrics"])).await?;
     Ok(View {
         name: client.authority().to_owned(),
-        version: text(&description["info"]["version"]),
+        version: decode::<OpenApi>(&description)?.info.version,
         offset,
         reasons,
         metrics,
@@ -70,15 +81,11 @@ async fn ask(client: &mut Client, path: &str) -> Result<crate::client::Answer> {
 }
 
 /// Why a node is not ready: one reason, or several.
-fn reasons(problem: &Value) -> Vec<String> {
-    match problem["errors"].as_array() {
-        Some(errors) => errors.iter().map(|error| text(&error["detail"])).collect(),
-        None => vec![text(&problem["detail"])],
+fn reasons(problem: Problem) -> Vec<String> {
+    if problem.errors.is_empty() {
+        return vec![problem.detail];
     }
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
+    problem.errors.into_iter().map(|it| it.detail).collect()
 }
 
 /// A node that does not answer.
@@ -142,8 +149,7 @@ fn storage(node: &View) -> Vec<Finding> {
     let journals = metric("millrace_tables_journals");
     if journals > JOURNALS_MAX {
         let text = format!("{name} has {journals} table journals of 64 MB or more each");
-        let fix = "They use disk space and slow down startup. Check whether the disk is slow or nearly \
-             full.";
+        let fix = "They use disk space and slow down startup. Check for a slow or full disk.";
         findings.push(Finding::new(Severity::Warn, "journals_pile_up", text, fix));
     }
     findings

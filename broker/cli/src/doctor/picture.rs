@@ -8,8 +8,9 @@ use anyhow::Result;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value};
 
-use super::bundle::mask;
+use super::redact::mask;
 use crate::client::{Client, Endpoint};
+use crate::response::{Cluster, Page, Queue, decode};
 
 /// The lists of the pages, each with whether it has counters.
 const LISTS: [(&str, bool); 13] = [
@@ -49,7 +50,8 @@ pub(super) async fn take(client: &mut Client) -> Value {
     if let Ok(me) = client.get(Endpoint::of(["v1", "me"])).await {
         pages.insert("me".to_owned(), me);
     }
-    let queues = pages.get("queues").map(longest).unwrap_or_default();
+    let queues = pages.get("queues").and_then(|page| decode(page).ok());
+    let queues = queues.map(longest).unwrap_or_default();
     let mut diagnoses = Map::new();
     for queue in &queues {
         let diagnosis = Endpoint::of(["v1", "queues", queue, "diagnosis"]);
@@ -67,29 +69,20 @@ pub(super) async fn take(client: &mut Client) -> Value {
 }
 
 /// The names of the longest queues.
-fn longest(queues: &Value) -> Vec<String> {
-    let items = queues["items"].as_array().into_iter().flatten();
-    let named = items.filter_map(|queue| {
-        let ready = queue["counters"]["ready"].as_u64();
-        Some((Reverse(ready), queue["name"].as_str()?.to_owned()))
-    });
-    let mut named: Vec<_> = named.collect();
-    named.sort_unstable();
-    let names = named.into_iter().map(|(_, name)| name);
+fn longest(mut page: Page<Queue>) -> Vec<String> {
+    page.items
+        .sort_by_key(|queue| Reverse(queue.counters.map(|it| it.ready)));
+    let names = page.items.into_iter().map(|queue| queue.name);
     names.take(QUEUES_MAX).collect()
 }
 
 /// The figures of now, of the nodes and groups as well.
 async fn live(client: &mut Client, queues: &[String]) -> Result<Value> {
-    let cluster = client.get(Endpoint::of(["v1", "cluster"])).await?;
-    let numbers = |list: &str, number: &str, kind: &str| -> Vec<String> {
-        let all = cluster[list].as_array().into_iter().flatten();
-        all.map(|one| format!("{kind}:{}", one[number])).collect()
-    };
+    let cluster: Cluster = decode(&client.get(Endpoint::of(["v1", "cluster"])).await?)?;
     let mut watched = vec!["queues".to_owned(), "topics".to_owned()];
     watched.extend(queues.iter().map(|queue| format!("queue:{queue}")));
-    watched.extend(numbers("nodes", "node", "node"));
-    watched.extend(numbers("groups", "id", "group"));
+    watched.extend(cluster.nodes.iter().map(|it| format!("node:{}", it.node)));
+    watched.extend(cluster.groups.iter().map(|it| format!("group:{}", it.id)));
     let live = Endpoint::of(["v1", "live"]).query("watch", Some(watched.join(",")));
     client.get(live).await
 }

@@ -3,28 +3,28 @@
 mod report;
 
 use std::str::FromStr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use clap::Args;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
+use report::Report;
 pub(super) use report::show;
 
 use crate::choice::{JsonArg, PluginVersion, Subscription};
 use crate::client::{Client, Endpoint};
-use crate::failure::{Judged, Problem, note};
-use crate::output::{self, Output, Verbatim, progress};
+use crate::failure::{self, Judged};
+use crate::job::{Task, TaskState, Wait, wait_for_task};
+use crate::output::{self, Output, Verbatim};
+use crate::response::decode;
 
-/// How often a backtest is looked at, and how often new events are looked for.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often `--follow` checks for new events.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// When a backtest is looked at first: most of them are short. Each pause is twice the one before.
-const LOOK_SOON: Duration = Duration::from_millis(50);
-
-/// After this time the command prints how to cancel the backtest.
-const LONG: Duration = Duration::from_secs(5);
+/// The error code for a range without retained events.
+const NO_EVENTS: &str = "event_not_kept";
 
 /// What the conditions mean, for the help of commands that take them.
 const CONDITIONS: &str = "\
@@ -152,17 +152,19 @@ impl FromStr for Condition {
 }
 
 impl Condition {
-    fn holds(&self, report: &Value) -> bool {
-        let count = |pointer: &str| report.pointer(pointer).and_then(Value::as_f64);
-        let count = |pointer| count(pointer).unwrap_or_default();
-        let taken = count("/events") - count("/filtered");
+    fn holds(&self, report: &Report) -> bool {
+        let taken = report.events.saturating_sub(report.filtered);
         let (value, whole) = match self.figure.as_str() {
-            "events" => (taken, count("/events")),
-            "changed" => (count("/changed"), taken),
-            "fuel" => (count("/fuel/to"), count("/fuel/from")),
-            "fuel_p99" => (count("/costs/fuel_p99/to"), count("/costs/fuel_p99/from")),
-            kind => (count(&format!("/{kind}/count")), taken),
+            "events" => (taken, report.events),
+            "rerouted" => (report.rerouted.count, taken),
+            "edited" => (report.edited.count, taken),
+            "newly_failing" => (report.newly_failing.count, taken),
+            "newly_passing" => (report.newly_passing.count, taken),
+            "fuel" => (report.fuel.to, report.fuel.from),
+            "fuel_p99" => (report.costs.fuel_p99.to, report.costs.fuel_p99.from),
+            _ => (report.changed, taken),
         };
+        let (value, whole) = (value as f64, whole as f64);
         let value = match self.is_percentage {
             true if whole == 0.0 => 0.0,
             true => 100.0 * value / whole,
@@ -180,29 +182,18 @@ impl Candidate {
     /// Compares the plugin with that of its subscription on a range of events.
     async fn compare(&self, client: &mut Client, mut range: Value) -> Result<Value> {
         range["plugin"] = self.body();
-        let began = Instant::now();
-        let task = client.post_for_events(self.on.endpoint("backtests"), &range);
-        let mut task = task.await?.view();
-        let endpoint = self.endpoint_of(&task["id"].to_string());
-        let number = |value: &Value| value.as_u64().unwrap_or_default();
-        let bar = progress(number(&task["total"]), "events", "comparing");
-        let (mut pause, mut is_told) = (LOOK_SOON, false);
-        while task["state"] == "running" {
-            sleep(pause).await;
-            pause = (pause * 2).min(LOOK_EVERY);
-            task = client.get_events(endpoint.clone()).await?.view();
-            bar.set_position(number(&task["processed"]));
-            if !is_told && began.elapsed() > LONG {
-                let id = &task["id"];
-                bar.suspend(|| note(&format!(
-                    "backtest {id} continues if you interrupt this command; add `--cancel {id}` \
-                     to cancel it"
-                )));
-                is_told = true;
-            }
-        }
-        bar.finish_and_clear();
-        ended(task)
+        let started = client.post_for_events(self.on.endpoint("backtests"), &range);
+        let started = started.await?.view();
+        let Task { id, .. } = decode(&started)?;
+        let hint = format!(
+            "backtest {id} continues if you interrupt this command; add `--cancel {id}` to stop it"
+        );
+        let wait = Wait {
+            label: Some("comparing"),
+            deadline: None,
+            hint: Some(hint),
+        };
+        ended(wait_for_task(client, self.endpoint_of(&id.to_string()), started, wait).await?)
     }
 
     /// Where the backtest with this number is found.
@@ -221,19 +212,17 @@ impl Candidate {
 }
 
 /// The report of a backtest that has ended.
-fn ended(mut task: Value) -> Result<Value> {
-    match task["state"].as_str() {
-        Some("done") => Ok(task["report"].take()),
-        Some("cancelled") => {
-            let (processed, total) = (&task["processed"], &task["total"]);
+fn ended(mut json: Value) -> Result<Value> {
+    let task: Task = decode(&json)?;
+    match task.state {
+        TaskState::Done => Ok(json["report"].take()),
+        TaskState::Cancelled => {
+            let (processed, total) = (task.processed, task.total);
             let sentence =
                 format!("the backtest was cancelled after {processed} of {total} events");
             Err(Judged::new(4, sentence).into())
         }
-        _ => {
-            let why = task["obstacle"]["detail"].as_str();
-            Err(anyhow!("the backtest failed: {}", why.unwrap_or_default()))
-        }
+        _ => Err(anyhow!("the backtest failed: {}", task.failure())),
     }
 }
 
@@ -243,8 +232,9 @@ impl BacktestArgs {
         if let Some(id) = self.cancel {
             let endpoint = self.candidate.endpoint_of(&id.to_string());
             let task = Verbatim::parse(&client.delete(endpoint).await?.body)?;
-            let stopped = task.view();
-            let (processed, total) = (&stopped["processed"], &stopped["total"]);
+            let Task {
+                processed, total, ..
+            } = decode(&task.view())?;
             let said = format!("backtest {id} compared {processed} of {total} events");
             return out.headed_rows(&said, &[], &[], &task);
         }
@@ -255,19 +245,22 @@ impl BacktestArgs {
         let compared = self.judgement.compare(client, &self.candidate, range);
         let mut report = match compared.await {
             // There may be events later.
-            Err(error) if until.is_some() && is_without_events(&error) => Value::Null,
+            Err(error) if until.is_some() && failure::is(&error, NO_EVENTS) => Value::Null,
             compared => compared?,
         };
         while let Some(until) = until
-            && self.judgement.broken(&report).is_none()
             && Instant::now() < until
         {
-            sleep(LOOK_EVERY).await;
-            let behind = report["to_sequence"].as_u64().map(|last| last + 1);
+            let so_far: Option<Report> = decode(&report)?;
+            let behind = so_far.as_ref().map(|it| it.to_sequence + 1);
+            if self.judgement.broken(&so_far.unwrap_or_default()).is_some() {
+                break;
+            }
+            sleep(FOLLOW_INTERVAL).await;
             let from = behind.or(self.from_sequence);
             let range = json!({"from_sequence": from, "sample": self.judgement.sample});
             match self.candidate.compare(client, range).await {
-                Err(error) if is_without_events(&error) => {}
+                Err(error) if failure::is(&error, NO_EVENTS) => {}
                 more => report::add(&mut report, more?),
             }
         }
@@ -297,12 +290,6 @@ impl BacktestsArgs {
     }
 }
 
-/// Whether the topic has no event of the range.
-fn is_without_events(error: &anyhow::Error) -> bool {
-    let problem = error.downcast_ref::<Problem>();
-    problem.is_some_and(|problem| problem.code == "event_not_kept")
-}
-
 impl Judgement {
     /// Whether there is anything to be judged.
     pub(super) fn is_asked(&self) -> bool {
@@ -322,17 +309,18 @@ impl Judgement {
     }
 
     /// The first condition that holds.
-    fn broken(&self, report: &Value) -> Option<&Condition> {
+    fn broken(&self, report: &Report) -> Option<&Condition> {
         self.fail_if.iter().find(|one| one.holds(report))
     }
 
     /// Fails when a report tells of too many changes, or of a part of the events alone.
     pub(super) fn judge(&self, report: &Value) -> Result<()> {
-        if let Some(broken) = self.broken(report) {
+        let report = decode(report)?;
+        if let Some(broken) = self.broken(&report) {
             return Err(Judged::new(3, format!("condition {} is met", broken.text)).into());
         }
-        match report["gone"].as_u64() {
-            Some(gone @ 1..) => {
+        match report.gone {
+            gone @ 1.. => {
                 let gone = output::count(gone, "event");
                 let sentence = format!("the topic no longer retains {gone} of the range");
                 Err(Judged::new(4, sentence).into())
@@ -356,10 +344,25 @@ mod tests {
         backtest: BacktestArgs,
     }
 
+    fn report() -> Value {
+        let (none, both) = (
+            json!({"count": 0, "reasons": []}),
+            json!({"from": 100, "to": 150}),
+        );
+        json!({
+            "to": "p@2", "from_sequence": 41, "to_sequence": 150, "events": 110, "filtered": 10,
+            "same": 98, "changed": 2, "gone": 0, "rerouted": {"count": 2, "routes": []},
+            "edited": {"count": 0, "examples": []}, "newly_failing": none, "newly_passing": none,
+            "fuel": both, "costs": {"fuel_p99": both, "time_ns_p99": both},
+        })
+    }
+
     #[tokio::test]
     async fn a_backtest_that_waits_for_events_keeps_its_first_sequence() {
         let none = reply(400, r#"{"code": "event_not_kept"}"#);
-        let done = reply(200, r#"{"state": "done", "report": {"changed": 1}}"#);
+        let done =
+            json!({"id": 1, "state": "done", "processed": 1, "total": 1, "report": report()});
+        let done = reply(200, &done.to_string());
         let broker = Scripted::start(vec![none, done]).await;
         let mut client = Client::new(&broker.url).expect("a client");
         let line = "x p@2 --on t/s --from-sequence 41 --follow 600 --fail-if changed>0";
@@ -372,10 +375,7 @@ mod tests {
 
     #[test]
     fn conditions_name_a_figure_and_a_limit() {
-        let report = json!({
-            "events": 110, "filtered": 10, "changed": 2, "rerouted": {"count": 2},
-            "newly_failing": {"count": 0}, "fuel": {"from": 100, "to": 150},
-        });
+        let report = decode(&report()).expect("a report");
         let holds = |text: &str| text.parse::<Condition>().unwrap().holds(&report);
         for held in [
             "changed>1.9%",

@@ -4,14 +4,16 @@ use std::str::FromStr;
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Number, Value, json};
 
 use super::backtest::{self, Candidate, Judgement};
-use super::{progress, sheet};
+use super::progress::{self, Status};
+use super::sheet;
 use crate::choice::Subscription;
 use crate::client::{Client, Endpoint};
 use crate::output::Output;
+use crate::response::decode;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -135,9 +137,20 @@ pub(super) struct RollbackArgs {
     reason: Option<String>,
 }
 
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Prints a line on every change. The exit code is 3 if the deployment is rolled back.")]
+pub(super) struct ProgressArgs {
+    #[command(flatten)]
+    which: Which,
+    /// Print the current state and exit
+    #[arg(long)]
+    once: bool,
+}
+
 /// A deployment.
 #[derive(Debug, Args)]
-pub(super) struct Which {
+struct Which {
     /// Subscription, such as orders/route
     #[arg(value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
@@ -148,13 +161,13 @@ pub(super) struct Which {
 
 impl Which {
     /// Where the deployment is found.
-    pub(super) fn endpoint(&self) -> Endpoint {
+    fn endpoint(&self) -> Endpoint {
         let id = self.deployment.map(|id| id.to_string());
         self.endpoint_of(id.as_deref().unwrap_or("latest"))
     }
 
     /// Where the deployment of this id is found.
-    pub(super) fn endpoint_of(&self, id: &str) -> Endpoint {
+    fn endpoint_of(&self, id: &str) -> Endpoint {
         self.on.endpoint("deployments").then(id)
     }
 }
@@ -190,13 +203,26 @@ impl DeployArgs {
         });
         let endpoint = self.candidate.on.endpoint("deployments");
         let deployment = client.post(endpoint.clone(), &asked).await?;
-        if !self.follow || deployment["state"] != "running" {
+        let Status { id, state, .. } = decode(&deployment)?;
+        if !self.follow || state != "running" {
             return deployed(out, &deployment);
         }
         if !out.is_json() {
             deployed(out, &deployment)?;
         }
-        progress::follow(client, out, endpoint.then(&deployment["id"].to_string())).await
+        progress::follow(client, out, endpoint.then(&id.to_string())).await
+    }
+}
+
+impl ProgressArgs {
+    pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
+        let json = client.get(self.which.endpoint()).await?;
+        let status: Status = decode(&json)?;
+        if self.once {
+            return out.line(&json, || status.line());
+        }
+        // The newest deployment may be another one soon.
+        progress::follow(client, out, self.which.endpoint_of(&status.id.to_string())).await
     }
 }
 
@@ -241,24 +267,38 @@ impl HistoryArgs {
     }
 }
 
-fn deployed(out: Output, deployment: &Value) -> Result<()> {
-    let plugin = &deployment["to"];
-    let text = |name: &str| plugin[name].as_str().unwrap_or_default();
-    let mut said = match plugin {
-        Value::Null => "the plugin is removed".to_owned(),
-        _ => format!("{}@{} is deployed", text("name"), text("version")),
-    };
-    let migrates = deployment["old_state"] == "migrate" && deployment["state"] == "running";
-    match (&deployment["mode"], &deployment["share_percent"]) {
-        _ if migrates => said += " once it has migrated the state",
-        (mode, _) if mode == "shadow" => said += " as a shadow",
-        (_, share) if *share != 100 => said += &format!(" for {share} % of the events"),
-        _ => {}
-    }
-    said += &format!(" (deployment {})", deployment["id"]);
-    sheet::show(out, &said, deployment)
+#[derive(Deserialize)]
+struct Deployment {
+    id: u64,
+    state: String,
+    mode: String,
+    share_percent: u8,
+    old_state: Option<String>,
+    to: Option<Binding>,
 }
 
+#[derive(Deserialize)]
+struct Binding {
+    name: String,
+    version: String,
+}
+
+fn deployed(out: Output, json: &Value) -> Result<()> {
+    let deployment: Deployment = decode(json)?;
+    let mut said = match deployment.to {
+        Some(Binding { name, version }) => format!("{name}@{version} is deployed"),
+        None => "the plugin is removed".to_owned(),
+    };
+    if deployment.old_state.as_deref() == Some("migrate") && deployment.state == "running" {
+        said += " once it has migrated the state";
+    } else if deployment.mode == "shadow" {
+        said += " as a shadow";
+    } else if deployment.share_percent != 100 {
+        said += &format!(" for {} % of the events", deployment.share_percent);
+    }
+    said += &format!(" (deployment {})", deployment.id);
+    sheet::show(out, &said, json)
+}
 #[cfg(test)]
 mod tests {
     use super::*;

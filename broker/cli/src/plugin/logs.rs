@@ -5,12 +5,14 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::choice::PluginVersion;
 use crate::client::{Client, Endpoint};
-use crate::log_line::told;
+use crate::log_line;
 use crate::output::{self, Output};
+use crate::response::decode;
 
 /// Pause before nodes that did not answer are asked again.
 const MISSING_PAUSE: Duration = Duration::from_secs(1);
@@ -40,21 +42,29 @@ pub(super) struct LogsArgs {
     follow: bool,
 }
 
+#[derive(Deserialize)]
+struct Log {
+    items: Vec<Value>,
+    next: String,
+    /// The nodes that did not respond.
+    missing: Option<Vec<u64>>,
+}
+
 impl LogsArgs {
     /// Prints the lines that the nodes have. With `--follow`, prints new lines as they come.
     pub(super) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
-        let mut answer = client.get(self.endpoint(false)).await?;
-        tell_missing(&answer);
+        let mut log: Log = decode(&client.get(self.endpoint(false)).await?)?;
+        tell_missing(&log);
         if !self.follow {
-            return print(out, &answer, "the plugin has no retained log lines");
+            return print(out, &log, "the plugin has no retained log lines");
         }
         loop {
-            print(out, &answer, "")?;
-            self.since = answer["next"].as_str().map(str::to_owned);
-            if answer["missing"].is_array() {
+            print(out, &log, "")?;
+            self.since = Some(log.next);
+            if log.missing.is_some() {
                 tokio::time::sleep(MISSING_PAUSE).await;
             }
-            answer = client.get(self.endpoint(true)).await?;
+            log = decode(&client.get(self.endpoint(true)).await?)?;
         }
     }
 
@@ -88,9 +98,9 @@ fn since(text: &str) -> Result<String, String> {
 }
 
 /// Says on standard error whose lines are missing.
-fn tell_missing(answer: &Value) {
-    if let Some(nodes) = answer["missing"].as_array() {
-        let nodes: Vec<_> = nodes.iter().map(Value::to_string).collect();
+fn tell_missing(log: &Log) {
+    if let Some(nodes) = &log.missing {
+        let nodes: Vec<_> = nodes.iter().map(u64::to_string).collect();
         let nodes = nodes.join(", ");
         output::tell(&format!(
             "no response from node {nodes}: its lines are missing"
@@ -98,20 +108,18 @@ fn tell_missing(answer: &Value) {
     }
 }
 
-fn print(out: Output, answer: &Value, empty: &str) -> Result<()> {
-    let items = answer["items"].as_array().map(Vec::as_slice);
-    let items = items.unwrap_or_default();
+fn print(out: Output, log: &Log, empty: &str) -> Result<()> {
     let mut text = String::new();
-    for line in items {
+    for line in &log.items {
         let line = if out.is_json() {
             output::safe_json(&line.to_string())
         } else {
-            told(line)
+            log_line::format(&decode(line)?)
         };
         text.push_str(&line);
         text.push('\n');
     }
-    if items.is_empty() && !empty.is_empty() && !out.is_json() {
+    if log.items.is_empty() && !empty.is_empty() && !out.is_json() {
         text = format!("{empty}\n");
     }
     output::write(text.as_bytes())

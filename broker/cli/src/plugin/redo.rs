@@ -1,22 +1,16 @@
 //! `plugin redo`: what a plugin made of events is put right by another version.
 
-use std::time::Duration;
-
-use anyhow::{Result, anyhow};
+use anyhow::{Result, ensure};
 use clap::Args;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::choice::{JsonArg, PluginVersion, Start, Subscription};
 use crate::client::Client;
-use crate::failure::note;
-use crate::output::{Output, progress};
+use crate::job::{Obstacle, Task, TaskState, Wait, wait_for_task};
+use crate::output::Output;
 use crate::resource::Fields;
-
-/// How often a redo is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-
-/// After this many polls the command prints how to cancel the redo. Most redos end sooner.
-const LOOKS: u32 = 20;
+use crate::response::decode;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -55,6 +49,28 @@ pub(super) struct RedoArgs {
     cancel: bool,
 }
 
+/// The fields that a redo has in addition to those of a [`Task`].
+#[derive(Deserialize)]
+struct Redo {
+    plugin: String,
+    dry_run: bool,
+    changed: u64,
+    unparked: u64,
+    failed: u64,
+    failure: Option<Obstacle>,
+    passed_over: u64,
+    gone: u64,
+    queues: Vec<RedoQueue>,
+}
+
+#[derive(Deserialize)]
+struct RedoQueue {
+    queue: Option<String>,
+    recalled: u64,
+    consumed: u64,
+    sent: u64,
+}
+
 impl RedoArgs {
     /// Begins a redo, and shows how it gets on; or stops one.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
@@ -63,21 +79,14 @@ impl RedoArgs {
             let stopped = client.delete(endpoint).await?;
             return show(out, &stopped.json()?);
         }
-        let mut redo = client.post(endpoint.clone(), &self.body()).await?;
-        let count = |redo: &Value, name: &str| redo[name].as_u64().unwrap_or_default();
-        let bar = progress(count(&redo, "total"), "events", "done");
-        let mut looks = 0;
-        while redo["state"] == "running" {
-            tokio::time::sleep(LOOK_EVERY).await;
-            looks += 1;
-            if looks == LOOKS {
-                note("the redo continues if you interrupt this command; --cancel stops it");
-            }
-            redo = client.get(endpoint.clone()).await?;
-            bar.set_position(count(&redo, "processed"));
-        }
-        bar.finish_and_clear();
-        show(out, &redo)
+        let started = client.post(endpoint.clone(), &self.body()).await?;
+        let hint = "the redo continues if you interrupt this command; --cancel stops it";
+        let wait = Wait {
+            label: Some("reprocessing"),
+            deadline: None,
+            hint: Some(hint.to_owned()),
+        };
+        show(out, &wait_for_task(client, endpoint, started, wait).await?)
     }
 
     fn body(&self) -> Value {
@@ -95,52 +104,40 @@ impl RedoArgs {
 }
 
 /// Prints what a redo has changed, or would.
-fn show(out: Output, redo: &Value) -> Result<()> {
-    let queues = redo["queues"].as_array().into_iter().flatten();
-    let queues = queues.map(|queue| {
-        json!({
-            "queue": queue["queue"].as_str().unwrap_or("(deleted)"),
-            "retracted": queue["recalled"],
-            "consumed": queue["consumed"],
-            "sent": queue["sent"],
-        })
-    });
+fn show(out: Output, json: &Value) -> Result<()> {
+    let (task, redo): (Task, Redo) = (decode(json)?, decode(json)?);
+    let rows = Vec::from_iter(redo.queues.iter().map(|it| {
+        let queue = it.queue.as_deref().unwrap_or("(deleted)");
+        json!({"queue": queue, "retracted": it.recalled, "consumed": it.consumed, "sent": it.sent})
+    }));
     let columns = ["queue", "retracted", "consumed", "sent"];
-    out.headed_rows(&summary(redo), &queues.collect::<Vec<_>>(), &columns, redo)?;
-    match redo["state"].as_str() {
-        Some("failed") => {
-            let why = redo["obstacle"]["detail"].as_str().unwrap_or_default();
-            Err(anyhow!("the redo failed: {why}"))
-        }
-        _ => Ok(()),
-    }
+    out.headed_rows(&summary(&task, &redo), &rows, &columns, json)?;
+    let why = task.failure();
+    ensure!(task.state != TaskState::Failed, "the redo failed: {why}");
+    Ok(())
 }
 
-fn summary(redo: &Value) -> String {
-    let count = |name: &str| redo[name].as_u64().unwrap_or_default();
-    let verb = match redo["dry_run"] == true {
-        true => "would change",
-        false => "changed",
+fn summary(task: &Task, redo: &Redo) -> String {
+    let verb = if redo.dry_run {
+        "would change"
+    } else {
+        "changed"
     };
-    let plugin = redo["plugin"].as_str().unwrap_or_default();
-    let (changed, processed) = (count("changed"), count("processed"));
+    let (plugin, changed, processed) = (&redo.plugin, redo.changed, task.processed);
     let mut said = format!("{plugin} {verb} {changed} of {processed} events");
-    if redo["state"] == "cancelled" {
+    if task.state == TaskState::Cancelled {
         said += "; cancelled";
     }
-    if count("unparked") > 0 {
-        said += &format!("; {} removed from the parked list", count("unparked"));
-    }
-    if count("failed") > 0 {
-        let why = redo["failure"]["detail"].as_str().unwrap_or_default();
-        said += &format!("; {} failed and left unchanged: {why}", count("failed"));
-    }
-    if count("passed_over") > 0 {
-        let left = count("passed_over");
-        said += &format!("; {left} skipped because they go to a topic");
-    }
-    if count("gone") > 0 {
-        said += &format!("; {} no longer retained", count("gone"));
+    let why = redo.failure.as_ref().map_or("", |it| &it.detail);
+    for (count, outcome) in [
+        (redo.unparked, "removed from the parked list"),
+        (redo.failed, &format!("failed and left unchanged: {why}")),
+        (redo.passed_over, "skipped because they go to a topic"),
+        (redo.gone, "no longer retained"),
+    ] {
+        if count > 0 {
+            said += &format!("; {count} {outcome}");
+        }
     }
     said
 }
@@ -151,12 +148,19 @@ mod tests {
 
     #[test]
     fn a_redo_is_told_in_a_line() {
-        let redo = json!({"plugin": "r@2", "state": "cancelled", "processed": 9, "changed": 4,
-            "failed": 1, "failure": {"detail": "no total"}, "unparked": 2});
+        let summary = |json: &Value| summary(&decode(json).unwrap(), &decode(json).unwrap());
+        let redo = json!({
+            "id": 1, "plugin": "r@2", "state": "cancelled", "processed": 9, "total": 9,
+            "dry_run": false, "changed": 4, "failed": 1, "failure": {"detail": "no total"},
+            "unparked": 2, "passed_over": 0, "gone": 0, "queues": [],
+        });
         let told = "r@2 changed 4 of 9 events; cancelled; 2 removed from the parked list; 1 failed \
                     and left unchanged: no total";
         assert_eq!(summary(&redo), told);
-        let dry = json!({"plugin": "r@2", "state": "done", "processed": 9, "dry_run": true});
+        let dry = json!({
+            "id": 1, "plugin": "r@2", "state": "done", "processed": 9, "total": 9, "dry_run": true,
+            "changed": 0, "failed": 0, "unparked": 0, "passed_over": 0, "gone": 0, "queues": [],
+        });
         assert_eq!(summary(&dry), "r@2 would change 0 of 9 events");
     }
 }

@@ -13,6 +13,7 @@ use crate::client::{Answer, Client, Endpoint, Payload};
 use crate::event;
 use crate::failure::{self, Usage};
 use crate::output::{self, Output};
+use crate::resource;
 
 pub(super) const LIST_COLUMNS: [&str; 2] = ["name", "versions"];
 const VERSION_COLUMNS: [&str; 5] = ["version", "world", "uploaded_at", "bytes", "description"];
@@ -148,8 +149,7 @@ async fn download(
 
 /// Deletes a version.
 pub(super) async fn delete(client: &mut Client, out: Output, plugin: &PluginVersion) -> Result<()> {
-    let deleted = client.delete(endpoint(plugin)).await;
-    deleted.map_err(|error| failure::in_use(error, USERS))?;
     let name = format!("{}@{}", plugin.name, plugin.version);
-    out.done(&format!("{name} deleted"), &json!({ "deleted": name }))
+    let deleted = resource::delete(client, out, endpoint(plugin), &name).await;
+    deleted.map_err(|error| failure::advised(error, "in_use", USERS))
 }

@@ -2,16 +2,53 @@
 
 use anyhow::Result;
 use indicatif::HumanCount;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::output::Output;
+use crate::response::decode;
+
+#[derive(Deserialize)]
+struct Response {
+    permissions: Option<Permissions>,
+    present: Option<Present>,
+}
+
+#[derive(Deserialize)]
+struct Permissions {
+    world: String,
+    imports: Vec<String>,
+    attributes: Option<Vec<String>>,
+    #[serde(default)]
+    data: bool,
+    destinations: Vec<String>,
+    migrates: bool,
+    limits: Limits,
+    added: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Limits {
+    component_bytes: u64,
+    memory_bytes: u64,
+    output_bytes: u64,
+    call_ms: u64,
+    call_fuel: u64,
+}
+
+/// The version that the permissions are compared with, and where it runs.
+#[derive(Deserialize)]
+struct Present {
+    topic: String,
+    subscription: Option<String>,
+    version: String,
+}
 
 /// The table, row by row.
 #[derive(Debug, Serialize)]
 struct Sheet {
-    kind: Value,
-    imports: Value,
+    kind: String,
+    imports: Vec<String>,
     reads: Value,
     sends_to: Value,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -19,72 +56,57 @@ struct Sheet {
     limits: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     replaces: Option<String>,
-    new_permissions: Value,
+    new_permissions: Vec<String>,
 }
 
 /// Prints what was done, and what the version may do if the broker's answer tells it. Programs get
 /// the answer as it is.
 pub(super) fn show(out: Output, done: &str, answer: &Value) -> Result<()> {
-    match answer.get("permissions") {
-        Some(may) if !out.is_json() => out.headed_object(done, &Sheet::new(may, answer)),
+    let Response {
+        permissions,
+        present,
+    } = decode(answer)?;
+    match permissions {
+        Some(may) if !out.is_json() => out.headed_object(done, &Sheet::new(may, present)),
         _ => out.done(done, answer),
     }
 }
 
 impl Sheet {
-    fn new(may: &Value, answer: &Value) -> Self {
-        let present = answer.get("present").map(|present| {
-            let text = |name: &str| present[name].as_str().unwrap_or_default();
-            let subscription = present["subscription"].as_str();
-            let subscription = subscription.map_or_else(String::new, |name| format!("/{name}"));
-            format!(
-                "version {} in {}{subscription}",
-                text("version"),
-                text("topic")
-            )
+    fn new(may: Permissions, present: Option<Present>) -> Self {
+        let replaces = present.map(|it| {
+            let subscription = it
+                .subscription
+                .map_or_else(String::new, |name| format!("/{name}"));
+            format!("version {} in {}{subscription}", it.version, it.topic)
         });
+        let data = may.data.then(|| "data".to_owned());
+        let reads = may
+            .attributes
+            .map(|names| names.into_iter().chain(data).collect());
+        let sends_to = (!may.destinations.is_empty()).then(|| may.destinations.into());
+        let as_configured = || json!("as configured");
         Self {
-            kind: may["world"].clone(),
-            imports: may["imports"].clone(),
-            reads: reads(may),
-            sends_to: configured(may["destinations"].clone()),
-            migrates: (may["migrates"] == true).then_some("the state of another version"),
-            limits: limits(&may["limits"]),
-            replaces: present,
-            new_permissions: may["added"].clone(),
+            kind: may.world,
+            imports: may.imports,
+            reads: reads.unwrap_or_else(as_configured),
+            sends_to: sends_to.unwrap_or_else(as_configured),
+            migrates: may.migrates.then_some("the state of another version"),
+            limits: limits(&may.limits),
+            replaces,
+            new_permissions: may.added,
         }
     }
 }
 
-/// The attributes that the version reads, and the data.
-fn reads(may: &Value) -> Value {
-    let Some(attributes) = may["attributes"].as_array() else {
-        return configured(Value::Null);
-    };
-    let data = (may["data"] == true).then(|| json!("data"));
-    attributes.iter().cloned().chain(data).collect()
-}
-
-/// The names that the version declares, or "as configured" if it declares none.
-fn configured(names: Value) -> Value {
-    let is_named = names.as_array().is_some_and(|all| !all.is_empty());
-    if is_named {
-        names
-    } else {
-        json!("as configured")
-    }
-}
-
-fn limits(limits: &Value) -> String {
-    let limit = |name: &str| limits[name].as_u64().unwrap_or_default();
-    let mebibytes = |name: &str| limit(name) >> 20;
+fn limits(limits: &Limits) -> String {
     format!(
         "component {} MiB, memory {} MiB; per call {} ms, {} instructions, {} MiB of output",
-        mebibytes("component_bytes"),
-        mebibytes("memory_bytes"),
-        limit("call_ms"),
-        HumanCount(limit("call_fuel")),
-        mebibytes("output_bytes"),
+        limits.component_bytes >> 20,
+        limits.memory_bytes >> 20,
+        limits.call_ms,
+        HumanCount(limits.call_fuel),
+        limits.output_bytes >> 20
     )
 }
 
@@ -98,15 +120,17 @@ mod tests {
             "component_bytes": 64 << 20, "memory_bytes": 64 << 20, "output_bytes": 8 << 20,
             "call_ms": 100, "call_fuel": 1_000_000_000,
         });
-        let may = json!({
+        let mut may = json!({
             "world": "router", "imports": [], "destinations": [], "attributes": ["type"],
-            "data": true, "limits": limits, "added": ["data"],
+            "data": true, "limits": limits, "added": ["data"], "migrates": false,
         });
         let present = json!({"topic": "orders", "subscription": "route", "version": "1.0.0"});
-        let sheet = |may: &Value, answer: &Value| json!(Sheet::new(may, answer));
-        let shown = sheet(&may, &json!({"present": present}));
-        let limits = "component 64 MiB, memory 64 MiB; per call 100 ms, 1,000,000,000 instructions, \
-                      8 MiB of output";
+        let sheet = |may: &Value, present: &Value| {
+            json!(Sheet::new(decode(may).unwrap(), decode(present).unwrap()))
+        };
+        let shown = sheet(&may, &present);
+        let limits = "component 64 MiB, memory 64 MiB; per call 100 ms, 1,000,000,000 \
+                      instructions, 8 MiB of output";
         let expected = json!({
             "kind": "router", "imports": [], "reads": ["type", "data"],
             "sends_to": "as configured", "limits": limits,
@@ -114,7 +138,8 @@ mod tests {
         });
         assert_eq!(shown, expected);
 
-        let first = sheet(&json!({"destinations": ["eu"]}), &json!({}));
+        (may["attributes"], may["destinations"]) = (Value::Null, json!(["eu"]));
+        let first = sheet(&may, &Value::Null);
         assert_eq!(
             (&first["reads"], &first["sends_to"], first.get("replaces")),
             (&json!("as configured"), &json!(["eu"]), None)

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use millrace_trust::text;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::choice::Subscription;
@@ -12,6 +13,7 @@ use crate::client::{Client, Endpoint};
 use crate::json_file;
 use crate::output::{self, Output};
 use crate::resource::ListArgs;
+use crate::response::{Page, Pages, decode};
 
 /// Most keys of one request (the contract's limit).
 const REQUEST_KEYS_MAX: usize = 1_000;
@@ -79,7 +81,7 @@ impl StateVerb {
             }
             Self::Get { on, key } => {
                 let answer = client.get(endpoint(&on).query("key", Some(&key))).await?;
-                match answer["items"].get(0) {
+                match decode::<Page<Value>>(&answer)?.items.first() {
                     Some(item) => out.object(item),
                     None => bail!("the plugin's state has no key {key}"),
                 }
@@ -101,18 +103,17 @@ fn endpoint(on: &Subscription) -> Endpoint {
 }
 
 async fn export(client: &mut Client, endpoint: &Endpoint) -> Result<()> {
-    let mut after = None::<String>;
-    loop {
-        let page = endpoint.clone().query("limit", Some(REQUEST_KEYS_MAX));
-        let page = client.get(page.query("after", after.as_ref())).await?;
-        let items = page["items"].as_array().into_iter().flatten();
-        let lines: String = items.map(|item| format!("{item}\n")).collect();
+    let mut pages = Pages::new(endpoint.clone());
+    while let Some(items) = pages.next(client).await? {
+        let lines: String = items.iter().map(|item| format!("{item}\n")).collect();
         output::write(output::safe_json(&lines).as_bytes())?;
-        after = page["next"].as_str().map(str::to_owned);
-        if after.is_none() {
-            return Ok(());
-        }
     }
+    Ok(())
+}
+
+#[derive(Deserialize)]
+struct Size {
+    keys: u64,
 }
 
 async fn import(
@@ -142,14 +143,11 @@ async fn import(
         let answer = client.post(endpoint.clone(), &body).await?;
         resets = false;
         if keys.peek().is_none() {
-            return imported(out, count, &answer);
+            let Size { keys } = decode(&answer)?;
+            let sentence = format!("keys imported: {count}; keys in total: {keys}");
+            return out.done(&sentence, &answer);
         }
     }
-}
-
-fn imported(out: Output, count: usize, answer: &Value) -> Result<()> {
-    let sentence = format!("keys imported: {count}; keys in total: {}", answer["keys"]);
-    out.done(&sentence, answer)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::Args;
 use hyper::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 
 use super::{project, remote, trial};
@@ -17,6 +17,7 @@ use crate::client::Client;
 use crate::failure::Usage;
 use crate::output::{Output, Verbatim};
 use crate::process::{self, Process};
+use crate::response::decode;
 
 /// Where a plugin has its cases.
 const FOLDER: &str = "tests";
@@ -69,7 +70,8 @@ impl TestArgs {
             false => self.plugin.clone(),
         };
         let decided = decide(&component, &files, self.update).await?;
-        let results: Vec<_> = decided.iter().map(Verbatim::view).collect();
+        let rows: Vec<_> = decided.iter().map(Verbatim::view).collect();
+        let results = rows.iter().map(decode).collect::<Result<Vec<_>>>()?;
         let bytes = fs::metadata(&component).map_or(0, |file| file.len());
         let json = BTreeMap::from([
             ("bytes", Verbatim::Other(bytes.into())),
@@ -77,7 +79,7 @@ impl TestArgs {
         ]);
         out.headed_rows(
             &summary(&component, bytes, &results),
-            &results,
+            &rows,
             &COLUMNS,
             &json,
         )?;
@@ -142,9 +144,9 @@ async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Ve
     Ok(decided)
 }
 
-fn summary(component: &Path, bytes: u64, results: &[Value]) -> String {
+fn summary(component: &Path, bytes: u64, results: &[trial::CaseResult]) -> String {
     let name = component.file_name().unwrap_or_default().to_string_lossy();
-    let fuel = results.iter().filter_map(|result| result["fuel"].as_u64());
+    let fuel = results.iter().map(|result| result.fuel);
     let most = fuel.max().unwrap_or_default();
     format!(
         "{name}: {} KiB, {} cases, at most {most} instructions per event",

@@ -8,6 +8,8 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use hyper::Method;
 use millrace_trust::text;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
@@ -15,6 +17,7 @@ use crate::choice::{JsonArg, PluginVersion};
 use crate::client::{Client, Endpoint, Payload};
 use crate::failure::Usage;
 use crate::output::{self, Output, Verbatim};
+use crate::response::decode;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -56,6 +59,14 @@ const COLUMNS: [&str; 5] = ["name", "event", "answer", "fuel", "is_expected"];
 /// Advice to the author of a plugin whose answers depend on the other events of a call.
 const IMPURE: &str = "when run one at a time: the plugin must not keep state between events";
 
+#[derive(Deserialize)]
+pub(super) struct CaseResult {
+    pub(super) fuel: u64,
+    is_expected: Option<bool>,
+    /// The result of running the event on its own, if that differs.
+    alone: Option<IgnoredAny>,
+}
+
 impl TryArgs {
     /// Prints the answers of the plugin. Fails if one of them is not the expected one.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
@@ -68,7 +79,9 @@ impl TryArgs {
         let results = answer.into_items("results");
         match self.file.filter(|_| self.update) {
             Some(file) => update(&file, &trial, &results),
-            None => judge(&results.iter().map(Verbatim::view).collect::<Vec<_>>()),
+            None => judge(&decode::<Vec<_>>(
+                &results.iter().map(Verbatim::view).collect(),
+            )?),
         }
     }
 
@@ -122,14 +135,14 @@ pub(super) fn update(file: &Path, trial: &str, results: &[Verbatim]) -> Result<(
 }
 
 /// Fails when an answer is not the expected one, or depends on the neighbours of its event.
-pub(super) fn judge(results: &[Value]) -> Result<()> {
-    let count = |is_bad: fn(&&Value) -> bool| results.iter().filter(is_bad).count();
-    let impure = count(|result| !result["alone"].is_null());
+pub(super) fn judge(results: &[CaseResult]) -> Result<()> {
+    let impure = results.iter().filter(|it| it.alone.is_some()).count();
     if impure > 0 {
         let events = output::count(impure as u64, "event");
         bail!("different results for {events} {IMPURE}");
     }
-    let failed = count(|result| result["is_expected"] == json!(false));
+    let failed = results.iter().filter(|it| it.is_expected == Some(false));
+    let failed = failed.count();
     if failed > 0 {
         bail!(
             "{failed} of {} results differ from the expected ones",
@@ -145,10 +158,11 @@ mod tests {
 
     #[test]
     fn unexpected_and_impure_answers_fail() {
-        let fine = json!({"answer": {"to": []}, "is_expected": true});
-        let open = json!({"answer": {"to": []}});
-        let wrong = json!({"answer": {"to": []}, "is_expected": false});
-        let impure = json!({"answer": {"to": []}, "alone": {"to": ["eu"]}, "is_expected": false});
+        let fine = json!({"fuel": 1, "is_expected": true});
+        let open = json!({"fuel": 1});
+        let wrong = json!({"fuel": 1, "is_expected": false});
+        let impure = json!({"fuel": 1, "alone": {"to": ["eu"]}, "is_expected": false});
+        let judge = |results: &[Value]| judge(&decode::<Vec<_>>(&json!(results))?);
         judge(&[fine.clone(), open]).expect("nothing is wrong");
         let said = |results: &[Value]| judge(results).expect_err("wrong").to_string();
         assert_eq!(

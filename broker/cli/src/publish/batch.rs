@@ -5,13 +5,15 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use hyper::Method;
 use millrace_trust::text;
+use serde_json::json;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint, Payload};
+use crate::failure::Problem;
 use crate::header::Headers;
 use crate::json_file;
 use crate::output::{self, Output};
+use crate::response::{PublishResult, Published, decode};
 
 /// Most events of one request (the contract's limit).
 const REQUEST_EVENTS_MAX: usize = 1000;
@@ -29,7 +31,8 @@ struct Tally {
     accepted: u64,
     deliveries: u64,
     failed: u64,
-    errors: Vec<Value>,
+    /// The first errors, each with the index of its event.
+    errors: Vec<(usize, Problem)>,
 }
 
 /// Sends every event of the file, with a progress bar, and reports how many were accepted.
@@ -104,42 +107,48 @@ impl Tally {
         let answer = client
             .exchange(Method::POST, endpoint.clone(), &all, Payload::bytes(body))
             .await?;
-        let answer_json = answer.json()?;
-        match answer_json["messages"].as_array() {
-            Some(messages) => messages
-                .iter()
-                .enumerate()
-                .for_each(|(at, result)| self.count(first + at, result)),
-            None if answer.status.is_success() => bail!("the server's answer has no `messages`"),
-            None => self.refused(first, events.len() as u64, &answer_json),
+        match decode::<Published>(&answer.json()?) {
+            Ok(published) => {
+                for (at, result) in published.messages.into_iter().enumerate() {
+                    self.count(first + at, result);
+                }
+            }
+            Err(error) if answer.status.is_success() => return Err(error),
+            Err(_) => {
+                let problem = Problem::read(answer.status.as_u16(), &answer.body);
+                self.refused(first, events.len() as u64, problem);
+            }
         }
         Ok(())
     }
 
-    fn count(&mut self, index: usize, result: &Value) {
-        match result.get("error") {
-            Some(error) if !error.is_null() => self.refused(index, 1, error),
-            _ => {
-                self.accepted += 1;
-                self.deliveries += result["deliveries"].as_u64().unwrap_or(0);
-            }
+    fn count(&mut self, index: usize, result: PublishResult) {
+        if let Some(error) = result.error {
+            return self.refused(index, 1, error);
         }
+        self.accepted += 1;
+        self.deliveries += result.deliveries.unwrap_or(0);
     }
 
-    fn refused(&mut self, index: usize, count: u64, error: &Value) {
+    fn refused(&mut self, index: usize, count: u64, error: Problem) {
         self.failed += count;
         if self.errors.len() < SHOWN_MAX {
-            let mut shown =
-                json!({ "event": index, "code": error["code"], "detail": error["detail"] });
-            if let Some(pointer) = error.get("pointer") {
-                shown["pointer"] = pointer.clone();
-            }
-            self.errors.push(shown);
+            self.errors.push((index, error));
         }
     }
 
     fn report(self, out: Output) -> Result<()> {
-        let json = json!({ "accepted": self.accepted, "deliveries": self.deliveries, "failed": self.failed, "errors": self.errors });
+        let errors = Vec::from_iter(self.errors.iter().map(|(index, error)| {
+            let mut shown = json!({ "event": index, "code": error.code, "detail": error.detail });
+            if let Some(pointer) = &error.pointer {
+                shown["pointer"] = json!(pointer);
+            }
+            shown
+        }));
+        let json = json!({
+            "accepted": self.accepted, "deliveries": self.deliveries, "failed": self.failed,
+            "errors": errors,
+        });
         out.done(
             &format!(
                 "{} accepted, {}",
@@ -152,12 +161,10 @@ impl Tally {
             return Ok(());
         }
         let mut text = format!("rejected: {}", output::count(self.failed, "event"));
-        for error in &self.errors {
-            let word = |name: &str| error[name].as_str().unwrap_or("").to_owned();
-            let (detail, code) = (word("detail"), word("code"));
+        for (index, error) in &self.errors {
             // People count from 1, and programs read the JSON.
-            let number = error["event"].as_u64().map_or(0, |index| index + 1);
-            let place = match output::one_line(&word("pointer")) {
+            let (number, detail, code) = (index + 1, &error.detail, &error.code);
+            let place = match output::one_line(error.pointer.as_deref().unwrap_or_default()) {
                 pointer if pointer.is_empty() => pointer,
                 pointer => format!(", at {pointer}"),
             };
@@ -251,12 +258,11 @@ mod tests {
     #[test]
     fn results_are_counted_one_by_one() {
         let mut tally = Tally::default();
-        tally.count(0, &json!({"id": "1", "sequence": 1, "deliveries": 2}));
-        tally.count(
-            1,
-            &json!({"id": "2", "error": {"code": "schema_violation", "detail": "no"}}),
-        );
+        let accepted = json!({"id": "1", "sequence": 1, "deliveries": 2});
+        let rejected = json!({"id": "2", "error": {"code": "schema_violation", "detail": "no"}});
+        tally.count(0, decode(&accepted).expect("a result"));
+        tally.count(1, decode(&rejected).expect("a result"));
         assert_eq!((tally.accepted, tally.deliveries, tally.failed), (1, 2, 1));
-        assert_eq!(tally.errors[0]["event"], 1);
+        assert_eq!(tally.errors[0].0, 1);
     }
 }

@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::endpoint;
 use crate::client::Client;
 use crate::output::{Output, wrapped};
+use crate::response::{Diagnosis, QueueFinding, decode};
 
 /// Says why a queue grows, or why nothing leaves it.
 pub(super) async fn run(client: &mut Client, out: Output, name: &str) -> Result<()> {
@@ -16,16 +17,15 @@ pub(super) async fn run(client: &mut Client, out: Output, name: &str) -> Result<
             *fix = client.hints.complete(fix);
         }
     }
-    let findings = answer["findings"].as_array().into_iter().flatten();
-    let told: Vec<_> = findings.map(told).collect();
+    let Diagnosis { findings } = decode(&answer)?;
+    let told: Vec<_> = findings.iter().map(told).collect();
     out.done(&told.join("\n"), &answer)
 }
 
 /// A finding in words, with what to do below.
-fn told(finding: &Value) -> String {
-    let text = |field: &str| finding[field].as_str().unwrap_or_default();
-    let said = wrapped(text("text"), "");
-    match text("fix") {
+fn told(finding: &QueueFinding) -> String {
+    let said = wrapped(&finding.text, "");
+    match finding.fix.as_deref().unwrap_or_default() {
         "" => said,
         fix => format!("{said}\n{}", wrapped(fix, "  ")),
     }
@@ -33,16 +33,20 @@ fn told(finding: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn what_to_do_stands_below_what_was_found() {
-        let finding = json!({"text": "The queue is full.", "fix": "Consume messages."});
-        assert_eq!(told(&finding), "The queue is full.\n  Consume messages.");
+        let finding = |text: &str, fix: Option<&str>| QueueFinding {
+            code: String::new(),
+            severity: String::new(),
+            text: text.to_owned(),
+            fix: fix.map(str::to_owned),
+        };
+        let full = finding("The queue is full.", Some("Consume messages."));
+        assert_eq!(told(&full), "The queue is full.\n  Consume messages.");
         assert_eq!(
-            told(&json!({"text": "The queue is empty."})),
+            told(&finding("The queue is empty.", None)),
             "The queue is empty."
         );
     }

@@ -7,7 +7,7 @@ use crate::failure;
 
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Kind {
+pub(super) enum QueueKind {
     /// Approximately in arrival order
     Standard,
     /// In order per `partitionkey`: each event waits until the previous one is acknowledged
@@ -19,8 +19,8 @@ pub(super) enum Kind {
 }
 
 /// SQS knows FIFO queues by their names. Here the name changes nothing, which is worth a note.
-pub(super) fn look_at_name(name: &str, kind: Option<Kind>) {
-    if name.ends_with(".fifo") && !matches!(kind, Some(Kind::Fifo)) {
+pub(super) fn look_at_name(name: &str, kind: Option<QueueKind>) {
+    if name.ends_with(".fifo") && !matches!(kind, Some(QueueKind::Fifo)) {
         failure::note("the .fifo suffix does not enable ordering: use --kind fifo");
     }
 }

@@ -1,21 +1,19 @@
 //! `millrace queue redrive`: dead letters go back.
 
-use std::time::Duration;
-
 use anyhow::Result;
 use clap::Args;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint};
 use crate::failure;
+use crate::job::{Task, TaskState, Wait, wait_for_task};
 use crate::output::{self, Output};
 use crate::resource::Fields;
+use crate::response::{Queue, decode};
 
 /// Most events that one request moves.
 const STEP_MAX: u64 = 1_000;
-
-/// How often a redrive with a set pace is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub(super) struct RedriveArgs {
@@ -33,6 +31,11 @@ pub(super) struct RedriveArgs {
     /// Cancel the running redrive with this ID
     #[arg(long, value_name = "ID", conflicts_with_all = ["to", "max", "per_second"])]
     cancel: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct Moved {
+    moved: u64,
 }
 
 impl RedriveArgs {
@@ -64,7 +67,7 @@ impl RedriveArgs {
             let answer = client
                 .post(endpoint.clone(), &Value::Object(body.0))
                 .await?;
-            let now = answer["moved"].as_u64().unwrap_or(0);
+            let now = decode::<Moved>(&answer)?.moved;
             moved += now;
             if now < step {
                 break;
@@ -73,7 +76,7 @@ impl RedriveArgs {
         let text = format!("{} moved from {}", output::count(moved, "event"), self.name);
         out.done(&text, &json!({ "moved": moved }))?;
         let queue = client.get(super::endpoint(&self.name)).await?;
-        match queue["counters"]["ready"].as_u64() {
+        match decode::<Queue>(&queue)?.counters.map(|it| it.ready) {
             Some(left @ 1..) if moved < most => Err(stays(left)),
             _ => Ok(()),
         }
@@ -86,35 +89,33 @@ impl RedriveArgs {
             .with("max", self.max)
             .with("per_second", self.per_second);
         let body = Value::Object(body.0);
-        let mut redrive = client.post(self.redrives(), &body).await?;
-        let number = |value: &Value| value.as_u64().unwrap_or(0);
-        let endpoint = self.redrives().then(&number(&redrive["id"]).to_string());
-        let id = &redrive["id"];
+        let started = client.post(self.redrives(), &body).await?;
+        let Task { id, .. } = decode(&started)?;
         let cancel = format!("queue redrive --cancel {id}");
         failure::note(&format!(
             "redrive {id} continues if you interrupt this command; `{}` stops it",
             client.hints.command(&cancel, &[&self.name])
         ));
-        let bar = output::progress(number(&redrive["total"]), "events", "moved");
-        while redrive["state"] == "running" {
-            tokio::time::sleep(LOOK_EVERY).await;
-            redrive = client.get(endpoint.clone()).await?;
-            bar.set_position(number(&redrive["processed"]));
-        }
-        bar.finish_and_clear();
+        let wait = Wait {
+            label: Some("moving"),
+            ..Wait::default()
+        };
+        let endpoint = self.redrives().then(&id.to_string());
+        let redrive = wait_for_task(client, endpoint, started, wait).await?;
         tell(out, &self.name, &redrive)
     }
 }
 
 /// Says what came of a redrive.
 fn tell(out: Output, queue: &str, redrive: &Value) -> Result<()> {
-    let (moved, total) = (&redrive["processed"], &redrive["total"]);
-    let is_cancelled = redrive["state"] == "cancelled";
+    let task: Task = decode(redrive)?;
+    let (moved, total) = (task.processed, task.total);
+    let is_cancelled = task.state == TaskState::Cancelled;
     let end = if is_cancelled { "; cancelled" } else { "" };
     let text = format!("{moved} of {total} events moved from {queue}{end}");
     out.done(&text, redrive)?;
-    match (redrive["state"].as_str(), total.as_u64(), moved.as_u64()) {
-        (Some("failed"), Some(total), Some(moved)) => Err(stays(total - moved)),
+    match task.state {
+        TaskState::Failed => Err(stays(total - moved)),
         _ => Ok(()),
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use hyper::Method;
+use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -12,6 +13,7 @@ use uuid::Uuid;
 use crate::choice::Pair;
 use crate::client::{Client, Endpoint, Payload};
 use crate::output::Output;
+use crate::response::decode;
 use crate::subscription::Destination;
 
 #[derive(Debug, Args)]
@@ -39,6 +41,11 @@ pub(super) struct EndArgs {
     id: u64,
 }
 
+#[derive(Deserialize)]
+struct Prepared {
+    id: u64,
+}
+
 impl PrepareArgs {
     /// The event as JSON. The data stays text, because a `Value` would round long numbers.
     fn event(&self) -> serde_json::Result<String> {
@@ -63,7 +70,7 @@ impl PrepareArgs {
         let headers = [("content-type", "application/json")];
         let sent = client.send(Method::POST, endpoint, &headers, Payload::bytes(body));
         let answer = sent.await?.json()?;
-        let (name, id) = (&self.name, &answer["id"]);
+        let (name, id) = (&self.name, decode::<Prepared>(&answer)?.id);
         let commit = client
             .hints
             .command("queue commit", &[name, &id.to_string()]);

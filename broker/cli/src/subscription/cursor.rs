@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Name;
@@ -10,6 +10,7 @@ use crate::choice::Start;
 use crate::client::{Client, Endpoint};
 use crate::output::Output;
 use crate::resource::Fields;
+use crate::response::decode;
 
 /// When a subscription runs.
 #[derive(Debug, Args)]
@@ -54,6 +55,12 @@ pub(super) struct ReplayArgs {
     new_ids: bool,
 }
 
+#[derive(Deserialize)]
+struct Cursor {
+    next: u64,
+    lag: u64,
+}
+
 impl ReplayArgs {
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         let body = Fields::default()
@@ -63,10 +70,8 @@ impl ReplayArgs {
         let body = Value::Object(body.0);
         let answer = client.post(endpoint(&self.name, "replay"), &body).await?;
         let Name { topic, name } = &self.name;
-        let sentence = format!(
-            "{topic}/{name} resumes at event {}; events remaining: {}",
-            answer["next"], answer["lag"]
-        );
+        let Cursor { next, lag } = decode(&answer)?;
+        let sentence = format!("{topic}/{name} resumes at event {next}; events remaining: {lag}");
         out.done(&sentence, &answer)
     }
 }

@@ -2,9 +2,11 @@
 
 use anyhow::Result;
 use clap::Args;
+use serde::de::IgnoredAny;
 
 use crate::client::{Client, Endpoint};
 use crate::output::Output;
+use crate::response::{Page, decode};
 
 #[derive(Debug, Args)]
 pub(super) struct EventsArgs {
@@ -43,13 +45,10 @@ impl EventsArgs {
         };
         loop {
             let response = client.get_events(self.endpoint()).await?;
-            let answer = response.view();
-            let items = answer["items"].as_array();
-            match answer["next"].as_str() {
+            let page: Page<IgnoredAny> = decode(&response.view())?;
+            match page.next {
                 // The search for an id is limited in each request; `next` says where to go on.
-                Some(next) if items.is_some_and(Vec::is_empty) => {
-                    self.after = Some(next.to_owned());
-                }
+                Some(next) if page.items.is_empty() => self.after = Some(next),
                 _ => return out.event_rows(&response, "items", &COLUMNS, &empty),
             }
         }

@@ -1,92 +1,128 @@
 //! The report of a backtest: for people, and put together from the reports about parts of a range.
 
 use anyhow::Result;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::output::{self, Output, Verbatim};
+use crate::response::{Versions, decode};
 
 /// Most groups of changes in a report, and most examples of a group.
 const GROUPS_MAX: usize = 100;
 const EXAMPLES_MAX: usize = 10;
 
-/// Prints what would change.
-pub(in crate::plugin) fn show(out: Output, report: &Value) -> Result<()> {
-    let columns = ["change", "events", "examples"];
-    let json = Verbatim::from_report(report);
-    out.headed_rows(&summary(report), &changes(report), &columns, &json)
+#[derive(Default, Deserialize)]
+pub(super) struct Report {
+    from: Option<String>,
+    to: String,
+    from_sequence: u64,
+    pub(super) to_sequence: u64,
+    pub(super) events: u64,
+    pub(super) filtered: u64,
+    same: u64,
+    pub(super) changed: u64,
+    pub(super) gone: u64,
+    pub(super) rerouted: Changes<Reroute>,
+    pub(super) edited: Changes<Edit>,
+    pub(super) newly_failing: Changes<Failure>,
+    pub(super) newly_passing: Changes<Failure>,
+    pub(super) fuel: Versions,
+    pub(super) costs: Costs,
 }
 
-fn summary(report: &Value) -> String {
-    let text = |name: &str| report[name].as_str().unwrap_or("no plugin").to_owned();
-    let count = |name: &str| report[name].as_u64().unwrap_or_default();
-    let fuel = |name: &str| report["fuel"][name].as_f64().unwrap_or_default();
+#[derive(Default, Deserialize)]
+pub(super) struct Costs {
+    pub(super) fuel_p99: Versions,
+    time_ns_p99: Versions,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct Changes<T> {
+    pub(super) count: u64,
+    #[serde(rename = "routes", alias = "reasons", alias = "examples")]
+    groups: Vec<T>,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct Reroute {
+    from: Vec<String>,
+    to: Vec<String>,
+    count: u64,
+    examples: Vec<u64>,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct Failure {
+    code: String,
+    detail: String,
+    count: u64,
+    examples: Vec<u64>,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct Edit {
+    sequence: u64,
+    /// A JSON Patch as text; see [`Verbatim::view`].
+    changes: String,
+}
+
+/// Prints what would change.
+pub(in crate::plugin) fn show(out: Output, view: &Value) -> Result<()> {
+    let (report, json) = (decode(view)?, Verbatim::from_report(view));
+    let columns = ["change", "events", "examples"];
+    out.headed_rows(&summary(&report), &changes(&report), &columns, &json)
+}
+
+fn summary(report: &Report) -> String {
     let mut said = format!(
         "{} compared with {} on {} (sequence {} to {}):\n{} same, {} changed, {} filtered out",
-        text("to"),
-        text("from"),
-        output::count(count("events"), "event"),
-        count("from_sequence"),
-        count("to_sequence"),
-        count("same"),
-        count("changed"),
-        count("filtered"),
+        report.to,
+        report.from.as_deref().unwrap_or("no plugin"),
+        output::count(report.events, "event"),
+        report.from_sequence,
+        report.to_sequence,
+        report.same,
+        report.changed,
+        report.filtered
     );
-    if fuel("from") > 0.0 {
-        said += &format!("; {:.2} times the fuel", fuel("to") / fuel("from"));
-        let costs = |pointer: &str| report["costs"].pointer(pointer).and_then(Value::as_f64);
-        let time = |pointer| costs(pointer).unwrap_or_default() / 1_000.0;
-        let (from, to) = (time("/time_ns_p99/from"), time("/time_ns_p99/to"));
+    let (fuel, time) = (&report.fuel, &report.costs.time_ns_p99);
+    if fuel.from > 0 {
+        said += &format!("; {:.2} times the fuel", fuel.to as f64 / fuel.from as f64);
+        let (from, to) = (time.from as f64 / 1_000.0, time.to as f64 / 1_000.0);
         said += &format!(", p99 {to:.1} µs per event (was {from:.1} µs)");
     }
-    if count("gone") > 0 {
-        said += &format!("; {} no longer retained", count("gone"));
+    if report.gone > 0 {
+        said += &format!("; {} no longer retained", report.gone);
     }
     said
 }
 
 /// A row for each group of changes.
-fn changes(report: &Value) -> Vec<Value> {
-    let groups = |pointer: &str| report.pointer(pointer).and_then(Value::as_array);
-    let groups = |pointer| groups(pointer).into_iter().flatten();
-    let row = |change: String, group: &Value| {
-        let examples = list(&group["examples"]);
-        json!({"change": change, "events": group["count"], "examples": examples})
+fn changes(report: &Report) -> Vec<Value> {
+    let mut rows = Vec::new();
+    let mut add = |change: String, count: u64, examples: &[u64]| {
+        let examples = Vec::from_iter(examples.iter().map(u64::to_string)).join(", ");
+        rows.push(json!({"change": change, "events": count, "examples": examples}));
     };
-    let routes = groups("/rerouted/routes").map(|group| {
-        let change = format!("from {} to {}", names(&group["from"]), names(&group["to"]));
-        row(change, group)
-    });
-    let reason = |group: &Value| {
-        let text = |name: &str| group[name].as_str().unwrap_or_default().to_owned();
-        format!("{}: {}", text("code"), text("detail"))
+    let names = |names: &[String]| match names {
+        [] => "nowhere".to_owned(),
+        names => names.join(", "),
     };
-    let failing = groups("/newly_failing/reasons");
-    let failing = failing.map(|group| row(format!("newly failing: {}", reason(group)), group));
-    let passing = groups("/newly_passing/reasons");
-    let passing = passing.map(|group| row(format!("newly passing: {}", reason(group)), group));
-    let edited = groups("/edited/examples").map(|edit| {
-        let patch = edit["changes"].as_str().unwrap_or_default();
-        let change = format!("edited: {patch}");
-        json!({"change": change, "events": 1, "examples": edit["sequence"].to_string()})
-    });
-    routes.chain(failing).chain(passing).chain(edited).collect()
-}
-
-/// Destinations for people.
-fn names(list_of: &Value) -> String {
-    match list_of.as_array().map(Vec::as_slice) {
-        None | Some([]) => "nowhere".to_owned(),
-        Some(_) => list(list_of),
+    for it in &report.rerouted.groups {
+        let change = format!("from {} to {}", names(&it.from), names(&it.to));
+        add(change, it.count, &it.examples);
     }
-}
-
-fn list(items: &Value) -> String {
-    let text = |item: &Value| {
-        item.as_str()
-            .map_or_else(|| item.to_string(), str::to_owned)
-    };
-    let items = items.as_array().into_iter().flatten().map(text);
-    items.collect::<Vec<_>>().join(", ")
+    let (failing, passing) = (&report.newly_failing, &report.newly_passing);
+    for (label, failures) in [("failing", failing), ("passing", passing)] {
+        for it in &failures.groups {
+            let change = format!("newly {label}: {}: {}", it.code, it.detail);
+            add(change, it.count, &it.examples);
+        }
+    }
+    for it in &report.edited.groups {
+        add(format!("edited: {}", it.changes), 1, &[it.sequence]);
+    }
+    rows
 }
 
 /// Adds the report about the next events. Numbers are summed up, and groups of the same changes are
