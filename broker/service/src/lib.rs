@@ -1,12 +1,26 @@
-//! What can be asked of the broker, once for every protocol.
+//! The operations of the broker, implemented once for all protocols.
 //!
-//! A protocol (HTTP today) reads a request, calls one verb of [`Service`], and writes the answer in
-//! its own words. Each verb takes who asks and a typed request, and gives a typed answer or one
-//! [`ServiceError`], which keeps its cause. A verb asks `Service::authorize` for each resource that the
-//! request names; then it asks the two seams of the model: [`millrace_model::Router`] decides where
-//! events go, and [`millrace_model::ReplicatedLog`] commits and reads.
+//! A protocol adapter decodes a request, calls one method of one part of [`Service`], such as
+//! `service.messaging().publish(…)`, and encodes the typed result or the [`ServiceError`]. Each
+//! method authorizes the principal for every resource that the request names. It then uses the
+//! ports of the model: [`millrace_model::Router`] decides where events go, and
+//! [`millrace_model::ReplicatedLog`] commits and reads.
 //!
-//! No rule of the broker is here: the rules are in `millrace-machine`. Nothing here knows HTTP.
+//! Each part has a folder, and calls only parts that stand above it in this table:
+//!
+//! | folder | part | purpose |
+//! |---|---|---|
+//! | `base`, `limits`, `schema` | | errors, memory budgets, rate limits, quotas, JSON Schema |
+//! | `context` | [`Context`] | the account scope; commits and queries |
+//! | `auth` | [`Auth`] | authentication, authorization, users, the audit log |
+//! | `messaging` | [`Messaging`] | publish, send, receive, settle; stored events |
+//! | `catalog` | [`CatalogApi`] | topics, queues, subscriptions, plugins, schedules |
+//! | `rollout` | [`Rollout`] | trials, backtests, deployments, redos |
+//! | `jobs` | [`Jobs`] | cursors, schedules, redrives, idle queues |
+//! | `observe` | [`Observe`] | stats, diagnoses, explanations, alarms |
+//! | `admin` | [`Admin`] | readiness, membership, backups |
+//!
+//! This crate contains neither the rules of queues, which are in `millrace-machine`, nor HTTP.
 
 mod admin;
 mod auth;
@@ -21,8 +35,10 @@ mod rollout;
 mod schema;
 mod service;
 
+pub use admin::Admin;
 pub use admin::backup::Backup;
 pub use admin::members::NODE_MAX;
+pub use auth::Auth;
 pub use auth::access::{Principal, Signer, Who};
 pub use auth::logins::{Identity, LoggedIn, Login, LoginId, Subject};
 pub use auth::users::{Me, NewKey};
@@ -31,39 +47,49 @@ pub use base::entropy::Entropy;
 pub use base::error::ServiceError;
 pub use base::lookup::{Put, Span};
 pub use base::precondition::{Precondition, Tag};
-pub use catalog::candidate::{Present, Sheet};
-pub use catalog::moves::Placed;
-pub use catalog::plugins::{Checked, PluginVersions, check_version};
-pub use catalog::pushes::PushScope;
-pub use catalog::queues::Counted;
+pub use catalog::CatalogApi;
+pub use catalog::candidate::{PermissionReport, VersionInUse};
+pub use catalog::moves::QueuePlacement;
+pub use catalog::plugins::{CheckedComponent, PluginVersions, check_version};
+pub use catalog::queues::CountedQueue;
 pub use catalog::schedules::Scheduled;
 pub use catalog::usage::{Subscribed, TopicUsage};
+pub use context::Context;
 pub use context::idempotency::IdempotencyKey;
+pub use context::leadership::Leadership;
+pub use context::part::Part;
+pub use jobs::Jobs;
 pub use jobs::cursor::{ReplayOrder, StatePage};
 pub use jobs::redrives::RedriveOrder;
-pub use limits::memory::{Charge, Listed, Permit, Room};
+pub use limits::memory::{Charge, Listed, MemoryBudget, Permit};
 pub use limits::pace::Pace;
 pub use limits::quotas::ClientConnection;
+pub use messaging::Messaging;
 pub use messaging::attempt::Attempt;
 pub use messaging::dead_letters::RedriveRequest;
 pub use messaging::event::{Incoming, Options, Refused};
 pub use messaging::import::{ImportEntry, ImportResult, MessageState, ParkedState};
-pub use messaging::parked::{ParkedList, ParkedRedrive, ParkedWanted};
+pub use messaging::parked::{ParkedList, ParkedRedrive, ParkedSelection};
 pub use messaging::peek::PeekRequest;
+pub use messaging::plugin_lines::PluginLines;
 pub use messaging::publish::{EventResult, Published};
 pub use messaging::receive::{ReceiveRequest, Received};
-pub use messaging::retained::Wanted;
+pub use messaging::retained::EventSelection;
 pub use messaging::rewind::RewindTo;
-pub use messaging::settle::Settling;
+pub use messaging::settle::SettleAction;
 pub use messaging::stream::{MessageStream, StreamRequest};
 pub use messaging::transactions::Prepared;
-pub use observe::alarms::{AlarmState, AlarmStates, AlarmView, Episode, StatesWanted, Tried};
-pub use observe::explanation::{Explanation, Place, Told, Whereabouts};
-pub use observe::history::{History, HistoryRequest, Line, Look, Named};
-pub use observe::live_streams::Looking;
-pub use observe::plugin_log::{LogRequest, PluginLines};
+pub use observe::Observe;
+pub use observe::alarms::{
+    AlarmState, AlarmStates, AlarmStatesQuery, AlarmTrial, AlarmView, Episode,
+};
+pub use observe::explanation::{DeliveryState, DeliveryStatus, Explanation, SubscriptionDecision};
+pub use observe::history::{CurrentStats, History, HistoryRequest, Line, Named};
+pub use observe::live_streams::LiveStreamPermit;
+pub use observe::plugin_log::LogRequest;
+pub use rollout::Rollout;
 pub use rollout::backtest::registry::Backtests;
-pub use rollout::deployments::{Deployed, Ended, Which};
-pub use rollout::redo::{RedoOrder, Redone};
+pub use rollout::deployments::{DeploymentEnd, DeploymentRef, DeploymentStatus};
+pub use rollout::redo::{RedoOrder, RedoStatus};
 pub use rollout::trial::TrialResult;
 pub use service::{Limits, Ports, Service};

@@ -8,12 +8,14 @@ use millrace_model::Unavailable;
 use millrace_model::ports::Pieces;
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::auth::AuthState;
 use crate::auth::access::{Action, Resource};
-use crate::{Principal, Service, ServiceError};
+use crate::context::part::OwnedPart;
+use crate::{Admin, Principal, ServiceError};
 
 /// A backup on its way. Dropping it ends it.
 pub struct Backup {
-    service: Service,
+    auth: OwnedPart<AuthState>,
     principal: Principal,
     pieces: Box<dyn Pieces>,
     _turn: OwnedSemaphorePermit,
@@ -28,7 +30,8 @@ impl Backup {
     pub async fn next(&mut self) -> Option<Result<Bytes, ServiceError>> {
         let piece = self.pieces.next().await?;
         let allowed = self
-            .service
+            .auth
+            .part()
             .authorize(self.principal, Action::Backup, Resource::Cluster)
             .await;
         Some(allowed.and_then(|()| piece.map_err(|fault| Unavailable::Fault(fault).into())))
@@ -41,25 +44,27 @@ impl fmt::Debug for Backup {
     }
 }
 
-impl Service {
+impl Admin<'_> {
     /// Takes a backup of the cluster as it is now. The log cannot be reused while a backup reads
     /// it, so a node sends one at a time.
     ///
     /// # Errors
     /// `forbidden`, `overloaded` while another one is sent, or what keeps the groups from
     /// answering.
-    pub async fn backup(&self, principal: Principal) -> Result<Backup, ServiceError> {
-        self.authorize(principal, Action::Backup, Resource::Cluster)
+    pub async fn backup(self, principal: Principal) -> Result<Backup, ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Backup, Resource::Cluster)
             .await?;
         let busy = "this node sends another backup: try again when it has ended";
-        let turn = Arc::clone(self.backups()).try_acquire_owned();
+        let turn = Arc::clone(&self.state.backups).try_acquire_owned();
         let turn = turn.map_err(|_| ServiceError::Overloaded(busy))?;
-        self.note(principal, Action::Backup, Resource::Cluster)
+        self.auth()
+            .audit(principal, Action::Backup, Resource::Cluster)
             .await?;
         Ok(Backup {
-            service: self.clone(),
+            auth: self.auth().owned(),
             principal,
-            pieces: self.admin().backup().await?,
+            pieces: self.state.cluster.backup().await?,
             _turn: turn,
         })
     }

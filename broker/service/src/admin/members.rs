@@ -1,9 +1,11 @@
 //! The node, its groups and its cluster.
 
+use std::sync::PoisonError;
+
 use millrace_model::ports::{MemberChange, Status};
 
 use crate::auth::access::{Action, Resource};
-use crate::{Principal, Service, ServiceError};
+use crate::{Admin, Principal, ServiceError};
 
 /// Longest address of a node, in bytes: the longest name of a host, and a port.
 const ADDRESS_BYTES_MAX: usize = 260;
@@ -11,15 +13,17 @@ const ADDRESS_BYTES_MAX: usize = 260;
 /// Largest number of a node.
 pub const NODE_MAX: u64 = i32::MAX as u64;
 
-impl Service {
+impl Admin<'_> {
     /// Why the node cannot serve: a sentence for each reason; none when it can.
     #[must_use]
-    pub fn unready(&self) -> Vec<String> {
-        let mut reasons = self.ledger().status().reasons;
-        reasons.extend(self.unready_reason().map(str::to_owned));
+    pub fn unready(self) -> Vec<String> {
+        let mut reasons = self.context.log().status().reasons;
+        let reason = self.state.unready_reason.lock();
+        let reason = *reason.unwrap_or_else(PoisonError::into_inner);
+        reasons.extend(reason.map(str::to_owned));
         if reasons.is_empty() {
             // The catalog is whole now.
-            return self.router().loading(&self.ledger().catalog());
+            return self.context.router().loading(&self.context.log().catalog());
         }
         reasons
     }
@@ -28,10 +32,11 @@ impl Service {
     ///
     /// # Errors
     /// None: what is not known is left out.
-    pub async fn cluster(&self, principal: Principal) -> Result<Status, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Cluster)
+    pub async fn cluster(self, principal: Principal) -> Result<Status, ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Cluster)
             .await?;
-        Ok(self.admin().cluster_status().await)
+        Ok(self.state.cluster.cluster_status().await)
     }
 
     /// Changes who the members are, or who leads. A node that was added catches up before it has a
@@ -40,7 +45,7 @@ impl Service {
     /// # Errors
     /// `out_of_range`, `invalid_address`, or why the members stay as they are.
     pub async fn change_members(
-        &self,
+        self,
         principal: Principal,
         change: MemberChange,
     ) -> Result<(), ServiceError> {
@@ -49,13 +54,24 @@ impl Service {
             MemberChange::Remove { node } => (Action::RemoveMember, *node),
             MemberChange::Transfer { node, .. } => (Action::Transfer, *node),
         };
-        self.authorize(principal, action, Resource::Cluster).await?;
+        self.auth()
+            .authorize(principal, action, Resource::Cluster)
+            .await?;
         ServiceError::check_range("/node", node, 1, NODE_MAX)?;
         if let MemberChange::Add { address, .. } = &change {
             check_address(address)?;
         }
-        self.note(principal, action, Resource::Cluster).await?;
-        Ok(self.admin().change_members(change).await?)
+        self.auth()
+            .audit(principal, action, Resource::Cluster)
+            .await?;
+        Ok(self.state.cluster.change_members(change).await?)
+    }
+
+    /// Makes the node report that it is not ready for this reason, or ends that with `None`.
+    /// Requests are still served.
+    pub fn set_unready(self, reason: Option<&'static str>) {
+        let current = self.state.unready_reason.lock();
+        *current.unwrap_or_else(PoisonError::into_inner) = reason;
     }
 }
 

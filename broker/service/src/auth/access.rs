@@ -16,10 +16,11 @@ use millrace_model::id::KeyId;
 use millrace_model::user::{CollaboratorConfig, Key};
 use millrace_model::{Account, BoxFuture, Catalog, Name, digest};
 
+use crate::{Auth, Identity, LoginId, ServiceError};
+
 pub(crate) use millrace_model::access::{Action, Resource};
 
-use crate::{Identity, LoginId, Service, ServiceError};
-pub(crate) use lease::Authority;
+pub(crate) use lease::AuthLease;
 pub(crate) use signer::SharedSecrets;
 pub use signer::Signer;
 
@@ -55,7 +56,7 @@ pub enum Who {
     /// The broker itself, which pushes what its queues hold, and publishes what schedules say.
     Broker,
     /// Whoever follows a link of the broker, and shows nothing else: may do nothing but what the
-    /// link is for ([`Service::is_stamped`]).
+    /// link is for ([`crate::Auth::is_stamped`]).
     Nobody,
 }
 
@@ -137,7 +138,7 @@ pub(crate) fn token(id: KeyId, secret: &str) -> String {
     format!("{TOKEN}{id}_{secret}")
 }
 
-impl Service {
+impl<'a> Auth<'a> {
     /// Whether this has the form of a user's token.
     #[must_use]
     pub fn is_token(text: &[u8]) -> bool {
@@ -146,33 +147,33 @@ impl Service {
 
     /// The owner of a user's token, if this node knows that it is good.
     #[must_use]
-    pub fn known(&self, token: &[u8]) -> Option<Who> {
+    pub fn known(self, token: &[u8]) -> Option<Who> {
         let owner = self.owner(token)?;
-        self.authority().is_current().then_some(owner)
+        self.state.lease.is_current().then_some(owner)
     }
 
     /// The owner of a user's token.
     ///
     /// # Errors
     /// `invalid_credentials`, or what keeps the node from telling.
-    pub async fn authenticate(&self, token: &[u8]) -> Result<Who, ServiceError> {
+    pub async fn authenticate(self, token: &[u8]) -> Result<Who, ServiceError> {
         if let Some(who) = self.known(token) {
             return Ok(who);
         }
         // The key may have been made through another node.
         if Self::is_token(token) {
-            self.renew_authority().await?;
+            self.renew_lease().await?;
         }
         self.owner(token).ok_or_else(unknown)
     }
 
     /// The owner of a user's token, as far as this node's copy of the catalog says.
     #[must_use]
-    pub fn owner(&self, token: &[u8]) -> Option<Who> {
+    pub fn owner(self, token: &[u8]) -> Option<Who> {
         let rest = std::str::from_utf8(token).ok()?.strip_prefix(TOKEN)?;
         let (id, secret) = rest.split_once('_')?;
         let id = KeyId(id.parse().ok()?);
-        let catalog = self.whole();
+        let catalog = self.context.full_catalog();
         let key = self.good_key(&catalog, id)?;
         // Digests may be compared in any time: whoever learns a part of one knows no token.
         let is_token = key.config.access.is_none() && key.digest == digest::of(secret.as_bytes());
@@ -180,15 +181,16 @@ impl Service {
     }
 
     /// The key, unless it has ended, or its user is disabled.
-    fn good_key<'t>(&self, catalog: &'t Catalog, id: KeyId) -> Option<&'t Arc<Key>> {
+    fn good_key<'t>(self, catalog: &'t Catalog, id: KeyId) -> Option<&'t Arc<Key>> {
         let key = catalog.keys.get(&id)?;
-        let is_good = enabled(catalog, &key.user).is_some() && !key.has_expired(self.clock().now());
+        let is_good =
+            enabled(catalog, &key.user).is_some() && !key.has_expired(self.context.clock().now());
         is_good.then_some(key)
     }
 
     /// The account that somebody comes from.
-    pub(crate) fn home(&self, principal: Principal) -> Account {
-        if self.whole().accounts.is_empty() {
+    pub(crate) fn home(self, principal: Principal) -> Account {
+        if self.context.full_catalog().accounts.is_empty() {
             return Account::DEFAULT;
         }
         let user = self.user_of(principal);
@@ -196,9 +198,14 @@ impl Service {
     }
 
     /// The full name of the user who asks, if a user of the catalog does.
-    pub(crate) fn user_of(&self, principal: Principal) -> Option<Name> {
+    pub(crate) fn user_of(self, principal: Principal) -> Option<Name> {
         match principal.who {
-            Who::Key(id) => self.whole().keys.get(&id).map(|key| key.user.clone()),
+            Who::Key(id) => self
+                .context
+                .full_catalog()
+                .keys
+                .get(&id)
+                .map(|key| key.user.clone()),
             Who::Login(id) => match &self.login(id)?.identity {
                 Identity::User(name) => Some(name.clone()),
                 Identity::Subject(_) => None,
@@ -213,8 +220,8 @@ impl Service {
     ///
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
-    pub fn authorize<'a>(
-        &'a self,
+    pub fn authorize(
+        self,
         principal: Principal,
         action: Action,
         resource: Resource<'a>,
@@ -230,8 +237,8 @@ impl Service {
 
     /// The slow path of `authorize`; `None` if this node already knows that `principal` may do it.
     /// Not async, so that the future of every waiting request stays small.
-    fn unsure<'a>(
-        &'a self,
+    fn unsure(
+        self,
         principal: Principal,
         action: Action,
         resource: Resource<'a>,
@@ -244,8 +251,8 @@ impl Service {
             return None;
         }
         let deed = principal.context(Deed::new(action, resource));
-        let deed = deed.within(self.account());
-        if self.may(who, &deed) && self.authority().is_current() {
+        let deed = deed.within(self.context.account());
+        if self.may(who, &deed) && self.state.lease.is_current() {
             return None;
         }
         Some(Box::pin(self.authorize_again(principal, deed)))
@@ -253,11 +260,11 @@ impl Service {
 
     /// Asks a catalog that has every change that was acknowledged before.
     async fn authorize_again(
-        &self,
+        self,
         principal: Principal,
         deed: Deed<'_>,
     ) -> Result<(), ServiceError> {
-        self.renew_authority().await?;
+        self.renew_lease().await?;
         if self.may(principal.who, &deed) {
             return Ok(());
         }
@@ -270,7 +277,7 @@ impl Service {
     /// # Errors
     /// `forbidden`.
     pub fn check_not_denied(
-        &self,
+        self,
         principal: Principal,
         action: Action,
         resource: Resource<'_>,
@@ -279,19 +286,19 @@ impl Service {
     }
 
     fn check_deed_not_denied(
-        &self,
+        self,
         principal: Principal,
         deed: Deed<'_>,
     ) -> Result<(), ServiceError> {
         let deed = principal.context(deed);
-        let (who, deed) = (principal.acting(), deed.within(self.account()));
-        if !who.is_user() || self.may_with(who, &deed, There::Invites) {
+        let (who, deed) = (principal.acting(), deed.within(self.context.account()));
+        if !who.is_user() || self.may_with(who, &deed, ForeignDecision::Invites) {
             return Ok(());
         }
         Err(self.forbidden(principal, &deed))
     }
 
-    fn forbidden(&self, principal: Principal, deed: &Deed<'_>) -> ServiceError {
+    fn forbidden(self, principal: Principal, deed: &Deed<'_>) -> ServiceError {
         let me = self.me(principal);
         let deed = deed.read_by(self.home(principal));
         let detail = match (me.user, me.subject) {
@@ -304,22 +311,22 @@ impl Service {
 
     /// Whether `principal` may see something, as far as this node knows: for the parts of an answer
     /// that was authorized before.
-    pub(crate) fn may_get(&self, principal: Principal, resource: Resource<'_>) -> bool {
+    pub(crate) fn may_get(self, principal: Principal, resource: Resource<'_>) -> bool {
         self.may_do(principal, Deed::new(Action::Get, resource))
     }
 
     /// The same for any action.
-    pub(crate) fn may_do(&self, principal: Principal, deed: Deed<'_>) -> bool {
-        let deed = principal.context(deed).within(self.account());
+    pub(crate) fn may_do(self, principal: Principal, deed: Deed<'_>) -> bool {
+        let deed = principal.context(deed).within(self.context.account());
         self.may(principal.acting(), &deed)
     }
 
-    fn may(&self, who: Who, deed: &Deed<'_>) -> bool {
-        self.may_with(who, deed, There::IsAsked)
+    fn may(self, who: Who, deed: &Deed<'_>) -> bool {
+        self.may_with(who, deed, ForeignDecision::IsAsked)
     }
 
-    fn may_with(&self, who: Who, deed: &Deed<'_>, there: There) -> bool {
-        let catalog = self.whole();
+    fn may_with(self, who: Who, deed: &Deed<'_>, there: ForeignDecision) -> bool {
+        let catalog = self.context.full_catalog();
         match who {
             Who::Key(key) => {
                 let key = self.good_key(&catalog, key);
@@ -347,7 +354,7 @@ pub(crate) fn enabled<'t>(catalog: &'t Catalog, name: &Name) -> Option<&'t Arc<U
 
 /// The decision of the account that has a thing, about a user of another account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum There {
+pub(crate) enum ForeignDecision {
     /// That account's policies are evaluated.
     IsAsked,
     /// That account is assumed to agree.
@@ -356,7 +363,7 @@ pub(crate) enum There {
     Invites,
 }
 
-impl There {
+impl ForeignDecision {
     /// The policy that is assumed beside the real ones.
     fn assumed<'p>(self) -> Option<&'p PolicyConfig> {
         (self == Self::Invites).then(|| &shipped()[ALL.as_str()])
@@ -364,7 +371,7 @@ impl There {
 }
 
 /// Whether the user of a key may do something with it: a restriction takes away, and never gives.
-pub(crate) fn may(catalog: &Catalog, key: &Key, deed: &Deed<'_>, there: There) -> bool {
+pub(crate) fn may(catalog: &Catalog, key: &Key, deed: &Deed<'_>, there: ForeignDecision) -> bool {
     let home = key.user.account().unwrap_or_default();
     let restriction = &key.config.restriction;
     let is_allowed =
@@ -381,7 +388,12 @@ pub(crate) fn may(catalog: &Catalog, key: &Key, deed: &Deed<'_>, there: There) -
 const ROOT: &str = "root";
 
 /// Whether a user may do something. The names of `catalog` are full ones.
-pub(crate) fn may_user(catalog: &Catalog, user: &User, deed: &Deed<'_>, there: There) -> bool {
+pub(crate) fn may_user(
+    catalog: &Catalog,
+    user: &User,
+    deed: &Deed<'_>,
+    there: ForeignDecision,
+) -> bool {
     let (account, name) = Account::split(user.name.as_str());
     let asker = Asker::User {
         account: account.unwrap_or_default(),
@@ -412,7 +424,7 @@ pub(crate) fn may_by<'a>(
     asker: Asker<'_>,
     policies: impl Iterator<Item = &'a Name>,
     deed: &Deed<'_>,
-    there: There,
+    there: ForeignDecision,
 ) -> bool {
     let named = |name: &Name| policy(catalog, name.as_str());
     let policies = policies.filter_map(named).chain(there.assumed());
@@ -420,7 +432,7 @@ pub(crate) fn may_by<'a>(
     if asker.account() == deed.owner {
         return decide(asker, policies, own, deed);
     }
-    if there == There::Agrees {
+    if there == ForeignDecision::Agrees {
         return allows(policies, &deed.read_by(asker.account()));
     }
     if catalog.account(deed.owner).is_some_and(|it| it.disabled) {

@@ -3,55 +3,28 @@
 
 use std::sync::Arc;
 
-use millrace_model::account;
 use millrace_model::catalog::{Account, Collaborator, Named, SharedMap};
 use millrace_model::command::CatalogCommand;
 use millrace_model::user::{AccountConfig, CollaboratorConfig};
-use millrace_model::{Name, Refusal, Revision};
+use millrace_model::{Name, Refusal, Revision, account};
 
 use crate::auth::access::{Action, Resource};
-use crate::limits::quotas;
-use crate::{ClientConnection, Precondition, Principal, Put, Service, ServiceError, Span};
+use crate::{Auth, Precondition, Principal, Put, ServiceError, Span};
 
-impl Service {
-    /// The service for a request of `principal`: in the account that the request names, or at home.
-    /// The request counts against the limits of its user until the last copy of the service is
-    /// dropped.
-    ///
-    /// # Errors
-    /// `rate_limited`, `quota_exceeded`.
-    pub fn enter(
-        &self,
-        principal: Principal,
-        asked: Option<account::Account>,
-        connection: &ClientConnection,
-    ) -> Result<Self, ServiceError> {
-        let Some(user) = self.user_of(principal) else {
-            return Ok(self.within(asked.unwrap_or_default()));
-        };
-        let there = asked.or(user.account()).unwrap_or_default();
-        let limited = quotas::of(&self.whole(), &user, there);
-        // A dry run counts as one request, which has been admitted already.
-        if limited.is_empty() || self.is_dry_run() {
-            return Ok(self.within(there));
-        }
-        let flight = self.quotas().admit(limited, connection)?;
-        Ok(self.during(flight).within(there))
-    }
-
+impl Auth<'_> {
     /// Lists accounts by number, one more than [`Span::limit`] if there is one. The default account
     /// is not among them.
     ///
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
     pub async fn accounts(
-        &self,
+        self,
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<Arc<Account>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Account(span.prefix))
             .await?;
-        Ok(span.of(&self.everywhere().fresh().await?.accounts))
+        Ok(span.of(&self.context.unscoped().fresh().await?.accounts))
     }
 
     /// Shows an account.
@@ -59,14 +32,15 @@ impl Service {
     /// # Errors
     /// `forbidden`, `account_not_found`, or what keeps the node from telling.
     pub async fn account_called(
-        &self,
+        self,
         principal: Principal,
         number: &str,
     ) -> Result<Arc<Account>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Account(number))
             .await?;
         let found = self
-            .everywhere()
+            .context
+            .unscoped()
             .fresh()
             .await?
             .accounts
@@ -82,7 +56,7 @@ impl Service {
     /// `forbidden`, `invalid_account`, `precondition_failed`, `limit_reached`, `out_of_range`, or
     /// what keeps the catalog from being changed.
     pub async fn put_account(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         config: AccountConfig,
@@ -93,14 +67,14 @@ impl Service {
             .await?;
         self.check_number(&name)?;
         ServiceError::check(config.problems())?;
-        let broker = self.everywhere();
+        let broker = self.context.unscoped();
         let expect = precondition.expect(version(&broker.fresh().await?.accounts, &name))?;
         let command = CatalogCommand::PutAccount {
             name,
             config,
             expect,
         };
-        broker.put_rights(principal, command).await
+        self.with(&broker).put_rights(principal, command).await
     }
 
     /// Deletes an account that has no topics, queues, schedules and plugins, with its users, teams
@@ -110,7 +84,7 @@ impl Service {
     /// `forbidden`, `account_not_found`, `in_use`, `precondition_failed`, or what keeps the catalog
     /// from being changed.
     pub async fn delete_account(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         precondition: &Precondition,
@@ -118,10 +92,10 @@ impl Service {
         let resource = Resource::Account(name.as_str());
         self.authorize_rights(principal, Action::Delete, resource)
             .await?;
-        let broker = self.everywhere();
+        let broker = self.context.unscoped();
         let expect = precondition.expect(version(&broker.fresh().await?.accounts, &name))?;
         let command = CatalogCommand::DeleteAccount { name, expect };
-        broker.delete_rights(principal, command).await
+        self.with(&broker).delete_rights(principal, command).await
     }
 
     /// Lists the account's collaborators (users of other accounts) by name.
@@ -129,7 +103,7 @@ impl Service {
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
     pub async fn collaborators(
-        &self,
+        self,
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<Arc<Collaborator>>, ServiceError> {
@@ -141,7 +115,7 @@ impl Service {
         };
         self.authorize(principal, Action::List, Resource::Collaborator(&prefix))
             .await?;
-        let found = span.of(&self.fresh().await?.collaborators);
+        let found = span.of(&self.context.fresh().await?.collaborators);
         Ok(found.iter().map(|it| shown(it)).collect())
     }
 
@@ -150,19 +124,25 @@ impl Service {
     /// # Errors
     /// `forbidden`, `collaborator_not_found`, or what keeps the node from telling.
     pub async fn collaborator(
-        &self,
+        self,
         principal: Principal,
         user: &str,
     ) -> Result<Arc<Collaborator>, ServiceError> {
         let name = stored(user);
         self.authorize(principal, Action::Get, Resource::Collaborator(&name))
             .await?;
-        let found = self.fresh().await?.collaborators.get(&*name).cloned();
+        let found = self
+            .context
+            .fresh()
+            .await?
+            .collaborators
+            .get(&*name)
+            .cloned();
         let found = found.ok_or_else(|| Refusal::CollaboratorNotFound(user.to_owned()))?;
         Ok(shown(&found))
     }
 
-    /// Says what a user of another account may do in this one, as [`Service::put_user`] does of a
+    /// Says what a user of another account may do in this one, as [`Self::put_user`] does of a
     /// user.
     ///
     /// # Errors
@@ -170,7 +150,7 @@ impl Service {
     /// `team_not_found`, `precondition_failed`, `limit_reached`, `out_of_range`, or what keeps the
     /// catalog from being changed.
     pub async fn put_collaborator(
-        &self,
+        self,
         principal: Principal,
         user: Name,
         config: CollaboratorConfig,
@@ -181,7 +161,8 @@ impl Service {
         self.authorize_rights(principal, Action::Put, resource)
             .await?;
         ServiceError::check(config.0.problems())?;
-        let expect = precondition.expect(version(&self.fresh().await?.collaborators, &name))?;
+        let expect =
+            precondition.expect(version(&self.context.fresh().await?.collaborators, &name))?;
         let command = CatalogCommand::PutCollaborator {
             name,
             config,
@@ -202,7 +183,7 @@ impl Service {
     /// `forbidden`, `collaborator_not_found`, `precondition_failed`, or what keeps the catalog from
     /// being changed.
     pub async fn delete_collaborator(
-        &self,
+        self,
         principal: Principal,
         user: Name,
         precondition: &Precondition,
@@ -211,7 +192,8 @@ impl Service {
         let resource = Resource::Collaborator(name.as_str());
         self.authorize_rights(principal, Action::Delete, resource)
             .await?;
-        let expect = precondition.expect(version(&self.fresh().await?.collaborators, &name))?;
+        let expect =
+            precondition.expect(version(&self.context.fresh().await?.collaborators, &name))?;
         let command = CatalogCommand::DeleteCollaborator { name, expect };
         self.delete_rights(principal, command).await
     }
@@ -221,38 +203,38 @@ impl Service {
     ///
     /// # Errors
     /// `invalid_account` when an account has it already.
-    pub fn call_default_account(&self, alias: account::Account) -> Result<(), ServiceError> {
-        if self.whole().account(alias).is_some() {
+    pub fn call_default_account(self, alias: account::Account) -> Result<(), ServiceError> {
+        if self.context.full_catalog().account(alias).is_some() {
             let detail =
                 format!("account {alias} exists: the default account needs another number");
             return Err(wrong_number(detail));
         }
-        self.default_alias().get_or_init(|| alias);
+        self.state.default_alias.get_or_init(|| alias);
         Ok(())
     }
 
     /// The account that clients of other APIs know by this number, if it exists and is not the
     /// account of the request.
     #[must_use]
-    pub fn other_account(&self, number: account::Account) -> Option<account::Account> {
-        let is_alias = self.default_alias().get() == Some(&number);
+    pub fn other_account(self, number: account::Account) -> Option<account::Account> {
+        let is_alias = self.state.default_alias.get() == Some(&number);
         let account = if is_alias {
             account::Account::DEFAULT
         } else {
             number
         };
-        let exists = account.is_default() || self.whole().account(account).is_some();
-        (exists && account != self.account()).then_some(account)
+        let exists = account.is_default() || self.context.full_catalog().account(account).is_some();
+        (exists && account != self.context.account()).then_some(account)
     }
 
-    fn check_number(&self, name: &Name) -> Result<(), ServiceError> {
+    fn check_number(self, name: &Name) -> Result<(), ServiceError> {
         let number = name.as_str().parse::<account::Account>();
         let number = number.map_err(|why| wrong_number(why.to_string()))?;
         if number.is_default() {
             let detail = "every broker has the default account as it is: take another number";
             return Err(wrong_number(detail));
         }
-        if self.default_alias().get() == Some(&number) {
+        if self.state.default_alias.get() == Some(&number) {
             let detail = "SDKs of AWS know the default account by this number (`serve \
                           --aws-account`): take another one";
             return Err(wrong_number(detail));
@@ -261,8 +243,8 @@ impl Service {
     }
 
     /// The name under which the catalog has a user of another account.
-    fn collaborating(&self, user: &Name) -> Result<Name, ServiceError> {
-        if user.account().is_none_or(|it| it == self.account()) {
+    fn collaborating(self, user: &Name) -> Result<Name, ServiceError> {
+        if user.account().is_none_or(|it| it == self.context.account()) {
             let detail = "name a user of another account, as in 123456789012:ann; what a user of \
                           this account may do, the user's own policies say";
             return Err(ServiceError::problem(

@@ -7,15 +7,15 @@ use millrace_model::{Account, Answer, Command, GroupId, Proposal, Query};
 
 use crate::auth::access::{Action, Resource, Who};
 use crate::base::lookup;
-use crate::{Principal, Service, ServiceError};
+use crate::{Auth, Principal, ServiceError};
 
-impl Service {
+impl Auth<'_> {
     /// The records of changes with a smaller number than `before`, the newest first.
     ///
     /// # Errors
     /// `forbidden`, or what keeps the catalog's group from answering.
-    pub async fn trail(
-        &self,
+    pub async fn audit_log(
+        self,
         principal: Principal,
         before: Option<u64>,
         limit: u32,
@@ -23,16 +23,18 @@ impl Service {
         self.authorize(principal, Action::Get, Resource::Audit)
             .await?;
         let question = Query::Trail { before, limit };
-        let found = self.ask(GroupId::CATALOG, question, |answer| match answer {
-            Answer::Trail(records) => Some(records),
-            _ => None,
-        });
+        let found = self
+            .context
+            .query(GroupId::CATALOG, question, |answer| match answer {
+                Answer::Trail(records) => Some(records),
+                _ => None,
+            });
         Ok(found.await??)
     }
 
     /// The command, recorded as that of whoever asks. What the broker does by itself has a reason
     /// elsewhere, and is not recorded.
-    pub(crate) fn by(&self, principal: Principal, command: CatalogCommand) -> Command {
+    pub(crate) fn by(self, principal: Principal, command: CatalogCommand) -> Command {
         if principal.who == Who::Broker {
             return Command::Catalog(command);
         }
@@ -48,8 +50,8 @@ impl Service {
     /// # Errors
     /// What is not there, or what keeps the catalog from being changed: then nothing should be
     /// done.
-    pub(crate) async fn note(
-        &self,
+    pub(crate) async fn audit(
+        self,
         principal: Principal,
         action: Action,
         resource: Resource<'_>,
@@ -59,7 +61,7 @@ impl Service {
         }
         self.check_there(resource).await?;
         // The trail is that of all accounts.
-        let deed = Deed::new(action, resource).within(self.account());
+        let deed = Deed::new(action, resource).within(self.context.account());
         let deed = deed.read_by(Account::DEFAULT);
         let note = CatalogCommand::Note {
             actor: self.actor(principal),
@@ -67,20 +69,23 @@ impl Service {
             resource: deed.thing_text(),
         };
         let proposal = Proposal::bare(Command::Catalog(note));
-        self.ledger().commit(GroupId::CATALOG, proposal).await?;
+        self.context
+            .log()
+            .commit(GroupId::CATALOG, proposal)
+            .await?;
         Ok(())
     }
 
     /// Refuses a resource that does not exist, so that nobody can fill the trail with made-up
     /// names.
-    async fn check_there(&self, resource: Resource<'_>) -> Result<(), ServiceError> {
+    async fn check_there(self, resource: Resource<'_>) -> Result<(), ServiceError> {
         match resource {
             Resource::Queue(name) => {
-                let known = self.catalog_with(|it| it.queues.contains_key(name));
+                let known = self.context.catalog_with(|it| it.queues.contains_key(name));
                 lookup::queue(&*known.await?, name).map(|_| ())
             }
             Resource::Subscription(topic, name) => {
-                let catalog = self.fresh().await?;
+                let catalog = self.context.fresh().await?;
                 let route = lookup::topic(&catalog, topic)?;
                 lookup::subscription(route, name).map(|_| ())
             }
@@ -88,7 +93,7 @@ impl Service {
         }
     }
 
-    fn actor(&self, principal: Principal) -> Actor {
+    fn actor(self, principal: Principal) -> Actor {
         let me = self.me(principal);
         Actor {
             user: me.user.map(|user| user.name.full(me.account)),

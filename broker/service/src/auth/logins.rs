@@ -12,8 +12,8 @@ use millrace_model::access::{Asker, Deed};
 use millrace_model::{Catalog, Name, Timestamp};
 use tokio::sync::watch;
 
-use crate::auth::access::{There, enabled, may_by, may_user};
-use crate::{Service, ServiceError, Who};
+use crate::auth::access::{ForeignDecision, enabled, may_by, may_user};
+use crate::{Auth, ServiceError, Who};
 
 /// Somebody who has proved who it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,11 +106,11 @@ impl Logins {
     }
 }
 
-impl Service {
+impl Auth<'_> {
     /// Notes that somebody has proved who it is.
     #[must_use]
-    pub fn log_in(&self, login: Login) -> LoggedIn {
-        let logins = Arc::clone(self.logins());
+    pub fn log_in(self, login: Login) -> LoggedIn {
+        let logins = Arc::clone(&self.state.logins);
         let id = LoginId(logins.count.fetch_add(1, Ordering::Relaxed));
         let (login, alive) = (Arc::new(login), watch::Sender::new(()));
         logins.write().insert(id, Entry { login, alive });
@@ -118,25 +118,25 @@ impl Service {
     }
 
     /// Ends the logins whose certificates count no more. Whoever waits for messages gets none.
-    pub fn end_logins(&self, is_revoked: impl Fn(&str) -> bool) {
+    pub fn end_logins(self, is_revoked: impl Fn(&str) -> bool) {
         let counts = |login: &Login| !login.certificate.as_deref().is_some_and(&is_revoked);
-        self.logins().write().retain(|_, it| counts(&it.login));
+        self.state.logins.write().retain(|_, it| counts(&it.login));
     }
 
     /// The principal of a login, if this node knows that the login is valid.
     #[must_use]
-    pub fn known_login(&self, id: LoginId) -> Option<Who> {
-        let is_good = self.is_good_login(&self.whole(), id);
-        (is_good && self.authority().is_current()).then_some(Who::Login(id))
+    pub fn known_login(self, id: LoginId) -> Option<Who> {
+        let is_good = self.is_good_login(&self.context.full_catalog(), id);
+        (is_good && self.state.lease.is_current()).then_some(Who::Login(id))
     }
 
     /// Who has logged in so.
     ///
     /// # Errors
     /// `invalid_credentials`, or what keeps the node from telling.
-    pub async fn confirm_login(&self, id: LoginId) -> Result<Who, ServiceError> {
-        self.renew_authority().await?;
-        if self.is_good_login(&self.whole(), id) {
+    pub async fn confirm_login(self, id: LoginId) -> Result<Who, ServiceError> {
+        self.renew_lease().await?;
+        if self.is_good_login(&self.context.full_catalog(), id) {
             return Ok(Who::Login(id));
         }
         let login = self.login(id).map(|login| login.identity.clone());
@@ -152,11 +152,11 @@ impl Service {
     }
 
     /// What somebody has logged in with.
-    pub(crate) fn login(&self, id: LoginId) -> Option<Arc<Login>> {
-        self.logins().get(id)
+    pub(crate) fn login(self, id: LoginId) -> Option<Arc<Login>> {
+        self.state.logins.get(id)
     }
 
-    fn is_good_login(&self, catalog: &Catalog, id: LoginId) -> bool {
+    fn is_good_login(self, catalog: &Catalog, id: LoginId) -> bool {
         let Some(login) = self.login(id) else {
             return false;
         };
@@ -164,18 +164,20 @@ impl Service {
             Identity::User(name) => enabled(catalog, name).is_some(),
             Identity::Subject(_) => true,
         };
-        is_there && login.ends_at > self.clock().now()
+        is_there && login.ends_at > self.context.clock().now()
     }
 
     /// Whether somebody who has logged in may do something.
     pub(crate) fn may_login(
-        &self,
+        self,
         catalog: &Catalog,
         id: LoginId,
         deed: &Deed<'_>,
-        there: There,
+        there: ForeignDecision,
     ) -> bool {
-        let login = self.login(id).filter(|it| it.ends_at > self.clock().now());
+        let login = self
+            .login(id)
+            .filter(|it| it.ends_at > self.context.clock().now());
         match login.as_ref().map(|login| &login.identity) {
             None => false,
             Some(Identity::User(name)) => {

@@ -3,7 +3,41 @@
 pub(crate) mod access;
 pub(crate) mod accounts;
 pub(crate) mod audit;
+pub(crate) mod changes;
 pub(crate) mod logins;
 pub(crate) mod redact;
 pub(crate) mod resource_policies;
 pub(crate) mod users;
+
+use std::sync::{Arc, OnceLock};
+
+use millrace_model::Account;
+
+use crate::Part;
+use access::{AuthLease, SharedSecrets};
+use logins::Logins;
+
+/// Authentication and authorization; users, accounts, policies and the audit log.
+pub type Auth<'a> = Part<'a, AuthState>;
+
+/// The state of [`Auth`].
+#[derive(Default)]
+pub struct AuthState {
+    lease: AuthLease,
+    shared_secrets: Arc<SharedSecrets>,
+    logins: Arc<Logins>,
+    /// The number by which clients of other APIs know the default account.
+    default_alias: OnceLock<Account>,
+}
+
+impl AuthState {
+    /// The state for a dry run: the same secrets and logins, with a lease of its own.
+    pub(crate) fn for_dry_run(&self) -> Self {
+        Self {
+            lease: AuthLease::default(),
+            shared_secrets: Arc::clone(&self.shared_secrets),
+            logins: Arc::clone(&self.logins),
+            default_alias: self.default_alias.clone(),
+        }
+    }
+}

@@ -9,22 +9,22 @@ use millrace_model::{Catalog, Feature, Refusal};
 
 use crate::auth::access::Action;
 use crate::base::lookup;
-use crate::{Precondition, Principal, Put, Service, ServiceError};
+use crate::{Auth, Precondition, Principal, Put, ServiceError};
 
-impl Service {
+impl Auth<'_> {
     /// Shows the policy of a queue or topic, for whoever may see that.
     ///
     /// # Errors
     /// `forbidden`, `queue_not_found`, `topic_not_found`, `policy_not_found`, or what keeps the
     /// node from telling.
     pub async fn resource_policy(
-        &self,
+        self,
         principal: Principal,
         of: &PolicyOwner,
     ) -> Result<Arc<ResourcePolicy>, ServiceError> {
         self.authorize(principal, Action::Get, of.resource())
             .await?;
-        let found = policy(&*self.fresh().await?, of)?;
+        let found = policy(&*self.context.fresh().await?, of)?;
         found.ok_or_else(|| Refusal::PolicyNotFound(of.name().to_string()).into())
     }
 
@@ -33,7 +33,7 @@ impl Service {
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
     pub async fn may_put_policy(
-        &self,
+        self,
         principal: Principal,
         of: &PolicyOwner,
     ) -> Result<(), ServiceError> {
@@ -45,8 +45,8 @@ impl Service {
     ///
     /// # Errors
     /// `upgrade_first`.
-    pub fn check_policy_format(&self, config: &ResourcePolicyConfig) -> Result<(), ServiceError> {
-        let format = self.format();
+    pub fn check_policy_format(self, config: &ResourcePolicyConfig) -> Result<(), ServiceError> {
+        let format = self.context.format();
         if format.has(Feature::PolicyConditions) || !config.has_conditions() {
             return Ok(());
         }
@@ -65,7 +65,7 @@ impl Service {
     /// `forbidden`, `queue_not_found`, `topic_not_found`, what is wrong with the policy,
     /// `upgrade_first`, `precondition_failed`, or what keeps the catalog from being changed.
     pub async fn put_resource_policy(
-        &self,
+        self,
         principal: Principal,
         of: PolicyOwner,
         config: ResourcePolicyConfig,
@@ -73,14 +73,14 @@ impl Service {
     ) -> Result<Put<ResourcePolicy>, ServiceError> {
         self.may_put_policy(principal, &of).await?;
         ServiceError::check(config.problems(&of))?;
-        let present = policy(&*self.fresh().await?, &of)?;
+        let present = policy(&*self.context.fresh().await?, &of)?;
         self.check_policy_format(&config)?;
         // A document of AWS may deny users whose names cannot exist here.
         let is_new = present
             .as_ref()
             .is_none_or(|it| it.settings.config != config);
         if is_new && config.document.is_none() {
-            ServiceError::check(config.void_denies(&of, self.account()))?;
+            ServiceError::check(config.void_denies(&of, self.context.account()))?;
         }
         let expect = precondition.expect(present.map(|it| it.settings.version))?;
         let takes_away = config.denies();
@@ -94,19 +94,19 @@ impl Service {
         Ok(put)
     }
 
-    /// Takes away the policy of a queue or topic, as [`Service::put_resource_policy`] sets it.
+    /// Takes away the policy of a queue or topic, as [`Self::put_resource_policy`] sets it.
     ///
     /// # Errors
     /// `forbidden`, `queue_not_found`, `topic_not_found`, `policy_not_found`,
     /// `precondition_failed`, or what keeps the catalog from being changed.
     pub async fn delete_resource_policy(
-        &self,
+        self,
         principal: Principal,
         of: PolicyOwner,
         precondition: &Precondition,
     ) -> Result<(), ServiceError> {
         self.may_put_policy(principal, &of).await?;
-        let present = policy(&*self.fresh().await?, &of)?;
+        let present = policy(&*self.context.fresh().await?, &of)?;
         let expect = precondition.expect(present.map(|it| it.settings.version))?;
         let command = CatalogCommand::DeleteResourcePolicy { of, expect };
         self.delete(principal, command).await?;

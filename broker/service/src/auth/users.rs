@@ -16,10 +16,10 @@ use millrace_model::id::KeyId;
 use millrace_model::user::{Key, KeyConfig, UserConfig};
 use millrace_model::{Account, Name, Refusal, Revision, Timestamp, Versioned, digest, problem};
 
-use crate::auth::access::{Action, Resource, There, Who, enabled, may_user, token};
+use crate::auth::access::{Action, ForeignDecision, Resource, Who, enabled, may_user, token};
+use crate::auth::changes::CatalogEntry;
 use crate::base::lookup;
-use crate::context::commit::Kept;
-use crate::{Identity, Precondition, Principal, Put, Service, ServiceError, Span, Subject};
+use crate::{Auth, Identity, Precondition, Principal, Put, ServiceError, Span, Subject};
 
 /// The identity of the caller.
 #[derive(Clone, Debug, Default)]
@@ -43,13 +43,13 @@ pub struct NewKey {
     pub secret: String,
 }
 
-impl Service {
+impl Auth<'_> {
     /// Tells who asks.
     #[must_use]
-    pub fn me(&self, principal: Principal) -> Me {
+    pub fn me(self, principal: Principal) -> Me {
         let account = self.home(principal);
         // As the account itself names its users.
-        let catalog = self.within(account).ledger().catalog();
+        let catalog = self.context.within(account).log().catalog();
         let mut me = Me {
             account,
             ..Me::default()
@@ -77,7 +77,7 @@ impl Service {
     ///
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
-    pub async fn may_measure(&self, principal: Principal) -> Result<(), ServiceError> {
+    pub async fn may_measure(self, principal: Principal) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Get, Resource::Cluster)
             .await
     }
@@ -87,23 +87,23 @@ impl Service {
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
     pub async fn users(
-        &self,
+        self,
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<Arc<User>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::User(span.prefix))
             .await?;
-        Ok(span.of(&self.fresh().await?.users))
+        Ok(span.of(&self.context.fresh().await?.users))
     }
 
     /// Shows a user.
     ///
     /// # Errors
     /// `forbidden`, `user_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn user(&self, principal: Principal, name: &str) -> Result<Arc<User>, ServiceError> {
+    pub async fn user(self, principal: Principal, name: &str) -> Result<Arc<User>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::User(name))
             .await?;
-        let found = self.fresh().await?.users.get(name).cloned();
+        let found = self.context.fresh().await?.users.get(name).cloned();
         found.ok_or_else(|| lookup::missing("user", name, Refusal::UserNotFound))
     }
 
@@ -111,9 +111,9 @@ impl Service {
     /// `queue:receive`, `thing` as in `queue/orders`, asked for `from` an address.
     ///
     /// # Errors
-    /// Those of [`Service::user`], and `invalid_parameter`.
+    /// Those of [`Self::user`], and `invalid_parameter`.
     pub async fn may_user(
-        &self,
+        self,
         principal: Principal,
         name: &str,
         (action, thing): (&str, &str),
@@ -122,10 +122,13 @@ impl Service {
         let user = self.user(principal, name).await?;
         let deed = Deed::parse(action, thing)
             .map_err(|why| ServiceError::problem("action", "invalid_parameter", why))?;
-        let deed = deed.from(from).within(self.account());
-        let (whole, name) = (self.whole(), user.name.full(self.account()));
+        let deed = deed.from(from).within(self.context.account());
+        let (whole, name) = (
+            self.context.full_catalog(),
+            user.name.full(self.context.account()),
+        );
         let user = enabled(&whole, &name);
-        Ok(user.is_some_and(|user| may_user(&whole, user, &deed, There::IsAsked)))
+        Ok(user.is_some_and(|user| may_user(&whole, user, &deed, ForeignDecision::IsAsked)))
     }
 
     /// Creates, changes or confirms a user. No node honours the withdrawn rights once this returns,
@@ -135,7 +138,7 @@ impl Service {
     /// `forbidden`, `policy_not_found`, `precondition_failed`, `limit_reached`, `out_of_range`, or
     /// what keeps the catalog from being changed.
     pub async fn put_user(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         config: UserConfig,
@@ -144,7 +147,7 @@ impl Service {
         self.authorize_rights(principal, Action::Put, Resource::User(name.as_str()))
             .await?;
         ServiceError::check(config.problems())?;
-        let present = version(&self.fresh().await?.users, &name);
+        let present = version(&self.context.fresh().await?.users, &name);
         let expect = precondition.expect(present)?;
         self.put_rights(
             principal,
@@ -163,14 +166,14 @@ impl Service {
     /// `forbidden`, `user_not_found`, `precondition_failed`, or what keeps the catalog from being
     /// changed.
     pub async fn delete_user(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         precondition: &Precondition,
     ) -> Result<(), ServiceError> {
         self.authorize_rights(principal, Action::Delete, Resource::User(name.as_str()))
             .await?;
-        let present = version(&self.fresh().await?.users, &name);
+        let present = version(&self.context.fresh().await?.users, &name);
         let expect = precondition.expect(present)?;
         self.delete_rights(principal, CatalogCommand::DeleteUser { name, expect })
             .await
@@ -179,14 +182,14 @@ impl Service {
     /// The keys of a user, the oldest first.
     ///
     /// # Errors
-    /// Those of [`Service::user`].
+    /// Those of [`Self::user`].
     pub async fn keys(
-        &self,
+        self,
         principal: Principal,
         user: &str,
     ) -> Result<Vec<Arc<Key>>, ServiceError> {
         self.user(principal, user).await?;
-        let catalog = self.ledger().catalog();
+        let catalog = self.context.log().catalog();
         Ok(catalog.keys_of(user).cloned().collect())
     }
 
@@ -196,21 +199,21 @@ impl Service {
     /// `forbidden`, `user_not_found`, `limit_reached`, `out_of_range`, `secrets_missing`, what is
     /// wrong with the restriction, or what keeps the catalog from being changed.
     pub async fn add_key(
-        &self,
+        self,
         principal: Principal,
         user: Name,
         config: KeyConfig,
     ) -> Result<NewKey, ServiceError> {
         self.authorize_rights(principal, Action::CreateKey, Resource::User(user.as_str()))
             .await?;
-        check_end(&config, self.clock().now())?;
+        check_end(&config, self.context.clock().now())?;
         if let Some(restriction) = &config.restriction {
             ServiceError::check(problem::below("/restriction", restriction.problems()))?;
             ServiceError::check(problem::below("/restriction", restriction.void_denies()))?;
         }
         let secret = match config.access {
-            Some(salt) => self.shared_secrets().make(salt)?,
-            None => self.entropy().secret(),
+            Some(salt) => self.state.shared_secrets.make(salt)?,
+            None => self.context.entropy().secret(),
         };
         let command = CatalogCommand::AddKey {
             user,
@@ -231,7 +234,7 @@ impl Service {
     /// # Errors
     /// `forbidden`, `key_not_found`, or what keeps the catalog from being changed.
     pub async fn delete_key(
-        &self,
+        self,
         principal: Principal,
         user: Name,
         key: KeyId,
@@ -248,13 +251,13 @@ impl Service {
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
     pub async fn policies(
-        &self,
+        self,
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<Arc<Policy>>, ServiceError> {
         self.authorize(principal, Action::List, Resource::Policy(span.prefix))
             .await?;
-        let mut all = self.fresh().await?.policies.clone();
+        let mut all = self.context.fresh().await?.policies.clone();
         all.extend(shipped().keys().filter_map(|name| {
             let policy = own(name)?;
             Some((policy.name.clone(), policy))
@@ -267,24 +270,24 @@ impl Service {
     /// # Errors
     /// `forbidden`, `policy_not_found`, `invalid_name`, or what keeps the node from telling.
     pub async fn policy(
-        &self,
+        self,
         principal: Principal,
         name: &str,
     ) -> Result<Arc<Policy>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Policy(name))
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let found = own(name).or_else(|| catalog.policies.get(name).cloned());
         found.ok_or_else(|| lookup::missing("policy", name, Refusal::PolicyNotFound))
     }
 
-    /// Creates, changes or confirms a policy, as [`Service::put_user`] does a user.
+    /// Creates, changes or confirms a policy, as [`Self::put_user`] does a user.
     ///
     /// # Errors
     /// `forbidden`, `already_exists` for a policy that every broker has, `precondition_failed`,
     /// `limit_reached`, `out_of_range`, or what keeps the catalog from being changed.
     pub async fn put_policy(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         config: PolicyConfig,
@@ -294,7 +297,7 @@ impl Service {
             .await?;
         check_own(&name)?;
         ServiceError::check(config.problems())?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let stored = catalog.policies.get(&name);
         if stored.is_none_or(|it| it.settings.config != config) {
             ServiceError::check(config.void_denies())?;
@@ -320,7 +323,7 @@ impl Service {
     /// `forbidden`, `policy_not_found`, `in_use`, `already_exists` for a policy that every broker
     /// has, `precondition_failed`, or what keeps the catalog from being changed.
     pub async fn delete_policy(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         precondition: &Precondition,
@@ -328,7 +331,7 @@ impl Service {
         self.authorize_rights(principal, Action::Delete, Resource::Policy(name.as_str()))
             .await?;
         check_own(&name)?;
-        let present = version(&self.fresh().await?.policies, &name);
+        let present = version(&self.context.fresh().await?.policies, &name);
         let expect = precondition.expect(present)?;
         // No user has the policy, but subjects of identity providers may have it.
         self.delete_rights(principal, CatalogCommand::DeletePolicy { name, expect })
@@ -337,7 +340,7 @@ impl Service {
 
     /// Refuses whoever may not change the rights of others.
     pub(crate) async fn authorize_rights(
-        &self,
+        self,
         principal: Principal,
         action: Action,
         resource: Resource<'_>,
@@ -353,8 +356,8 @@ impl Service {
     }
 
     /// Changes who may do what. No node honours the old rights once this returns.
-    pub(crate) async fn put_rights<T: Kept>(
-        &self,
+    pub(crate) async fn put_rights<T: CatalogEntry>(
+        self,
         principal: Principal,
         command: CatalogCommand,
     ) -> Result<Put<T>, ServiceError> {
@@ -369,7 +372,7 @@ impl Service {
 
     /// Like `put_rights`, for a deletion.
     pub(crate) async fn delete_rights(
-        &self,
+        self,
         principal: Principal,
         command: CatalogCommand,
     ) -> Result<(), ServiceError> {

@@ -4,9 +4,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, SharedMap, Subscription, TopicRoute};
-use millrace_model::{Catalog, GroupId, Name, Refusal};
+use millrace_model::{Catalog, Name, Refusal};
 
-use crate::{Service, ServiceError};
+use crate::ServiceError;
 
 /// Something of the catalog that was created, changed or confirmed.
 #[derive(Debug)]
@@ -40,41 +40,6 @@ impl Span<'_> {
         let found = rest.take_while(|(name, _)| name.as_str().starts_with(self.prefix));
         let found = found.take(self.limit as usize + 1);
         found.map(|(_, value)| value.clone()).collect()
-    }
-}
-
-impl Service {
-    /// The catalog with every change that was acknowledged before, through whatever node: for what
-    /// shows or changes it.
-    ///
-    /// # Errors
-    /// `account_not_found`, or what keeps the node from telling.
-    pub(crate) async fn fresh(&self) -> Result<Arc<Catalog>, ServiceError> {
-        self.ledger().fresh().await?;
-        let account = self.account();
-        if !account.is_default() && self.whole().account(account).is_none() {
-            return Err(Refusal::AccountNotFound(account.to_string()).into());
-        }
-        Ok(self.ledger().catalog())
-    }
-
-    /// This node's copy of the catalog, which is enough for commands that a group checks again. If
-    /// `is_there` fails, a fresh catalog: the thing may have been created through another node.
-    pub(crate) async fn catalog_with(
-        &self,
-        is_there: impl Fn(&Catalog) -> bool,
-    ) -> Result<Arc<Catalog>, ServiceError> {
-        let catalog = self.ledger().catalog();
-        if is_there(&catalog) {
-            return Ok(catalog);
-        }
-        self.fresh().await
-    }
-
-    /// The data groups that a new topic or queue may be placed in: none to name when there is one.
-    pub(crate) fn among(&self) -> Vec<GroupId> {
-        let groups = self.ledger().data_groups();
-        if groups.len() > 1 { groups } else { Vec::new() }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Types that every part of the service uses: errors, the clock, randomness and catalog lookups.
 
+pub(crate) mod backoff;
 pub(crate) mod clock;
 pub(crate) mod entropy;
 pub(crate) mod error;

@@ -13,7 +13,7 @@ use millrace_model::{Catalog, Event, Name, PluginVersion, Refusal, SubscriptionC
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::{Principal, Service, ServiceError};
+use crate::{CatalogApi, Principal, ServiceError};
 
 /// Events on which a version is tried: as many as one call of a plugin may have.
 const PROBE_EVENTS: u32 = 64;
@@ -26,16 +26,16 @@ const ANSWER_CHARS_MAX: usize = 200;
 
 /// The permissions of a version that was just stored.
 #[derive(Debug)]
-pub struct Sheet {
+pub struct PermissionReport {
     /// The permissions of the version.
     pub permissions: Permissions,
     /// The version in use with which the permissions are compared.
-    pub present: Option<Present>,
+    pub present: Option<VersionInUse>,
 }
 
 /// A version of a plugin that is in use.
 #[derive(Debug)]
-pub struct Present {
+pub struct VersionInUse {
     /// The topic.
     pub topic: Name,
     /// The subscription; `None` if the plugin admits events to the topic.
@@ -44,29 +44,34 @@ pub struct Present {
     pub version: String,
 }
 
-impl Service {
+impl CatalogApi<'_> {
     /// Compares the permissions of a version that was just stored with those of the present one: in
     /// the subscription whose plugin changed last, or for the topic that the plugin admits to, with
     /// the configuration there. If nobody uses the plugin, only the version's own description
     /// counts.
-    pub async fn sheet(&self, principal: Principal, version: &PluginVersion) -> Sheet {
+    pub async fn sheet(self, principal: Principal, version: &PluginVersion) -> PermissionReport {
         let sheet = self.sheet_in_place(principal, version).await;
-        sheet.unwrap_or_else(|| Sheet {
+        sheet.unwrap_or_else(|| PermissionReport {
             permissions: Permissions::new(&version.description, None),
             present: None,
         })
     }
 
     /// Nothing that fails here may fail the request: the version is stored.
-    async fn sheet_in_place(&self, principal: Principal, version: &PluginVersion) -> Option<Sheet> {
-        let catalog = self.fresh().await.ok()?;
+    async fn sheet_in_place(
+        self,
+        principal: Principal,
+        version: &PluginVersion,
+    ) -> Option<PermissionReport> {
+        let catalog = self.context.fresh().await.ok()?;
         let (topic, subscription, present) = in_use(&catalog, &version.name)?;
         let name = topic.name.as_str();
         let resource = match subscription {
             Some(own) => Resource::Subscription(name, own.name.as_str()),
             None => Resource::Topic(name),
         };
-        self.authorize(principal, Action::Get, resource)
+        self.auth()
+            .authorize(principal, Action::Get, resource)
             .await
             .ok()?;
         let wanted = Candidate {
@@ -77,9 +82,9 @@ impl Service {
         let plugin = wanted.binding(Some(present));
         let to = subscription.map(|own| &own.settings.config.to);
         let permissions = self.compare_permissions((Some(present), to), &plugin);
-        Some(Sheet {
+        Some(PermissionReport {
             permissions: permissions.await.ok()?,
-            present: Some(Present {
+            present: Some(VersionInUse {
                 topic: topic.name.clone(),
                 subscription: subscription.map(|own| own.name.clone()),
                 version: present.version.clone(),
@@ -93,13 +98,15 @@ impl Service {
     /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`, or
     /// what keeps the plugin from being run.
     pub async fn permissions(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
         wanted: Candidate,
     ) -> Result<Permissions, ServiceError> {
         let plugin = Resource::Plugin(wanted.name.as_str());
-        self.authorize(principal, Action::Use, plugin).await?;
+        self.auth()
+            .authorize(principal, Action::Use, plugin)
+            .await?;
         let subscription = self.subscription(principal, topic, name).await?;
         let config = &subscription.settings.config;
         let present = config.plugin.as_ref();
@@ -110,11 +117,11 @@ impl Service {
 
     /// What a plugin may do in place of the present one. Without destinations it admits events.
     async fn compare_permissions(
-        &self,
+        self,
         (present, to): (Option<&PluginBinding>, Option<&Destinations>),
         plugin: &PluginBinding,
     ) -> Result<Permissions, ServiceError> {
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let wanted = self.check_plugin(&catalog, plugin, to).await?;
         let is_other =
             |own: &&PluginBinding| (&own.name, &own.version) != (&plugin.name, &plugin.version);
@@ -132,7 +139,7 @@ impl Service {
     /// Refuses a plugin that may do more than the present one, unless all of that is accepted.
     /// Gives what it may do.
     pub(crate) async fn check_consent(
-        &self,
+        self,
         config: &SubscriptionConfig,
         plugin: &PluginBinding,
         accepted: &[String],
@@ -151,7 +158,7 @@ impl Service {
 
     /// Checks the purity of the plugins that a subscription is to have and has not.
     pub(crate) async fn check_new_plugins(
-        &self,
+        self,
         principal: Principal,
         topic: &str,
         present: Option<&Subscription>,
@@ -172,16 +179,16 @@ impl Service {
     /// refuses the version if an event gets two answers. An upload cannot be checked in that way:
     /// it has neither a configuration nor events. Without destinations the plugin admits events.
     pub(crate) async fn check_purity(
-        &self,
+        self,
         principal: Principal,
         topic: &str,
         to: Option<&Destinations>,
         plugin: &PluginBinding,
     ) -> Result<(), ServiceError> {
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let kept = Resource::Topic(topic);
         let topic = &lookup::topic(&catalog, topic)?.topic;
-        let found = self.newest_events(topic, PROBE_EVENTS).await?;
+        let found = self.messaging().newest_events(topic, PROBE_EVENTS).await?;
         let Some((first, _)) = found.items.first() else {
             return Ok(());
         };
@@ -206,7 +213,7 @@ impl Service {
             memory: None,
             old_state: Vec::new(),
         };
-        let tried = tokio::time::timeout(PROBE_MAX, self.router().trial(request)).await;
+        let tried = tokio::time::timeout(PROBE_MAX, self.context.router().trial(request)).await;
         let Ok(tried) = tried else { return Ok(()) };
         for (tried, id) in tried?.iter().zip(ids) {
             // A failure has been judged by a new instance already.
@@ -216,7 +223,7 @@ impl Service {
             {
                 let (answer, alone) = (text(&tried.answer), text(alone));
                 // The answers can hold the data of the event.
-                let first = match self.authorize(principal, Action::Peek, kept).await {
+                let first = match self.auth().authorize(principal, Action::Peek, kept).await {
                     Ok(()) => format!("{answer} for event {id} among others, and {alone}"),
                     Err(_) => "one thing for an event among others, and another".to_owned(),
                 };

@@ -5,9 +5,9 @@ use millrace_model::command::{CatalogCommand, Close, CloseIf, Expect};
 use millrace_model::{Catalog, Feature, Name, Proposal, Timestamp};
 
 use crate::catalog::detach::{leading_only_to, sources};
-use crate::context::commit::Answered;
+use crate::context::commit::GroupResult;
 use crate::context::locate::moving;
-use crate::{Principal, Service, ServiceError};
+use crate::{CatalogApi, Principal, ServiceError};
 
 /// Permission to delete, which a [`Close`] gave.
 #[derive(Clone, Copy)]
@@ -29,14 +29,14 @@ impl Closed {
     }
 }
 
-impl Service {
+impl CatalogApi<'_> {
     /// Closes a queue; `None` if `condition` does not hold.
     pub(crate) async fn close(
-        &self,
+        self,
         catalog: &Catalog,
         queue: &Queue,
         condition: CloseIf,
-    ) -> Answered<Option<Closed>> {
+    ) -> GroupResult<Option<Closed>> {
         if !catalog.has(Feature::ClosedDeletes) {
             return Ok(Ok(Some(Closed { deadline: None })));
         }
@@ -47,13 +47,16 @@ impl Service {
             queue: queue.id,
             condition,
         };
-        let closed = self.commit(queue.group, Proposal::bare(close)).await?;
+        let closed = self
+            .context
+            .commit(queue.group, Proposal::bare(close))
+            .await?;
         Ok(closed.map(|deadline| deadline.is_some().then_some(Closed { deadline })))
     }
 
     /// Deletes a queue unless it has messages.
     pub(crate) async fn delete_empty_queue(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         expect: Expect,
@@ -67,15 +70,17 @@ impl Service {
         if left > 0 {
             return Err(not_empty(&format!(": {left}")));
         }
-        let closed = self.located(name.as_str(), |catalog, queue| async move {
-            if catalog.has(Feature::ClosedDeletes) && is_used(&catalog, &queue.name) {
-                // It stays open for its publishers, and the catalog names what uses it.
-                let deadline = Some(Timestamp(0));
-                return Ok(Ok((Some(Closed { deadline }), queue)));
-            }
-            let closed = self.close(&catalog, &queue, CloseIf::Empty).await?;
-            Ok(closed.map(|closed| (closed, queue)))
-        });
+        let closed = self
+            .context
+            .locate(name.as_str(), |catalog, queue| async move {
+                if catalog.has(Feature::ClosedDeletes) && is_used(&catalog, &queue.name) {
+                    // It stays open for its publishers, and the catalog names what uses it.
+                    let deadline = Some(Timestamp(0));
+                    return Ok(Ok((Some(Closed { deadline }), queue)));
+                }
+                let closed = self.close(&catalog, &queue, CloseIf::Empty).await?;
+                Ok(closed.map(|closed| (closed, queue)))
+            });
         let (closed, queue) = closed.await?;
         let closed = closed.ok_or_else(|| not_empty(""))?;
         // The version keeps a new queue of the same name from being deleted.
@@ -84,7 +89,7 @@ impl Service {
             _ => Expect::Version(queue.settings.version),
         };
         let deletion = CatalogCommand::DeleteQueue { name, expect };
-        self.delete(principal, closed.guard(deletion)).await
+        self.auth().delete(principal, closed.guard(deletion)).await
     }
 }
 

@@ -8,24 +8,25 @@ use millrace_model::{Catalog, Name, Revision};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::{Precondition, Principal, Service, ServiceError, Tag};
+use crate::{CatalogApi, Precondition, Principal, ServiceError, Tag};
 
 /// Most tries to delete a queue while new subscriptions lead to it.
 const ATTEMPTS_MAX: usize = 4;
 
-impl Service {
+impl CatalogApi<'_> {
     /// The queues whose dead letters come to a queue, by name.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, or what keeps the node from telling.
     pub async fn dead_letter_sources(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
     ) -> Result<Vec<Name>, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Queue(queue))
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         Ok(sources(&catalog, &lookup::queue(&catalog, queue)?.name))
     }
 
@@ -36,7 +37,7 @@ impl Service {
     /// `queue_not_found`, `in_use` when something leads to other places as well, or what keeps the
     /// catalog from being changed.
     pub async fn delete_used_queue(
-        &self,
+        self,
         principal: Principal,
         name: Name,
     ) -> Result<(), ServiceError> {
@@ -58,8 +59,8 @@ impl Service {
         }
     }
 
-    async fn detach(&self, principal: Principal, name: &Name) -> Result<(), ServiceError> {
-        let catalog = self.fresh().await?;
+    async fn detach(self, principal: Principal, name: &Name) -> Result<(), ServiceError> {
+        let catalog = self.context.fresh().await?;
         // Checked before the first change: a queue that stays must keep getting events.
         let Some(subscriptions) = leading_only_to(&catalog, name) else {
             return Ok(());
@@ -85,7 +86,7 @@ impl Service {
 
     /// Refuses whoever lacks a right for one of the steps of `detach`.
     async fn may_detach(
-        &self,
+        self,
         principal: Principal,
         catalog: &Catalog,
         name: &Name,
@@ -93,14 +94,18 @@ impl Service {
     ) -> Result<(), ServiceError> {
         for (topic, subscription, _) in subscriptions {
             let resource = Resource::Subscription(topic.as_str(), subscription.as_str());
-            self.authorize(principal, Action::Delete, resource).await?;
+            self.auth()
+                .authorize(principal, Action::Delete, resource)
+                .await?;
         }
         for source in sources(catalog, name) {
-            self.authorize(principal, Action::Put, Resource::Queue(source.as_str()))
+            self.auth()
+                .authorize(principal, Action::Put, Resource::Queue(source.as_str()))
                 .await?;
             let queue = lookup::queue(catalog, source.as_str())?;
             if queue.settings.config.push.is_some() {
-                self.authorize(principal, Action::Receive, Resource::Queue(source.as_str()))
+                self.auth()
+                    .authorize(principal, Action::Receive, Resource::Queue(source.as_str()))
                     .await?;
             }
         }

@@ -12,12 +12,12 @@ use millrace_model::{Catalog, Name, QueueConfig, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};
 use crate::catalog::detach::leading_only_to;
-use crate::{Principal, Service, ServiceError};
+use crate::{CatalogApi, Principal, ServiceError};
 
-impl Service {
+impl CatalogApi<'_> {
     /// Authorizes what the broker would do with a queue that gets this configuration.
     pub(crate) async fn authorize_queue_effects(
-        &self,
+        self,
         principal: Principal,
         catalog: &Catalog,
         name: &Name,
@@ -26,36 +26,46 @@ impl Service {
         let queue = Resource::Queue(name.as_str());
         let before = catalog.queues.get(name).map(|it| &it.settings.config);
         if expires_queue(before, after) {
-            self.authorize(principal, Action::Delete, queue).await?;
+            self.auth()
+                .authorize(principal, Action::Delete, queue)
+                .await?;
             for (topic, own, _) in leading_only_to(catalog, name).unwrap_or_default() {
                 let resource = Resource::Subscription(topic.as_str(), own.as_str());
-                self.authorize(principal, Action::Delete, resource).await?;
+                self.auth()
+                    .authorize(principal, Action::Delete, resource)
+                    .await?;
             }
         }
         let endpoint = |config: &QueueConfig| config.push.as_ref().map(|push| push.url.clone());
         if after.push.is_some() && before.and_then(endpoint) != endpoint(after) {
-            self.check_not_denied(principal, Action::Ack, queue)?;
+            self.auth()
+                .check_not_denied(principal, Action::Ack, queue)?;
         }
         // A new queue has no messages of others.
         let Some(before) = before else {
             return Ok(());
         };
         if diverts_messages(before, after) {
-            self.authorize(principal, Action::Receive, queue).await?;
+            self.auth()
+                .authorize(principal, Action::Receive, queue)
+                .await?;
         }
         if drops_messages(before, after) {
-            self.authorize(principal, Action::Purge, queue).await?;
+            self.auth()
+                .authorize(principal, Action::Purge, queue)
+                .await?;
         }
         if is_lower(before.retention_seconds, after.retention_seconds) {
             // In SQS and CMQ, the right to set attributes covers the retention.
-            self.check_not_denied(principal, Action::Purge, queue)?;
+            self.auth()
+                .check_not_denied(principal, Action::Purge, queue)?;
         }
         Ok(())
     }
 
     /// Authorizes what a subscription with this configuration would reveal.
     pub(crate) async fn authorize_subscription_effects(
-        &self,
+        self,
         principal: Principal,
         route: &TopicRoute,
         name: &Name,
@@ -68,7 +78,9 @@ impl Service {
         }
         if before.is_some_and(|it| redirects_token(&it.settings.config, after)) {
             let resource = Resource::Subscription(route.topic.name.as_str(), name.as_str());
-            self.authorize(principal, Action::Delete, resource).await?;
+            self.auth()
+                .authorize(principal, Action::Delete, resource)
+                .await?;
         }
         Ok(())
     }
@@ -76,26 +88,29 @@ impl Service {
     /// Authorizes delivering a topic's events from `start` on. Events that are there already need
     /// `topic:peek`: they can be read where they are delivered.
     pub(crate) async fn authorize_start(
-        &self,
+        self,
         principal: Principal,
         route: &TopicRoute,
         start: Start,
     ) -> Result<(), ServiceError> {
         let topic = Resource::Topic(route.topic.name.as_str());
-        if self.may_do(principal, Deed::new(Action::Peek, topic)) {
+        if self
+            .auth()
+            .may_do(principal, Deed::new(Action::Peek, topic))
+        {
             return Ok(());
         }
-        let (first, last) = self.beginning(route, start).await?;
+        let (first, last) = self.messaging().beginning(route, start).await?;
         if first.max(1) > last {
             return Ok(());
         }
-        self.authorize(principal, Action::Peek, topic).await
+        self.auth().authorize(principal, Action::Peek, topic).await
     }
 
     /// Refuses a redo to a caller who is denied `queue:purge` on a queue of the subscription: a
     /// redo deletes the messages that it replaces.
     pub(crate) fn check_redo_effects(
-        &self,
+        self,
         principal: Principal,
         subscription: &Subscription,
     ) -> Result<(), ServiceError> {
@@ -104,7 +119,11 @@ impl Service {
             if let DestinationRef::Queue(queue) = to
                 && queue.account().is_none()
             {
-                self.check_not_denied(principal, Action::Purge, Resource::Queue(queue.as_str()))?;
+                self.auth().check_not_denied(
+                    principal,
+                    Action::Purge,
+                    Resource::Queue(queue.as_str()),
+                )?;
             }
         }
         Ok(())

@@ -12,3 +12,45 @@ pub(crate) mod schedules;
 pub(crate) mod subscriptions;
 pub(crate) mod topics;
 pub(crate) mod usage;
+
+use std::sync::Arc;
+
+use millrace_model::NodeReports;
+
+use crate::auth::AuthState;
+use crate::messaging::MessagingState;
+use crate::{Auth, Messaging, Part};
+
+/// Topics, queues, subscriptions, plugins and schedules.
+pub type CatalogApi<'a> = Part<'a, CatalogState>;
+
+/// The state of [`CatalogApi`], and the handles that it uses.
+pub struct CatalogState {
+    auth: Arc<AuthState>,
+    messaging: Arc<MessagingState>,
+    reports: Arc<dyn NodeReports>,
+}
+
+impl CatalogState {
+    pub(crate) fn new(
+        auth: &Arc<AuthState>,
+        messaging: &Arc<MessagingState>,
+        reports: &Arc<dyn NodeReports>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            auth: Arc::clone(auth),
+            messaging: Arc::clone(messaging),
+            reports: Arc::clone(reports),
+        })
+    }
+}
+
+impl<'a> CatalogApi<'a> {
+    fn auth(self) -> Auth<'a> {
+        Part::new(self.context, &self.state.auth)
+    }
+
+    fn messaging(self) -> Messaging<'a> {
+        Part::new(self.context, &self.state.messaging)
+    }
+}

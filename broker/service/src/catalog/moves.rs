@@ -9,18 +9,18 @@ use millrace_model::{Answer, GroupId, Name, Query};
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
+use crate::base::backoff::wait;
 use crate::base::lookup;
 use crate::catalog::queues::counters;
-use crate::messaging::publish::wait;
 use crate::messaging::transactions::transaction_queue;
-use crate::{Principal, Put, Service, ServiceError};
+use crate::{CatalogApi, Principal, Put, ServiceError};
 
 /// How long the request that begins to move a queue of transactions waits for its arrival.
 const ARRIVAL_MAX: Duration = Duration::from_secs(20);
 
 /// Where a queue is, or how its move stands.
 #[derive(Debug)]
-pub struct Placed {
+pub struct QueuePlacement {
     /// The queue.
     pub queue: Arc<Queue>,
     /// The queues that move together, this one included; none when the queue does not move.
@@ -29,32 +29,34 @@ pub struct Placed {
     pub entries_left: Option<u64>,
 }
 
-impl Service {
+impl CatalogApi<'_> {
     /// Moves a queue to a data group. The same request again asks how the move stands.
     ///
     /// # Errors
     /// `queue_not_found`, `single_group`, `unknown_group`, `move_in_progress`, `groups_differ` if
     /// an open transaction needs the present group, or what keeps the catalog from being changed.
     pub async fn move_queue(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         to: GroupId,
-    ) -> Result<Placed, ServiceError> {
-        self.authorize(principal, Action::MoveQueue, Resource::Cluster)
+    ) -> Result<QueuePlacement, ServiceError> {
+        self.auth()
+            .authorize(principal, Action::MoveQueue, Resource::Cluster)
             .await?;
         // The cluster is that of all accounts.
-        let name = name.full(self.account());
-        self.everywhere().move_named(principal, name, to).await
+        let name = name.full(self.context.account());
+        let context = self.context.unscoped();
+        self.with(&context).move_named(principal, name, to).await
     }
 
     async fn move_named(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         to: GroupId,
-    ) -> Result<Placed, ServiceError> {
-        let mut catalog = self.fresh().await?;
+    ) -> Result<QueuePlacement, ServiceError> {
+        let mut catalog = self.context.fresh().await?;
         let before = lookup::queue(&catalog, name.as_str())?;
         if before.target() != to {
             self.check_target(to)?;
@@ -62,7 +64,7 @@ impl Service {
                 Some(open) => self.move_with(principal, &name, to, open).await?,
                 None => self.begin_move(principal, &name, to).await?,
             }
-            catalog = self.fresh().await?;
+            catalog = self.context.fresh().await?;
         }
         let queue = Arc::clone(lookup::queue(&catalog, name.as_str())?);
         let moves_along = |it: &&Arc<Queue>| it.moving.is_some() && it.moving == queue.moving;
@@ -73,7 +75,7 @@ impl Service {
             let more = self.entries_left(queue).await;
             entries_left = entries_left.zip(more).map(|(left, more)| left + more);
         }
-        Ok(Placed {
+        Ok(QueuePlacement {
             queue,
             together,
             entries_left,
@@ -81,35 +83,35 @@ impl Service {
     }
 
     async fn begin_move(
-        &self,
+        self,
         principal: Principal,
         name: &Name,
         to: GroupId,
     ) -> Result<(), ServiceError> {
         let name = name.clone();
         let command = CatalogCommand::MoveQueue { name, to };
-        let _: Put<Queue> = self.put(principal, command).await?;
+        let _: Put<Queue> = self.auth().put(principal, command).await?;
         Ok(())
     }
 
     /// Begins a move that includes a queue of `transactions`, unless it would strand one.
     async fn move_with(
-        &self,
+        self,
         principal: Principal,
         name: &Name,
         to: GroupId,
         transactions: &Queue,
     ) -> Result<(), ServiceError> {
         let from = transactions.target();
-        if self.whole().topics.is_empty() {
+        if self.context.full_catalog().topics.is_empty() {
             return self.begin_move(principal, name, to).await;
         }
-        self.check_may_leave(transactions, from).await?;
+        self.messaging().check_may_leave(transactions, from).await?;
         self.begin_move(principal, name, to).await?;
         // A prepare may have come between the check and the move. It shows once all entries have
         // arrived, and later prepares see the move. A longer move goes on without this check.
         if self.has_arrived(name).await
-            && let Err(denied) = self.check_may_leave(transactions, from).await
+            && let Err(denied) = self.messaging().check_may_leave(transactions, from).await
             && denied.code() == "groups_differ"
         {
             self.begin_move(principal, name, from).await?;
@@ -119,11 +121,11 @@ impl Service {
     }
 
     /// Waits for the end of a move, up to [`ARRIVAL_MAX`].
-    async fn has_arrived(&self, name: &Name) -> bool {
+    async fn has_arrived(self, name: &Name) -> bool {
         let until = Instant::now() + ARRIVAL_MAX;
         let mut attempt = 0;
         while Instant::now() < until {
-            if let Ok(catalog) = self.fresh().await {
+            if let Ok(catalog) = self.context.fresh().await {
                 let queue = catalog.queues.get(name);
                 if queue.is_none_or(|queue| queue.moving.is_none()) {
                     return true;
@@ -136,8 +138,8 @@ impl Service {
     }
 
     /// Whether queues can move here, and to that group.
-    fn check_target(&self, to: GroupId) -> Result<(), ServiceError> {
-        let groups = self.ledger().data_groups();
+    fn check_target(self, to: GroupId) -> Result<(), ServiceError> {
+        let groups = self.context.log().data_groups();
         if groups.len() < 2 {
             let detail = "there is one data group, so a queue has nowhere to go: a cluster that is \
                           created with --groups 2 or more has several";
@@ -152,18 +154,22 @@ impl Service {
     }
 
     /// How many entries of a queue are not where it moves to, if that can be told.
-    pub(crate) async fn entries_left(&self, queue: &Queue) -> Option<u64> {
+    pub(crate) async fn entries_left(self, queue: &Queue) -> Option<u64> {
         if queue.moving.is_some_and(|moving| !moving.leaves) {
-            let counters = self.ask(queue.group, Query::Counters(queue.id), counters);
+            let counters = self
+                .context
+                .query(queue.group, Query::Counters(queue.id), counters);
             let counters = counters.await.ok()?.ok()?;
             return Some(counters.ready + counters.leased + counters.delayed);
         }
         // Before the new group has begun with it, all are where they were.
         for group in [queue.group, queue.delivered_to()] {
-            let left = self.ask(group, Query::Moving(queue.id), |answer| match answer {
-                Answer::Moving(left) => Some(left),
-                _ => None,
-            });
+            let left = self
+                .context
+                .query(group, Query::Moving(queue.id), |answer| match answer {
+                    Answer::Moving(left) => Some(left),
+                    _ => None,
+                });
             if let Ok(Ok(left)) = left.await {
                 return Some(left);
             }

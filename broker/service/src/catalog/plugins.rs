@@ -15,7 +15,7 @@ use millrace_model::{
 
 use crate::auth::access::{Action, Resource};
 use crate::limits::memory::Charge;
-use crate::{Principal, Put, Service, ServiceError, Span, schema};
+use crate::{CatalogApi, Principal, Put, ServiceError, Span, schema};
 
 /// A plugin with its versions, in order of their text.
 #[derive(Clone, Debug)]
@@ -28,26 +28,27 @@ pub struct PluginVersions {
 
 /// What a component is, without being stored.
 #[derive(Debug)]
-pub struct Checked {
+pub struct CheckedComponent {
     /// What the component says of itself.
     pub inspection: Inspection,
     /// Its size, in bytes.
     pub bytes: u64,
 }
 
-impl Service {
+impl CatalogApi<'_> {
     /// Lists plugins by name, one more than [`Span::limit`] if there is one.
     ///
     /// # Errors
     /// What keeps the node from telling.
     pub async fn plugins(
-        &self,
+        self,
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<PluginVersions>, ServiceError> {
-        self.authorize(principal, Action::List, Resource::Plugin(span.prefix))
+        self.auth()
+            .authorize(principal, Action::List, Resource::Plugin(span.prefix))
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let mut plugins = SharedMap::<Name, PluginVersions>::new();
         for version in catalog.plugins.values() {
             let name = &version.name;
@@ -66,13 +67,14 @@ impl Service {
     /// # Errors
     /// `plugin_not_found`, or what keeps the node from telling.
     pub async fn plugin(
-        &self,
+        self,
         principal: Principal,
         name: Name,
     ) -> Result<PluginVersions, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let from = catalog.plugins.range((name.clone(), String::new())..);
         let own = from.take_while(|((other, _), _)| *other == name);
         let versions: Vec<_> = own.map(|(_, version)| Arc::clone(version)).collect();
@@ -87,15 +89,16 @@ impl Service {
     /// # Errors
     /// `plugin_not_found`, `invalid_version`, or what keeps the node from telling.
     pub async fn plugin_version(
-        &self,
+        self,
         principal: Principal,
         name: &Name,
         version: &str,
     ) -> Result<Arc<PluginVersion>, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
             .await?;
         check_version(version)?;
-        find(&*self.fresh().await?, name, version)
+        find(&*self.context.fresh().await?, name, version)
     }
 
     /// The bytes of a version's component, with their room.
@@ -103,19 +106,23 @@ impl Service {
     /// # Errors
     /// `plugin_not_found`, `overloaded`, or what keeps the catalog's group from answering.
     pub async fn component(
-        &self,
+        self,
         principal: Principal,
         version: &PluginVersion,
     ) -> Result<(Vec<u8>, Charge), ServiceError> {
         let plugin = Resource::Plugin(version.name.as_str());
-        self.authorize(principal, Action::Get, plugin).await?;
+        self.auth()
+            .authorize(principal, Action::Get, plugin)
+            .await?;
         let bytes = usize::try_from(version.bytes).unwrap_or(usize::MAX);
-        let charge = self.answers().take(bytes).await?;
+        let charge = self.context.responses().take(bytes).await?;
         let question = Query::Component(version.digest.clone());
-        let component = self.ask(GroupId::CATALOG, question, |answer| match answer {
-            Answer::Component(component) => Some(component),
-            _ => None,
-        });
+        let component = self
+            .context
+            .query(GroupId::CATALOG, question, |answer| match answer {
+                Answer::Component(component) => Some(component),
+                _ => None,
+            });
         Ok((component.await??, charge))
     }
 
@@ -125,13 +132,14 @@ impl Service {
     /// `invalid_version`, `invalid_component`, `already_exists`, or what keeps the component from
     /// being compiled or the catalog from being changed.
     pub async fn put_plugin(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         version: &str,
         component: Bytes,
     ) -> Result<Put<PluginVersion>, ServiceError> {
-        self.authorize(principal, Action::Put, Resource::Plugin(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Put, Resource::Plugin(name.as_str()))
             .await?;
         check_version(version)?;
         let bytes = component.len() as u64;
@@ -141,16 +149,16 @@ impl Service {
             version: version.to_owned(),
             digest: inspection.digest,
             bytes,
-            uploaded_at: self.clock().now(),
+            uploaded_at: self.context.clock().now(),
             description: inspection.description,
         };
         let rest = self.put_parts(&version.digest, component).await?;
         let command = CatalogCommand::PutPlugin { version };
-        self.put_with(principal, command, vec![rest]).await
+        self.auth().put_with(principal, command, vec![rest]).await
     }
 
     /// Hands over a component but for its last part, which goes with the version.
-    async fn put_parts(&self, digest: &str, mut component: Bytes) -> Result<Bytes, ServiceError> {
+    async fn put_parts(self, digest: &str, mut component: Bytes) -> Result<Bytes, ServiceError> {
         let mut offset = 0;
         while component.len() > limit::COMPONENT_PART_BYTES {
             let part = component.split_to(limit::COMPONENT_PART_BYTES);
@@ -164,7 +172,9 @@ impl Service {
                 payloads: vec![part],
             };
             let read = |outcome| matches!(outcome, Outcome::Adopted(_)).then_some(());
-            self.commit_any(GroupId::CATALOG, proposal, read).await??;
+            self.context
+                .commit_any(GroupId::CATALOG, proposal, read)
+                .await??;
         }
         Ok(component)
     }
@@ -174,15 +184,16 @@ impl Service {
     /// # Errors
     /// `invalid_component`, or what keeps the component from being compiled.
     pub async fn check_plugin_component(
-        &self,
+        self,
         principal: Principal,
         component: Bytes,
-    ) -> Result<Checked, ServiceError> {
-        self.authorize(principal, Action::Check, Resource::Plugin(""))
+    ) -> Result<CheckedComponent, ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Check, Resource::Plugin(""))
             .await?;
         let bytes = component.len() as u64;
         let inspection = self.inspect(component).await?;
-        Ok(Checked { inspection, bytes })
+        Ok(CheckedComponent { inspection, bytes })
     }
 
     /// Deletes a version that no subscription uses.
@@ -191,16 +202,18 @@ impl Service {
     /// `plugin_not_found`, `invalid_version`, `in_use`, or what keeps the catalog from being
     /// changed.
     pub async fn delete_plugin(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         version: &str,
     ) -> Result<(), ServiceError> {
-        self.authorize(principal, Action::Delete, Resource::Plugin(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Delete, Resource::Plugin(name.as_str()))
             .await?;
         check_version(version)?;
         let version = version.to_owned();
-        self.delete(principal, CatalogCommand::DeletePlugin { name, version })
+        self.auth()
+            .delete(principal, CatalogCommand::DeletePlugin { name, version })
             .await
     }
 
@@ -209,17 +222,28 @@ impl Service {
     /// # Errors
     /// A bug: the schema was checked when the version was put.
     pub(crate) async fn config_problems(
-        &self,
+        self,
         version: &Arc<PluginVersion>,
         config: &JsonDocument,
     ) -> Result<Vec<Problem>, ServiceError> {
-        schema::config_problems(self.account(), Arc::clone(version), config.0.clone()).await
+        schema::config_problems(
+            self.context.account(),
+            Arc::clone(version),
+            config.0.clone(),
+        )
+        .await
     }
 
-    async fn inspect(&self, component: Bytes) -> Result<Inspection, ServiceError> {
-        let inspection = self.router().inspect(component).await?;
+    async fn inspect(self, component: Bytes) -> Result<Inspection, ServiceError> {
+        let inspection = self.context.router().inspect(component).await?;
         let config_schema = inspection.description.config_schema.0.clone();
-        match schema::problem(self.account(), config_schema, self.whole().version).await? {
+        match schema::problem(
+            self.context.account(),
+            config_schema,
+            self.context.full_catalog().version,
+        )
+        .await?
+        {
             None => Ok(inspection),
             Some(problem) => {
                 let detail = problem.detail;

@@ -10,12 +10,12 @@ use millrace_model::{Answer, Catalog, Feature, GroupId, Name, Push, Query, Queue
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::context::commit::Answered;
-use crate::{Precondition, Principal, Put, Service, ServiceError, Span};
+use crate::context::commit::GroupResult;
+use crate::{CatalogApi, Precondition, Principal, Put, ServiceError, Span};
 
 /// A queue with what is in it.
 #[derive(Debug)]
-pub struct Counted {
+pub struct CountedQueue {
     /// The queue.
     pub queue: Arc<Queue>,
     /// How many entries it has, by state.
@@ -25,58 +25,54 @@ pub struct Counted {
     pub entries_left: Option<u64>,
 }
 
-impl Service {
+impl CatalogApi<'_> {
     /// Lists queues by name, one more than [`Span::limit`] if there is one.
     ///
     /// # Errors
     /// What keeps the node from telling.
     pub async fn queues(
-        &self,
+        self,
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<Arc<Queue>>, ServiceError> {
-        self.authorize(principal, Action::List, Resource::Queue(span.prefix))
+        self.auth()
+            .authorize(principal, Action::List, Resource::Queue(span.prefix))
             .await?;
-        Ok(span.of(&self.fresh().await?.queues))
+        Ok(span.of(&self.context.fresh().await?.queues))
     }
 
     /// Shows a queue without its counters.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn queue(
-        &self,
-        principal: Principal,
-        name: &str,
-    ) -> Result<Arc<Queue>, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Queue(name))
+    pub async fn queue(self, principal: Principal, name: &str) -> Result<Arc<Queue>, ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Queue(name))
             .await?;
-        Ok(Arc::clone(lookup::queue(&*self.fresh().await?, name)?))
-    }
-
-    /// A queue as this node knows it, for whoever has got something from it already.
-    #[must_use]
-    pub fn known_queue(&self, name: &str) -> Option<Arc<Queue>> {
-        self.ledger().catalog().queues.get(name).cloned()
+        Ok(Arc::clone(lookup::queue(
+            &*self.context.fresh().await?,
+            name,
+        )?))
     }
 
     /// Shows a queue with its counters.
     ///
     /// # Errors
-    /// As [`Service::queue`]; `queue_moving`, or what keeps the queue's group from answering.
+    /// As [`Self::queue`]; `queue_moving`, or what keeps the queue's group from answering.
     pub async fn counted_queue(
-        &self,
+        self,
         principal: Principal,
         name: &str,
-    ) -> Result<Counted, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Queue(name))
+    ) -> Result<CountedQueue, ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Queue(name))
             .await?;
-        let counted = self.located(name, |_, queue| async move {
+        let counted = self.context.locate(name, |_, queue| async move {
             let counters = self.count(&queue).await?;
             Ok(counters.map(|counters| (queue, counters)))
         });
         let (queue, counters) = counted.await?;
-        Ok(Counted {
+        Ok(CountedQueue {
             entries_left: match queue.moving {
                 Some(_) => self.entries_left(&queue).await,
                 None => None,
@@ -88,9 +84,9 @@ impl Service {
 
     /// Counts the entries of a queue. Its group knows how old the oldest one was at the last batch,
     /// which may be long ago: the age is told by the clock of this node.
-    pub(crate) async fn count(&self, queue: &Queue) -> Answered<QueueCounters> {
+    pub(crate) async fn count(self, queue: &Queue) -> GroupResult<QueueCounters> {
         let question = Query::Counters(queue.id);
-        let mut counted = match self.ask(queue.group, question, counters).await? {
+        let mut counted = match self.context.query(queue.group, question, counters).await? {
             Ok(counted) if counted.oldest_ready_age_seconds.is_some() => counted,
             other => return Ok(other),
         };
@@ -104,12 +100,14 @@ impl Service {
             after: None,
             limit: 1,
         };
-        let oldest = self.ask(queue.group, question, |answer| match answer {
-            Answer::Peeked(entries) => Some(entries.first().map(|entry| entry.enqueued_at)),
-            _ => None,
-        });
+        let oldest = self
+            .context
+            .query(queue.group, question, |answer| match answer {
+                Answer::Peeked(entries) => Some(entries.first().map(|entry| entry.enqueued_at)),
+                _ => None,
+            });
         if let Ok(Some(enqueued_at)) = oldest.await? {
-            let age = self.clock().now().since(enqueued_at) / 1_000;
+            let age = self.context.clock().now().since(enqueued_at) / 1_000;
             counted.oldest_ready_age_seconds = Some(age);
         }
         Ok(Ok(counted))
@@ -121,25 +119,30 @@ impl Service {
     /// What is wrong with the configuration, what its names do not find, `precondition_failed`,
     /// `limit_reached`, or what keeps the catalog from being changed.
     pub async fn put_queue(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         mut config: QueueConfig,
         precondition: &Precondition,
     ) -> Result<Put<Queue>, ServiceError> {
-        self.authorize(principal, Action::Put, Resource::Queue(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Put, Resource::Queue(name.as_str()))
             .await?;
         if let Some(dead_letter) = &config.dead_letter {
             let queue = Resource::Queue(dead_letter.queue.as_str());
-            self.authorize(principal, Action::Send, queue).await?;
+            self.auth()
+                .authorize(principal, Action::Send, queue)
+                .await?;
         }
         if config.push.is_some() {
             // Whoever chooses where messages are pushed to can read them there.
             let queue = Resource::Queue(name.as_str());
-            self.authorize(principal, Action::Receive, queue).await?;
+            self.auth()
+                .authorize(principal, Action::Receive, queue)
+                .await?;
         }
         ServiceError::check(config.problems())?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         self.authorize_queue_effects(principal, &catalog, &name, &config)
             .await?;
         let expect = precondition.expect(version(&catalog, &name))?;
@@ -148,12 +151,12 @@ impl Service {
         }
         let command = CatalogCommand::PutQueue {
             group: GroupId::DATA,
-            among: self.among(),
+            among: self.context.placement_groups(),
             name,
             config,
             expect,
         };
-        self.put(principal, command).await
+        self.auth().put(principal, command).await
     }
 
     /// Deletes a queue with everything in it; with `if_empty` only when it has no message.
@@ -162,19 +165,21 @@ impl Service {
     /// `queue_not_found`, `queue_not_empty`, `in_use`, `precondition_failed`, or what keeps the
     /// catalog from being changed.
     pub async fn delete_queue(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         if_empty: bool,
         precondition: &Precondition,
     ) -> Result<(), ServiceError> {
-        self.authorize(principal, Action::Delete, Resource::Queue(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Delete, Resource::Queue(name.as_str()))
             .await?;
-        let expect = precondition.expect(version(&*self.fresh().await?, &name))?;
+        let expect = precondition.expect(version(&*self.context.fresh().await?, &name))?;
         if if_empty {
             return self.delete_empty_queue(principal, name, expect).await;
         }
-        self.delete(principal, CatalogCommand::DeleteQueue { name, expect })
+        self.auth()
+            .delete(principal, CatalogCommand::DeleteQueue { name, expect })
             .await
     }
 }

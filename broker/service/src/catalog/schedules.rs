@@ -1,4 +1,4 @@
-//! Schedules: list, show, put, delete. [`Service::follow_schedules`] publishes their events.
+//! Schedules: list, show, put, delete. [`crate::Jobs::follow_schedules`] publishes their events.
 
 pub(crate) mod event;
 pub(crate) mod times;
@@ -13,25 +13,26 @@ use millrace_model::{Catalog, Feature, Name, Refusal, Revision, Timestamp};
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::messaging::transactions::checked;
-use crate::{Incoming, Precondition, Principal, Put, Service, ServiceError, Span};
+use crate::{CatalogApi, Incoming, Precondition, Principal, Put, ServiceError, Span};
 use times::Times;
 
 /// A schedule, and when its next event is published: never if there is no time.
 pub type Scheduled = (Arc<Schedule>, Option<Timestamp>);
 
-impl Service {
+impl CatalogApi<'_> {
     /// Lists schedules by name, one more than [`Span::limit`] if there is one.
     ///
     /// # Errors
     /// What keeps the node from telling.
     pub async fn schedules(
-        &self,
+        self,
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<Scheduled>, ServiceError> {
-        self.authorize(principal, Action::List, Resource::Schedule(span.prefix))
+        self.auth()
+            .authorize(principal, Action::List, Resource::Schedule(span.prefix))
             .await?;
-        let found = span.of(&self.fresh().await?.schedules);
+        let found = span.of(&self.context.fresh().await?.schedules);
         let mut all = Vec::with_capacity(found.len());
         for schedule in found {
             all.push(self.scheduled(schedule).await);
@@ -44,13 +45,14 @@ impl Service {
     /// # Errors
     /// `schedule_not_found`, `invalid_name`, or what keeps the node from telling.
     pub async fn schedule(
-        &self,
+        self,
         principal: Principal,
         name: &str,
     ) -> Result<Scheduled, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Schedule(name))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Schedule(name))
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let found = catalog.schedules.get(name).cloned();
         let missing = || lookup::missing("schedule", name, Refusal::ScheduleNotFound);
         Ok(self.scheduled(found.ok_or_else(missing)?).await)
@@ -62,27 +64,30 @@ impl Service {
     /// What is wrong with the configuration or the event, `queue_not_found`, `topic_not_found`,
     /// `precondition_failed`, `limit_reached`, or what keeps the catalog from being changed.
     pub async fn put_schedule(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         config: ScheduleConfig,
         precondition: &Precondition,
     ) -> Result<Put<Schedule>, ServiceError> {
-        self.authorize(principal, Action::Put, Resource::Schedule(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Put, Resource::Schedule(name.as_str()))
             .await?;
-        self.authorize_for(principal, config.to.as_ref()).await?;
+        self.auth()
+            .authorize_for(principal, config.to.as_ref())
+            .await?;
         ServiceError::check(config.problems())?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         // A schedule may keep a stored expression that exceeds the limits for new ones.
         let stored = catalog.schedules.get(&name);
         if stored.is_none_or(|stored| stored.settings.config.cron != config.cron) {
             let problem = config.cron.as_deref().and_then(times::length_problem);
             ServiceError::check(problem.into_iter().collect())?;
         }
-        let times = Times::read(self.account(), &config).await;
+        let times = Times::read(self.context.account(), &config).await;
         let times = times.map_err(|problem| ServiceError::Problems(vec![problem]))?;
         let has_open_step = config.cron.as_deref().is_some_and(times::has_open_step);
-        if has_open_step && !self.whole().has(Feature::CronSteps) {
+        if has_open_step && !self.context.full_catalog().has(Feature::CronSteps) {
             let detail = format!(
                 "a step without a range needs format {}: write `0-59/5` for `0/5`, or finish the \
                  upgrade of the cluster",
@@ -90,7 +95,7 @@ impl Service {
             );
             return Err(ServiceError::problem("/cron", "invalid_schedule", detail));
         }
-        let now = self.clock().now();
+        let now = self.context.clock().now();
         if times.after(now).is_none() {
             let detail = "no day has this date: the schedule would never publish";
             return Err(ServiceError::problem("/cron", "invalid_schedule", detail));
@@ -103,7 +108,7 @@ impl Service {
             name,
             config,
         };
-        self.put(principal, command).await
+        self.auth().put(principal, command).await
     }
 
     /// Deletes a schedule.
@@ -111,24 +116,26 @@ impl Service {
     /// # Errors
     /// `schedule_not_found`, `precondition_failed`, or what keeps the catalog from being changed.
     pub async fn delete_schedule(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         precondition: &Precondition,
     ) -> Result<(), ServiceError> {
-        self.authorize(principal, Action::Delete, Resource::Schedule(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Delete, Resource::Schedule(name.as_str()))
             .await?;
-        let expect = precondition.expect(version(&*self.fresh().await?, &name))?;
-        self.delete(principal, CatalogCommand::DeleteSchedule { name, expect })
+        let expect = precondition.expect(version(&*self.context.fresh().await?, &name))?;
+        self.auth()
+            .delete(principal, CatalogCommand::DeleteSchedule { name, expect })
             .await
     }
 
     /// The schedule with the time of its next event.
-    pub async fn scheduled(&self, schedule: Arc<Schedule>) -> Scheduled {
+    pub async fn scheduled(self, schedule: Arc<Schedule>) -> Scheduled {
         let config = &schedule.settings.config;
-        let times = Times::read(self.account(), config).await;
+        let times = Times::read(self.context.account(), config).await;
         let times = times.ok().filter(|_| config.enabled);
-        let next = times.and_then(|times| times.after(self.clock().now()));
+        let next = times.and_then(|times| times.after(self.context.clock().now()));
         (schedule, next)
     }
 }

@@ -7,29 +7,31 @@ use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::deployment::{Cause, Permissions};
 use millrace_model::filter::FilterConfig;
 use millrace_model::plugin::World;
+use millrace_model::score::{DeploymentId, Score};
 use millrace_model::subscription::{DestinationRef, Destinations, PluginBinding};
 use millrace_model::{Catalog, Name, Refusal, Revision, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::error::in_plugin_config;
 use crate::base::lookup;
-use crate::jobs::cursor::check_memory;
-use crate::{Precondition, Principal, Put, Service, ServiceError, Span, Subscribed};
+use crate::{CatalogApi, Precondition, Principal, Put, ServiceError, Span, Subscribed};
 
-impl Service {
+impl CatalogApi<'_> {
     /// Lists the subscriptions of a topic by name, one more than [`Span::limit`] if there is one.
     ///
     /// # Errors
     /// `topic_not_found`, `invalid_name`, or what keeps the node from telling.
     pub async fn subscriptions(
-        &self,
+        self,
         principal: Principal,
         topic: &str,
         span: Span<'_>,
     ) -> Result<Vec<Subscribed>, ServiceError> {
         let resource = Resource::Subscription(topic, span.prefix);
-        self.authorize(principal, Action::List, resource).await?;
-        let catalog = self.fresh().await?;
+        self.auth()
+            .authorize(principal, Action::List, resource)
+            .await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         let found = span.of(&route.subscriptions).into_iter();
         Ok(found.map(|one| (Arc::clone(route), one)).collect())
@@ -41,14 +43,15 @@ impl Service {
     /// `topic_not_found`, `subscription_not_found`, `invalid_name`, or what keeps the node from
     /// telling.
     pub async fn subscription(
-        &self,
+        self,
         principal: Principal,
         topic: &str,
         name: &str,
     ) -> Result<Arc<Subscription>, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         Ok(Arc::clone(lookup::subscription(route, name)?))
     }
@@ -60,18 +63,19 @@ impl Service {
     /// `topic_not_found`, `subscription_not_found`, `invalid_name`, or what keeps the node from
     /// telling; `invalid_value` when the subscription leads elsewhere as well.
     pub async fn queue_of_subscription(
-        &self,
+        self,
         principal: Principal,
         topic: &str,
         name: &str,
     ) -> Result<Name, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let is_there = |catalog: &Catalog| {
             let route = catalog.topics.get(topic);
             route.is_some_and(|route| route.subscriptions.contains_key(name))
         };
-        let catalog = self.catalog_with(is_there).await?;
+        let catalog = self.context.catalog_with(is_there).await?;
         let subscription = lookup::subscription(lookup::topic(&catalog, topic)?, name)?;
         match &subscription.settings.config.to {
             Destinations::Queue(queue) => Ok(queue.clone()),
@@ -92,7 +96,7 @@ impl Service {
     /// What is wrong with the configuration, `plugin_refused_config`, `impure_plugin`, what its
     /// names do not find, `precondition_failed`, or what keeps the catalog from being changed.
     pub async fn put_subscription(
-        &self,
+        self,
         principal: Principal,
         topic: Name,
         name: Name,
@@ -111,7 +115,7 @@ impl Service {
     /// Like `put_subscription`, with the cause of a plugin change and without the purity check. The
     /// plugin was checked before, or this is a rollback, which nothing may block.
     pub(crate) async fn change_subscription(
-        &self,
+        self,
         principal: Principal,
         names: (Name, Name),
         (config, cause): (SubscriptionConfig, Cause),
@@ -126,22 +130,26 @@ impl Service {
     /// Refuses a configuration that `principal` may not set, or that does not hold. Gives the
     /// present subscription, and what must still be so when the configuration is written.
     async fn check_subscription(
-        &self,
+        self,
         principal: Principal,
         (topic, name): &(Name, Name),
         config: &SubscriptionConfig,
         precondition: &Precondition,
     ) -> Result<(Option<Arc<Subscription>>, Expect), ServiceError> {
         let resource = Resource::Subscription(topic.as_str(), name.as_str());
-        self.authorize(principal, Action::Put, resource).await?;
+        self.auth()
+            .authorize(principal, Action::Put, resource)
+            .await?;
         self.authorize_destinations(principal, topic.as_str(), config)
             .await?;
         for (_, binding) in config.plugins() {
             let plugin = Resource::Plugin(binding.name.as_str());
-            self.authorize(principal, Action::Use, plugin).await?;
+            self.auth()
+                .authorize(principal, Action::Use, plugin)
+                .await?;
         }
         ServiceError::check(config.problems())?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic.as_str())?;
         self.authorize_subscription_effects(principal, route, name, config)
             .await?;
@@ -162,7 +170,7 @@ impl Service {
 
     /// Authorizes sending to each place that a subscription of `topic` leads to.
     pub(crate) async fn authorize_destinations(
-        &self,
+        self,
         principal: Principal,
         topic: &str,
         config: &SubscriptionConfig,
@@ -171,14 +179,15 @@ impl Service {
         let dead_letter = config.dead_letter().map(DestinationRef::Queue);
         let destinations: Vec<_> = destinations.chain(dead_letter).collect();
         for destination in destinations {
-            self.authorize_delivery(principal, topic, destination)
+            self.auth()
+                .authorize_delivery(principal, topic, destination)
                 .await?;
         }
         Ok(())
     }
 
     async fn write_subscription(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (Name, Name),
         (config, cause): (SubscriptionConfig, Cause),
@@ -199,7 +208,7 @@ impl Service {
             },
             expect,
         };
-        self.put(principal, command).await
+        self.auth().put(principal, command).await
     }
 
     /// Deletes a subscription with its parked events.
@@ -208,32 +217,35 @@ impl Service {
     /// `topic_not_found`, `subscription_not_found`, `precondition_failed`, or what keeps the
     /// catalog from being changed.
     pub async fn delete_subscription(
-        &self,
+        self,
         principal: Principal,
         topic: Name,
         name: Name,
         precondition: &Precondition,
     ) -> Result<(), ServiceError> {
         let resource = Resource::Subscription(topic.as_str(), name.as_str());
-        self.authorize(principal, Action::Delete, resource).await?;
-        let present = version(&*self.fresh().await?, &topic, &name);
+        self.auth()
+            .authorize(principal, Action::Delete, resource)
+            .await?;
+        let present = version(&*self.context.fresh().await?, &topic, &name);
         let expect = precondition.expect(present)?;
-        self.delete(
-            principal,
-            CatalogCommand::DeleteSubscription {
-                topic,
-                name,
-                expect,
-            },
-        )
-        .await
+        self.auth()
+            .delete(
+                principal,
+                CatalogCommand::DeleteSubscription {
+                    topic,
+                    name,
+                    expect,
+                },
+            )
+            .await
     }
 
     /// Checks a binding: the version exists, it is of a world that can be used there, its schema
     /// takes the configuration, which is not too large, and so does the plugin itself. Gives what
     /// the plugin may do. Without destinations it is to admit events to a topic.
     pub(crate) async fn check_plugin(
-        &self,
+        self,
         catalog: &Catalog,
         binding: &PluginBinding,
         to: Option<&Destinations>,
@@ -254,9 +266,23 @@ impl Service {
         ServiceError::check(in_plugin_config(problems))?;
         let (own, binding) = (Arc::clone(version), binding.clone());
         let destinations = to.map(Destinations::names).unwrap_or_default();
-        let configured = self.router().configure(own, binding, destinations);
+        let configured = self.context.router().configure(own, binding, destinations);
         let wishes = configured.await?;
         Ok(Permissions::new(&version.description, Some(wishes)))
+    }
+
+    /// How the canary of a subscription does on all nodes that answer.
+    pub(crate) async fn score(self, subscription: &Subscription) -> Option<Score> {
+        let canary = subscription.settings.config.canary.as_ref();
+        canary.filter(|canary| !canary.migrates)?;
+        let deployment = DeploymentId {
+            subscription: subscription.id,
+            number: subscription.deployments.last()?.number,
+        };
+        let mut all = Score::default();
+        let scores = self.state.reports.scores(deployment).await;
+        scores.values().flatten().for_each(|score| all.add(score));
+        Some(all)
     }
 }
 
@@ -264,4 +290,39 @@ fn version(catalog: &Catalog, topic: &Name, name: &Name) -> Option<Revision> {
     let route = catalog.topics.get(topic)?;
     let subscription = route.subscriptions.get(name)?;
     Some(subscription.settings.version)
+}
+
+/// Refuses settings under which a stateful plugin cannot work: it needs the events in order, each
+/// once.
+fn check_memory(catalog: &Catalog, config: &SubscriptionConfig) -> Result<(), ServiceError> {
+    let described = |plugin: &PluginBinding| {
+        let version = catalog.plugin(&plugin.name, &plugin.version);
+        version.map(|version| &version.description)
+    };
+    let all = config.plugins().filter_map(|(_, plugin)| described(plugin));
+    let all: Vec<_> = all.map(|it| it.world == World::Stateful).collect();
+    let remembers = all.contains(&true);
+    let is_tried = config.canary.as_ref().is_some_and(|it| !it.migrates);
+    let are_alike = config.plugin.is_some() && !all.contains(&false);
+    let migration = config.migration().and_then(described);
+    let (pointer, detail) = if remembers && config.run.is_at_publish() {
+        (
+            "/run",
+            "a plugin of the world stateful needs `run: from_events`",
+        )
+    } else if migration.is_some_and(|it| !it.migrates) {
+        let detail = "the version has no `migrate`: it can go on with the state, or reset it";
+        ("/canary/migrates", detail)
+    } else if remembers && is_tried && !are_alike {
+        let detail = "a plugin of the world stateful can only be tried beside another one of that \
+                      world: switch at once";
+        ("/canary", detail)
+    } else {
+        return Ok(());
+    };
+    Err(ServiceError::problem(
+        pointer,
+        "conflicting_settings",
+        detail,
+    ))
 }

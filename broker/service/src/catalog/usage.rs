@@ -15,8 +15,8 @@ use millrace_model::queue::QueueCounters;
 use millrace_model::{Answer, Catalog, GroupId, Query, limit};
 
 use crate::auth::access::{Action, Resource};
-use crate::context::commit::Answered;
-use crate::{Principal, Service, ServiceError, Span};
+use crate::context::commit::GroupResult;
+use crate::{CatalogApi, Principal, ServiceError, Span};
 
 /// Most questions that a list asks at one time.
 const QUESTIONS_MAX: usize = 64;
@@ -33,19 +33,20 @@ pub struct TopicUsage {
 /// A subscription, and the topic that it belongs to.
 pub type Subscribed = (Arc<TopicRoute>, Arc<Subscription>);
 
-impl Service {
+impl CatalogApi<'_> {
     /// Counts the entries of `queues`, which a list with `prefix` has found.
     ///
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
     pub async fn queue_usage(
-        &self,
+        self,
         principal: Principal,
         prefix: &str,
         queues: &[Arc<Queue>],
     ) -> Result<Vec<Option<QueueCounters>>, ServiceError> {
         let all = format!("{prefix}*");
-        self.authorize(principal, Action::Get, Resource::Queue(&all))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Queue(&all))
             .await?;
         let count = |queue: Arc<Queue>| async move { self.count(&queue).await };
         Ok(each(queues, |queue| queue.group, count).await)
@@ -54,15 +55,16 @@ impl Service {
     /// Counts the events of `topics`, which a list with `prefix` has found.
     ///
     /// # Errors
-    /// As [`Service::queue_usage`].
+    /// As [`Self::queue_usage`].
     pub async fn topic_usage(
-        &self,
+        self,
         principal: Principal,
         prefix: &str,
         topics: &[Arc<Topic>],
     ) -> Result<Vec<Option<TopicUsage>>, ServiceError> {
         let all = format!("{prefix}*");
-        self.authorize(principal, Action::Get, Resource::Topic(&all))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Topic(&all))
             .await?;
         let count = |topic: Arc<Topic>| async move { Ok(Ok(self.events_of(&topic).await?)) };
         Ok(each(topics, |topic| topic.group, count).await)
@@ -71,9 +73,9 @@ impl Service {
     /// Counts the events of one topic.
     ///
     /// # Errors
-    /// As [`Service::topic`], or what keeps the topic's group from answering.
+    /// As [`Self::topic`], or what keeps the topic's group from answering.
     pub async fn counted_topic(
-        &self,
+        self,
         principal: Principal,
         name: &str,
     ) -> Result<TopicUsage, ServiceError> {
@@ -81,8 +83,8 @@ impl Service {
         self.events_of(&topic).await
     }
 
-    async fn events_of(&self, topic: &Topic) -> Result<TopicUsage, ServiceError> {
-        let (first, last) = self.kept_range(topic).await?;
+    async fn events_of(self, topic: &Topic) -> Result<TopicUsage, ServiceError> {
+        let (first, last) = self.messaging().retained_range(topic).await?;
         Ok(TopicUsage {
             published: last,
             kept: (last + 1).saturating_sub(first),
@@ -93,9 +95,9 @@ impl Service {
     /// list with `prefix` has found: of those of `topic`, or else of those of all topics.
     ///
     /// # Errors
-    /// As [`Service::queue_usage`].
+    /// As [`Self::queue_usage`].
     pub async fn parked_usage(
-        &self,
+        self,
         principal: Principal,
         topic: Option<&str>,
         prefix: &str,
@@ -106,7 +108,9 @@ impl Service {
             Some(topic) => Resource::Subscription(topic, &names),
             None => Resource::Subscription(&names, "*"),
         };
-        self.authorize(principal, Action::Get, resource).await?;
+        self.auth()
+            .authorize(principal, Action::Get, resource)
+            .await?;
         let count = |(route, subscription): Subscribed| async move {
             let question = Query::Parked {
                 subscription: subscription.id,
@@ -117,7 +121,9 @@ impl Service {
                 Answer::Parked(events) => Some(events.len() as u64),
                 _ => None,
             };
-            self.ask(route.topic.group, question, parked).await
+            self.context
+                .query(route.topic.group, question, parked)
+                .await
         };
         Ok(each(subscriptions, |(route, _)| route.topic.group, count).await)
     }
@@ -128,14 +134,15 @@ impl Service {
     /// # Errors
     /// What keeps the node from telling.
     pub async fn all_subscriptions(
-        &self,
+        self,
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<Subscribed>, ServiceError> {
         let topics = format!("{}*", span.prefix);
-        self.authorize(principal, Action::List, Resource::Subscription(&topics, ""))
+        self.auth()
+            .authorize(principal, Action::List, Resource::Subscription(&topics, ""))
             .await?;
-        Ok(subscribed(&*self.fresh().await?, span))
+        Ok(subscribed(&*self.context.fresh().await?, span))
     }
 }
 
@@ -163,7 +170,7 @@ async fn each<T: Clone, C, F>(
     count: impl Fn(T) -> F,
 ) -> Vec<Option<C>>
 where
-    F: Future<Output = Answered<C>>,
+    F: Future<Output = GroupResult<C>>,
 {
     let (mut counts, mut silent) = (Vec::with_capacity(things.len()), BTreeSet::new());
     for some in things.chunks(QUESTIONS_MAX) {

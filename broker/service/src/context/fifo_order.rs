@@ -13,13 +13,13 @@ use millrace_model::ports::Relay;
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{Catalog, Command, GroupId, Name, QueueId, QueueKind};
 
-use crate::{Service, ServiceError};
+use crate::{Context, ServiceError};
 
-impl Service {
+impl Context {
     /// What the response to `command` in group `home` must wait for. Call it before the commit.
     pub(crate) fn fifo_relay(&self, home: GroupId, command: &Command) -> Option<Relay> {
         let find = |deliveries: &mut dyn Iterator<Item = &Vec<Delivery>>, elsewhere: &Elsewhere| {
-            let catalog = self.whole();
+            let catalog = self.full_catalog();
             if elsewhere.is_empty() && catalog.placement.groups().all(|group| group == home) {
                 return None;
             }
@@ -43,7 +43,7 @@ impl Service {
             Command::Redo(it) => planned!(it, event => event),
             Command::Redrive(it) | Command::RedriveStep(RedriveStep { redrive: it, .. }) => {
                 let addressed = it.to.zip(it.group).into_iter();
-                addressed_to(&self.whole(), home, addressed)
+                addressed_to(&self.full_catalog(), home, addressed)
             }
             Command::Keyed(it) => self.fifo_relay(home, it.command.as_deref()?),
             _ => None,
@@ -53,17 +53,17 @@ impl Service {
     /// Waits for the deliveries of an earlier publish to `topic` that is now repeated. Its plan is
     /// not known any more, so every FIFO queue that the topic leads to counts.
     pub(crate) async fn await_repeated_publish(&self, topic: &Topic) -> Result<(), ServiceError> {
-        if self.ledger().data_groups().len() == 1 {
+        if self.log().data_groups().len() == 1 {
             return Ok(());
         }
         let relay = {
-            let (catalog, home) = (self.whole(), topic.group);
+            let (catalog, home) = (self.full_catalog(), topic.group);
             let queues = reachable(&catalog, &topic.name.full(self.account()));
             let has_stayed = |queue: &Queue| queue.moving.is_none() && queue.left.is_empty();
             relay(home, queues.into_iter().map(|it| (it, has_stayed(it))))
         };
         if let Some(relay) = relay {
-            self.ledger().relayed(topic.group, relay).await?;
+            self.log().relayed(topic.group, relay).await?;
         }
         Ok(())
     }

@@ -3,10 +3,14 @@
 use millrace_model::catalog::{Queue, Topic};
 use millrace_model::command::{Keyed, Once, Paired};
 use millrace_model::digest::Digester;
-use millrace_model::{Command, DeduplicationKey, Feature, GroupId, KeyScope, Outcome, Proposal};
+use millrace_model::outcome::Accepted;
+use millrace_model::{
+    Answer, Command, DeduplicationKey, Feature, GroupId, KeyScope, Outcome, Proposal, Query,
+    Refusal,
+};
 
-use crate::context::commit::Answered;
-use crate::{Service, ServiceError};
+use crate::context::commit::GroupResult;
+use crate::{Context, ServiceError};
 
 /// A client's key together with its request. The same key with another request is another key:
 /// clients of release 0.1.0, which ignored the key here, may use one key for several requests.
@@ -88,7 +92,7 @@ pub(crate) fn numbers<const N: usize>(record: &[u64]) -> Result<[u64; N], Servic
     numbers.map_err(|_| ServiceError::bug("a key has the record of another command"))
 }
 
-impl Service {
+impl Context {
     pub(crate) fn queue_target(&self, queue: &Queue, key: Option<IdempotencyKey>) -> Target {
         Target {
             group: queue.group,
@@ -108,7 +112,7 @@ impl Service {
     }
 
     fn once(&self, key: Option<IdempotencyKey>, seconds: u64) -> Option<Once> {
-        let key = key.filter(|_| seconds > 0 && self.whole().has(Feature::KeyedRequests))?;
+        let key = key.filter(|_| seconds > 0 && self.full_catalog().has(Feature::KeyedRequests))?;
         Some(Once {
             key: key.digests(),
             window_ms: seconds * 1_000,
@@ -121,7 +125,7 @@ impl Service {
         target: Target,
         context: &[u64],
         proposal: Proposal<C>,
-    ) -> Answered<Execution<C::Outcome>> {
+    ) -> GroupResult<Execution<C::Outcome>> {
         let Some(once) = target.once else {
             let outcome = self.commit(target.group, proposal).await?;
             return Ok(outcome.map(Execution::First));
@@ -181,15 +185,36 @@ impl Service {
         group: GroupId,
         target: Target,
         has_left: bool,
-    ) -> Answered<Option<Vec<u64>>> {
+    ) -> GroupResult<Option<Vec<u64>>> {
         let Some(once) = target.once else {
             return Ok(Ok(None));
         };
-        let results = self.remembered(group, target.scope, once.key, has_left);
+        let results = self.results_of_key(group, target.scope, once.key, has_left);
         Ok(results.await?.map(|results| {
-            let accepted = results?.into_iter().filter_map(|it| it.result.ok());
+            let accepted = results?.into_iter().flatten();
             Some(accepted.map(|it| it.sequence).collect())
         }))
+    }
+
+    /// The results that `group` has recorded for an idempotency key, one for each event. With
+    /// `has_left`, the queue must have left that group.
+    pub(crate) async fn results_of_key(
+        &self,
+        group: GroupId,
+        scope: KeyScope,
+        key: DeduplicationKey,
+        has_left: bool,
+    ) -> GroupResult<Option<Vec<Result<Accepted, Refusal>>>> {
+        let query = Query::Remembered {
+            scope,
+            key,
+            has_left,
+        };
+        let results = self.query(group, query, |answer| match answer {
+            Answer::Remembered(results) => Some(results),
+            _ => None,
+        });
+        results.await
     }
 }
 

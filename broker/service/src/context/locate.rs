@@ -14,10 +14,10 @@ use millrace_model::catalog::Queue;
 use millrace_model::{Catalog, QueueId, Refusal, WhichQueue};
 use tokio::time::Instant;
 
+use crate::base::backoff::wait;
 use crate::base::lookup;
-use crate::context::commit::Answered;
-use crate::messaging::publish::wait;
-use crate::{Service, ServiceError};
+use crate::context::commit::GroupResult;
+use crate::{Context, ServiceError};
 
 /// How long a request waits for a queue that moves. The group that it leaves may have to elect a
 /// leader first, which takes two seconds.
@@ -35,31 +35,31 @@ pub(crate) enum Binding {
     Id(QueueId),
 }
 
-impl Service {
+impl Context {
     /// Does something with the queue of this name, where it is.
     ///
     /// # Errors
     /// What `work` comes to, `queue_not_found`, or `queue_moving`.
-    pub(crate) fn located<T, F>(
+    pub(crate) fn locate<T, F>(
         &self,
         name: &str,
         work: impl Fn(Arc<Catalog>, Arc<Queue>) -> F,
     ) -> impl Future<Output = Result<T, ServiceError>>
     where
-        F: Future<Output = Answered<T>>,
+        F: Future<Output = GroupResult<T>>,
     {
-        self.located_as(name, Binding::Name, work)
+        self.locate_as(name, Binding::Name, work)
     }
 
-    /// As [`Service::located`]. A queue that replaced the bound one counts as not found.
-    pub(crate) async fn located_as<T, F>(
+    /// As [`Self::locate`]. A queue that replaced the bound one counts as not found.
+    pub(crate) async fn locate_as<T, F>(
         &self,
         name: &str,
         mut binding: Binding,
         work: impl Fn(Arc<Catalog>, Arc<Queue>) -> F,
     ) -> Result<T, ServiceError>
     where
-        F: Future<Output = Answered<T>>,
+        F: Future<Output = GroupResult<T>>,
     {
         let mut catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
         let mut until = None;

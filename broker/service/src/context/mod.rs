@@ -1,7 +1,291 @@
 //! The context of a request: its account scope, and its access to the replicated log.
 
+mod catalog;
 pub(crate) mod commit;
 pub(crate) mod fifo_order;
 pub(crate) mod idempotency;
+pub(crate) mod leadership;
 pub(crate) mod locate;
-pub(crate) mod scope;
+pub(crate) mod part;
+mod scope;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use millrace_model::plugin_log::{LogQuery, NodeLog};
+use millrace_model::ports::ByNode;
+use millrace_model::{
+    Account, Catalog, FormatVersion, NodeReports, ReplicatedLog, Revision, Router,
+};
+use tokio::sync::watch;
+
+use crate::limits::memory::Admission;
+use crate::limits::quotas::InFlightRequest;
+use crate::{Clock, Entropy, MemoryBudget, Permit, ServiceError};
+use scope::AccountScope;
+
+/// The handles that every part of the service needs. Cheap to clone.
+///
+/// A new context is unscoped: it sees all accounts as one catalog with full names. A scoped one
+/// sees a single account, with the names that the account uses.
+#[derive(Clone)]
+pub struct Context {
+    budgets: Arc<Budgets>,
+    scope: Scope,
+}
+
+#[derive(Clone)]
+enum Scope {
+    AllAccounts,
+    DefaultAccount,
+    Account(Arc<AccountScope>),
+}
+
+/// The limits that work in a context counts against. Users without quotas share one instance.
+struct Budgets {
+    node: Arc<Node>,
+    responses: MemoryBudget,
+    request: Option<InFlightRequest>,
+}
+
+/// Shared by all contexts of a node.
+struct Node {
+    log: Arc<dyn ReplicatedLog>,
+    router: Arc<dyn Router>,
+    clock: Clock,
+    entropy: Entropy,
+    admission: Admission,
+    default_scope: AccountScope,
+    /// The scopes of the other accounts that requests have named.
+    scopes: RwLock<BTreeMap<Account, Arc<AccountScope>>>,
+    /// Becomes true once, when the node stops.
+    stopping: watch::Sender<bool>,
+}
+
+impl Context {
+    pub(crate) fn new(
+        log: Arc<dyn ReplicatedLog>,
+        router: Arc<dyn Router>,
+        clock: Clock,
+        entropy: Entropy,
+        admission: Admission,
+        responses: MemoryBudget,
+    ) -> Self {
+        let default_scope = AccountScope::new(Account::DEFAULT, log.clone(), router.clone());
+        let node = Arc::new(Node {
+            log,
+            router,
+            clock,
+            entropy,
+            admission,
+            default_scope,
+            scopes: RwLock::default(),
+            stopping: watch::Sender::new(false),
+        });
+        let budgets = Arc::new(Budgets {
+            node,
+            responses,
+            request: None,
+        });
+        let scope = Scope::AllAccounts;
+        Self { budgets, scope }
+    }
+
+    /// This context with a response budget of its own, so that its slow readers delay no others.
+    pub(crate) fn isolated(&self, response_bytes: usize) -> Self {
+        self.with_budgets(MemoryBudget::new(response_bytes), None)
+    }
+
+    /// This context for a request that counts against quotas until the last clone is dropped.
+    pub(crate) fn metered(&self, request: InFlightRequest) -> Self {
+        self.with_budgets(self.responses().clone(), Some(request))
+    }
+
+    fn with_budgets(&self, responses: MemoryBudget, request: Option<InFlightRequest>) -> Self {
+        let budgets = Arc::new(Budgets {
+            node: Arc::clone(&self.budgets.node),
+            responses,
+            request,
+        });
+        let scope = self.scope.clone();
+        Self { budgets, scope }
+    }
+
+    /// This context scoped to an account, which need not exist.
+    pub(crate) fn within(&self, account: Account) -> Self {
+        let scope = if account.is_default() {
+            Scope::DefaultAccount
+        } else {
+            Scope::Account(self.node().scope_of(account))
+        };
+        let budgets = Arc::clone(&self.budgets);
+        Self { budgets, scope }
+    }
+
+    /// This context for all accounts at once.
+    pub(crate) fn unscoped(&self) -> Self {
+        Self {
+            budgets: Arc::clone(&self.budgets),
+            scope: Scope::AllAccounts,
+        }
+    }
+
+    fn node(&self) -> &Node {
+        &self.budgets.node
+    }
+
+    fn scope(&self) -> Option<&AccountScope> {
+        match &self.scope {
+            Scope::AllAccounts => None,
+            Scope::DefaultAccount => Some(&self.node().default_scope),
+            Scope::Account(scope) => Some(scope),
+        }
+    }
+
+    /// The account of the request; the default account if the context is unscoped.
+    #[must_use]
+    pub fn account(&self) -> Account {
+        self.scope().map_or(Account::DEFAULT, AccountScope::account)
+    }
+
+    /// The replicated log as the account sees it.
+    pub(crate) fn log(&self) -> &dyn ReplicatedLog {
+        match self.scope() {
+            Some(scope) => scope,
+            None => &*self.node().log,
+        }
+    }
+
+    /// The router as the account sees it.
+    pub(crate) fn router(&self) -> &dyn Router {
+        match self.scope() {
+            Some(scope) => scope,
+            None => &*self.node().router,
+        }
+    }
+
+    /// Collects the log lines of the account's plugins from `reports`.
+    pub(crate) async fn logs_by_node(
+        &self,
+        reports: &dyn NodeReports,
+        query: LogQuery,
+    ) -> ByNode<NodeLog> {
+        match self.scope() {
+            Some(scope) => scope.plugin_logs(reports, query).await,
+            None => reports.plugin_logs(query).await,
+        }
+    }
+
+    /// This node's copy of the catalog of all accounts.
+    pub(crate) fn full_catalog(&self) -> Arc<Catalog> {
+        self.node().log.catalog()
+    }
+
+    /// The revision of the catalog at this node. Every effective change raises it.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        self.full_catalog().revision
+    }
+
+    /// The format version of the cluster, which determines the features that all nodes support.
+    #[must_use]
+    pub fn format(&self) -> FormatVersion {
+        self.full_catalog().version
+    }
+
+    /// The wall clock.
+    #[must_use]
+    pub fn clock(&self) -> &Clock {
+        &self.node().clock
+    }
+
+    /// The source of random numbers and ids.
+    #[must_use]
+    pub fn entropy(&self) -> &Entropy {
+        &self.node().entropy
+    }
+
+    /// The memory budget for responses that clients have not read yet.
+    #[must_use]
+    pub fn responses(&self) -> &MemoryBudget {
+        &self.budgets.responses
+    }
+
+    /// Admits a request that brings data to the node.
+    ///
+    /// # Errors
+    /// `overloaded`.
+    pub fn admit(&self) -> Result<Permit, ServiceError> {
+        self.node().admission.admit()
+    }
+
+    /// Admits a request that uploads a component. Components have a memory budget of their own.
+    ///
+    /// # Errors
+    /// `overloaded`.
+    pub fn admit_component(&self) -> Result<Permit, ServiceError> {
+        self.node().admission.admit_component()
+    }
+
+    /// Counts events of these sizes against the byte rate limits of the request's user.
+    ///
+    /// # Errors
+    /// `rate_limited`.
+    pub(crate) fn take_bytes(
+        &self,
+        sizes: impl Iterator<Item = usize>,
+    ) -> Result<(), ServiceError> {
+        match &self.budgets.request {
+            Some(request) => request.take_bytes(sizes.sum()),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes current and future waiting requests return at once. Called when the node stops.
+    pub fn stop(&self) {
+        self.node().stopping.send_replace(true);
+    }
+
+    /// Whether [`Self::stop`] has been called.
+    #[must_use]
+    pub fn is_stopping(&self) -> bool {
+        *self.node().stopping.borrow()
+    }
+
+    /// Resolves when [`Self::stop`] has been called.
+    pub async fn stopped(&self) {
+        let mut stopping = self.node().stopping.subscribe();
+        // The sender lives as long as the context, which this borrows.
+        let _ = stopping.wait_for(|stopping| *stopping).await;
+    }
+}
+
+impl Node {
+    fn scope_of(&self, account: Account) -> Arc<AccountScope> {
+        let known = self.scopes.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(scope) = known.get(&account) {
+            return Arc::clone(scope);
+        }
+        drop(known);
+        let (log, router) = (Arc::clone(&self.log), Arc::clone(&self.router));
+        let scope = Arc::new(AccountScope::new(account, log, router));
+        let catalog = self.log.catalog();
+        // Requests for accounts that do not exist must not use up memory.
+        if catalog.account(account).is_some() {
+            let mut scopes = self.scopes.write().unwrap_or_else(PoisonError::into_inner);
+            scopes.retain(|account, _| catalog.account(*account).is_some());
+            scopes.insert(account, Arc::clone(&scope));
+        }
+        scope
+    }
+}
+
+impl fmt::Debug for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Context")
+            .field("account", &self.account())
+            .field("responses", self.responses())
+            .finish_non_exhaustive()
+    }
+}

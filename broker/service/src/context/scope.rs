@@ -1,7 +1,7 @@
 //! What an account sees of the broker, and what it can reach: this seam is the only place where
 //! names of accounts are made full or short.
 //!
-//! A [`Space`] stands between the verbs of the service and the two seams of the model. The verbs
+//! A [`AccountScope`] stands between the verbs of the service and the two seams of the model. The verbs
 //! work with names as the account says them. What they commit gets full names, and what they read
 //! shows the things of the account alone: a verb cannot find anything else, whatever it looks for.
 
@@ -30,7 +30,7 @@ use millrace_model::{
 };
 
 /// The ledger and the router as one account has them.
-pub(crate) struct Space {
+pub(crate) struct AccountScope {
     account: Account,
     ledger: Arc<dyn ReplicatedLog>,
     router: Arc<dyn Router>,
@@ -38,7 +38,7 @@ pub(crate) struct Space {
     seen: Mutex<Arc<Catalog>>,
 }
 
-impl Space {
+impl AccountScope {
     pub(crate) fn new(
         account: Account,
         ledger: Arc<dyn ReplicatedLog>,
@@ -140,7 +140,7 @@ impl Space {
     }
 }
 
-impl ReplicatedLog for Space {
+impl ReplicatedLog for AccountScope {
     fn commit(
         &self,
         group: GroupId,
@@ -256,7 +256,7 @@ impl ReplicatedLog for Space {
     }
 }
 
-impl Router for Space {
+impl Router for AccountScope {
     fn plan(&self, mut request: PlanRequest) -> BoxFuture<'_, Result<Vec<Plan>, PlanError>> {
         let only: &mut [_] = match &mut request.scope {
             Scope::Redrive(one) | Scope::Follow(one) | Scope::Repeat(one) => {

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::{CatalogCommand, CloseIf, Expect, Receive};
-use millrace_model::{Answer, Proposal, Query, QueueConfig, QueueId, Timestamp};
+use millrace_model::command::{CatalogCommand, CloseIf, Expect};
+use millrace_model::{Answer, Query, QueueConfig, QueueId, Timestamp};
 
 use crate::catalog::detach::{leading_only_to, sources, unchanged};
-use crate::{Principal, Service, ServiceError};
+use crate::{Jobs, Principal, ServiceError};
 
 /// How often the node looks for queues whose time is over.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -23,16 +23,16 @@ const TRY_AGAIN_MS: u64 = 60_000;
 /// Each queue that can become idle, with the earliest time at which it may be.
 type Timers = BTreeMap<QueueId, (Arc<Queue>, Timestamp)>;
 
-impl Service {
+impl Jobs<'_> {
     /// Deletes idle queues of the groups that this node leads. Never ends.
     pub async fn follow_idle_queues(self) {
         let mut followed = None;
         // No queue is idle for long enough before its time here.
         let mut timers = Timers::new();
         loop {
-            let (scope, now) = (self.push_scope(), self.clock().now());
+            let (scope, now) = (self.context.leadership(), self.context.clock().now());
             if followed.as_ref() != Some(&scope) {
-                timers = carried_over(&timers, self.led(&scope, can_be_idle), now);
+                timers = carried_over(&timers, self.context.led(&scope, can_be_idle), now);
                 followed = Some(scope);
             }
             for (queue, until) in timers.values_mut() {
@@ -49,21 +49,22 @@ impl Service {
     }
 
     /// Deletes a queue, or tells when its time is over.
-    async fn end_if_idle(&self, queue: &Queue, now: Timestamp) -> Result<Timestamp, ServiceError> {
-        let used_at = self.ask(
-            queue.group,
-            Query::LastUse(queue.id),
-            |answer| match answer {
-                Answer::LastUse(at) => Some(at),
-                _ => None,
-            },
-        );
+    async fn end_if_idle(self, queue: &Queue, now: Timestamp) -> Result<Timestamp, ServiceError> {
+        let used_at =
+            self.context.query(
+                queue.group,
+                Query::LastUse(queue.id),
+                |answer| match answer {
+                    Answer::LastUse(at) => Some(at),
+                    _ => None,
+                },
+            );
         let until = used_at.await??.plus_ms(idle_ms(queue));
         if until > now {
             return Ok(until);
         }
         // Checked before any subscription is deleted: a queue that stays must keep getting events.
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let known = catalog.queues.get(&queue.name);
         let expect =
             unchanged(queue.settings.version).expect(known.map(|it| it.settings.version))?;
@@ -73,7 +74,7 @@ impl Service {
             return Ok(now.plus_ms(TRY_AGAIN_MS));
         };
         let idle = CloseIf::IdleFor(idle_ms(queue));
-        let Some(closed) = self.close(&catalog, queue, idle).await?? else {
+        let Some(closed) = self.catalog().close(&catalog, queue, idle).await?? else {
             // A consumer came back. The next round reads when.
             return Ok(now);
         };
@@ -83,33 +84,18 @@ impl Service {
                 name,
                 expect: Expect::Version(version),
             };
-            self.delete(Principal::BROKER, closed.guard(deletion))
+            self.auth()
+                .delete(Principal::BROKER, closed.guard(deletion))
                 .await?;
         }
         let name = queue.name.clone();
         let deletion = CatalogCommand::DeleteQueue { name, expect };
-        self.delete(Principal::BROKER, closed.guard(deletion))
+        self.auth()
+            .delete(Principal::BROKER, closed.guard(deletion))
             .await?;
         let seconds = queue.settings.config.idle_seconds;
         tracing::info!(queue = %queue.name, seconds, "deleted: nobody received from the queue");
         Ok(now.plus_ms(TRY_AGAIN_MS))
-    }
-
-    /// Records an empty receive as a use of the queue, if the queue has `idle_seconds`.
-    pub(crate) async fn note_use(&self, queue: &Queue) {
-        if queue.settings.config.idle_seconds.is_none() {
-            return;
-        }
-        let nothing = Receive {
-            queue: queue.id,
-            max: 0,
-            visibility_ms: None,
-            nonce: 0,
-        };
-        if let Err(denied) = self.commit(queue.group, Proposal::bare(nothing)).await {
-            let (queue, code) = (&queue.name, denied.code());
-            tracing::debug!(%queue, code, "the queue does not know that it is used");
-        }
     }
 }
 

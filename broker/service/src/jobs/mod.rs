@@ -4,3 +4,60 @@ pub(crate) mod cursor;
 pub(crate) mod idle;
 pub(crate) mod redrives;
 pub(crate) mod schedules;
+
+use std::sync::Arc;
+
+use crate::auth::AuthState;
+use crate::catalog::CatalogState;
+use crate::messaging::MessagingState;
+use crate::messaging::metrics::Metrics;
+use crate::rollout::RolloutState;
+use crate::{Auth, CatalogApi, Messaging, Part, Rollout};
+
+/// Cursors, schedules, redrives and the deletion of idle queues.
+pub type Jobs<'a> = Part<'a, JobsState>;
+
+/// The state of [`Jobs`], and the handles that it uses.
+pub struct JobsState {
+    auth: Arc<AuthState>,
+    messaging: Arc<MessagingState>,
+    catalog: Arc<CatalogState>,
+    rollout: Arc<RolloutState>,
+    metrics: Arc<Metrics>,
+}
+
+impl JobsState {
+    pub(crate) fn new(
+        auth: &Arc<AuthState>,
+        messaging: &Arc<MessagingState>,
+        catalog: &Arc<CatalogState>,
+        rollout: &Arc<RolloutState>,
+        metrics: &Arc<Metrics>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            auth: Arc::clone(auth),
+            messaging: Arc::clone(messaging),
+            catalog: Arc::clone(catalog),
+            rollout: Arc::clone(rollout),
+            metrics: Arc::clone(metrics),
+        })
+    }
+}
+
+impl<'a> Jobs<'a> {
+    fn auth(self) -> Auth<'a> {
+        Part::new(self.context, &self.state.auth)
+    }
+
+    fn messaging(self) -> Messaging<'a> {
+        Part::new(self.context, &self.state.messaging)
+    }
+
+    fn catalog(self) -> CatalogApi<'a> {
+        Part::new(self.context, &self.state.catalog)
+    }
+
+    fn rollout(self) -> Rollout<'a> {
+        Part::new(self.context, &self.state.rollout)
+    }
+}

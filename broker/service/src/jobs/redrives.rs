@@ -1,6 +1,5 @@
 //! Redrives that go on by themselves.
 
-use millrace_model::catalog::Queue;
 use millrace_model::command::{StartRedrive, StopRedrive};
 use millrace_model::redrive::RedriveTask;
 use millrace_model::{Answer, Name, Proposal, Query, Refusal, limit};
@@ -8,7 +7,8 @@ use millrace_model::{Answer, Name, Proposal, Query, Refusal, limit};
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::context::idempotency::{Execution, numbers};
-use crate::{IdempotencyKey, Principal, Service, ServiceError};
+use crate::messaging::dead_letters::to_same_kind;
+use crate::{IdempotencyKey, Jobs, Principal, ServiceError};
 
 /// The order for a redrive that goes on by itself.
 #[derive(Clone, Debug)]
@@ -21,14 +21,14 @@ pub struct RedriveOrder {
     pub max: Option<u64>,
 }
 
-impl Service {
+impl Jobs<'_> {
     /// Begins to move the dead letters of a queue back.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `cannot_redrive`, `kinds_differ`,
     /// `redrive_running`, `queue_moving`, or what keeps the queue's group from answering.
     pub async fn start_redrive(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         order: &RedriveOrder,
@@ -36,29 +36,33 @@ impl Service {
         self.start_redrive_once(principal, queue, order, None).await
     }
 
-    /// As [`Service::start_redrive`]. A retry with `key` gets the first redrive as it stands now.
+    /// As [`Self::start_redrive`]. A retry with `key` gets the first redrive as it stands now.
     ///
     /// # Errors
-    /// As [`Service::start_redrive`].
+    /// As [`Self::start_redrive`].
     pub async fn start_redrive_once(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         order: &RedriveOrder,
         key: Option<IdempotencyKey>,
     ) -> Result<RedriveTask, ServiceError> {
-        self.authorize(principal, Action::Redrive, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         if let Some(to) = &order.to {
-            self.authorize_moving(principal, queue, to).await?;
+            self.messaging()
+                .authorize_moving(principal, queue, to)
+                .await?;
         }
         let most = limit::REDRIVES_PER_SECOND_MAX.into();
         ServiceError::check_range("/per_second", order.per_second.unwrap_or(1).into(), 1, most)?;
         ServiceError::check_range("/max", order.max.unwrap_or(1), 1, u64::MAX)?;
-        self.note(principal, Action::Redrive, Resource::Queue(queue))
+        self.auth()
+            .audit(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
-        self.fresh().await?;
-        let started = self.located(queue, |catalog, queue| async move {
+        self.context.fresh().await?;
+        let started = self.context.locate(queue, |catalog, queue| async move {
             let to = order.to.as_ref();
             let to = to.map(|name| lookup::queue(&catalog, name.as_str()));
             let to = to.transpose()?;
@@ -79,8 +83,10 @@ impl Service {
                 per_second: order.per_second,
                 max: order.max,
             };
-            let target = self.queue_target(&queue, key);
-            self.commit_keyed(target, &[], Proposal::bare(start)).await
+            let target = self.context.queue_target(&queue, key);
+            self.context
+                .commit_keyed(target, &[], Proposal::bare(start))
+                .await
         });
         match started.await? {
             Execution::First(task) => Ok(task),
@@ -97,21 +103,23 @@ impl Service {
     /// `queue_not_found`, `invalid_name`, `redrive_not_found`, `queue_moving`, or what keeps the
     /// queue's group from answering.
     pub async fn stop_redrive(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         id: u64,
     ) -> Result<RedriveTask, ServiceError> {
-        self.authorize(principal, Action::Redrive, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
-        self.note(principal, Action::Redrive, Resource::Queue(queue))
+        self.auth()
+            .audit(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
-        let stopped = self.located(queue, |_, queue| async move {
+        let stopped = self.context.locate(queue, |_, queue| async move {
             let stop = StopRedrive {
                 queue: queue.id,
                 id,
             };
-            self.commit(queue.group, Proposal::bare(stop)).await
+            self.context.commit(queue.group, Proposal::bare(stop)).await
         });
         stopped.await
     }
@@ -122,14 +130,15 @@ impl Service {
     /// `queue_not_found`, `invalid_name`, `queue_moving`, or what keeps the queue's group from
     /// answering.
     pub async fn redrives(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
     ) -> Result<Vec<RedriveTask>, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Queue(queue))
             .await?;
-        let found = self.located(queue, |_, queue| {
-            self.ask(
+        let found = self.context.locate(queue, |_, queue| {
+            self.context.query(
                 queue.group,
                 Query::Redrives(queue.id),
                 |answer| match answer {
@@ -144,9 +153,9 @@ impl Service {
     /// One of them.
     ///
     /// # Errors
-    /// As [`Service::redrives`], and `redrive_not_found`.
+    /// As [`Self::redrives`], and `redrive_not_found`.
     pub async fn redrive_task(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         id: u64,
@@ -155,14 +164,4 @@ impl Service {
         let found = redrives.find(|redrive| redrive.id == id);
         Ok(found.ok_or(Refusal::RedriveNotFound(id))?)
     }
-}
-
-/// Refuses to redrive from one kind of queue to another.
-pub(crate) fn to_same_kind(from: &Queue, to: &Queue) -> Result<(), ServiceError> {
-    if from.settings.config.kind == to.settings.config.kind {
-        return Ok(());
-    }
-    let (from, to) = (&from.name, &to.name);
-    let reason = format!("queues {from:?} and {to:?} must be of the same `kind`");
-    Err(Refusal::KindsDiffer(reason).into())
 }

@@ -19,7 +19,9 @@ use tokio::task::AbortHandle;
 
 use crate::catalog::schedules::event;
 use crate::catalog::schedules::times::{LAST_MISSED_MS, MISSED_MS, Times};
-use crate::{Incoming, Options, Permit, Principal, Published, Service, ServiceError};
+use crate::context::part::OwnedPart;
+use crate::jobs::JobsState;
+use crate::{Incoming, Jobs, Options, Permit, Principal, Published, ServiceError};
 use resume::key;
 
 /// How often the node looks for changes of the schedules, and whether it leads.
@@ -47,14 +49,14 @@ impl Drop for Running {
     }
 }
 
-impl Service {
+impl Jobs<'_> {
     /// Publishes the events of all schedules while this node leads the catalog. Never ends.
     pub async fn follow_schedules(self) {
         let mut running = BTreeMap::<Name, Running>::new();
         let mut followed = None;
         loop {
-            let catalog = self.ledger().catalog();
-            let leads = self.leads(GroupId::CATALOG);
+            let catalog = self.context.log().catalog();
+            let leads = self.context.leads(GroupId::CATALOG);
             if followed != Some((catalog.revision, leads)) {
                 let schedules = catalog.schedules.values().filter(|_| leads);
                 let wanted = schedules.filter(|it| it.settings.config.enabled);
@@ -66,16 +68,9 @@ impl Service {
         }
     }
 
-    /// Whether this node leads a group.
-    pub(crate) fn leads(&self, group: GroupId) -> bool {
-        let status = self.ledger().status();
-        let mut groups = status.groups.iter();
-        groups.any(|it| it.id == group && it.leader == Some(status.node))
-    }
-
     /// Brings the tasks up to date: one for each schedule as it is configured now.
     fn follow_each<'a>(
-        &self,
+        self,
         running: &mut BTreeMap<Name, Running>,
         wanted: impl Iterator<Item = &'a Arc<Schedule>>,
     ) {
@@ -85,7 +80,7 @@ impl Service {
             let same = before.remove(&schedule.name);
             let same = same.filter(|it| it.version == version);
             let task = same.unwrap_or_else(|| {
-                let publishing = publish_all(self.clone(), Arc::clone(schedule));
+                let publishing = publish_all(self.owned(), Arc::clone(schedule));
                 let task = tokio::spawn(publishing).abort_handle();
                 Running { version, task }
             });
@@ -95,7 +90,7 @@ impl Service {
 
     /// Publishes the event that is due at `at`.
     async fn publish_due(
-        &self,
+        self,
         schedule: &Schedule,
         at: Timestamp,
         options: Options,
@@ -107,24 +102,33 @@ impl Service {
 
     /// Publishes an event of the broker itself.
     pub(crate) async fn announce(
-        &self,
+        self,
         to: &Destination,
         event: Event,
         options: Options,
     ) -> Result<(), ServiceError> {
         let (Destination::Topic(name) | Destination::Queue(name)) = to;
-        self.check_stored_in(name.account().unwrap_or_default())?;
+        self.messaging()
+            .check_storage_in(name.account().unwrap_or_default())?;
         let (who, events) = (Principal::BROKER, vec![Ok(Incoming::new(event))]);
         let published = match to {
             Destination::Topic(name) => {
-                let topic = self.topic_for_events(who, name.as_str()).await?;
+                let topic = self
+                    .messaging()
+                    .topic_for_events(who, name.as_str())
+                    .await?;
                 let mut permit = Permit::default();
-                let published = self.publish(&topic, events, options, false, &mut permit);
+                let published =
+                    self.messaging()
+                        .publish(&topic, events, options, false, &mut permit);
                 published.await?
             }
             Destination::Queue(name) => {
-                let queue = self.queue_for_events(who, name.as_str()).await?;
-                self.send(&queue, events, options).await?
+                let queue = self
+                    .messaging()
+                    .queue_for_events(who, name.as_str())
+                    .await?;
+                self.messaging().send(&queue, events, options).await?
             }
         };
         accepted(&published)
@@ -140,19 +144,20 @@ fn accepted(published: &Published) -> Result<(), ServiceError> {
 }
 
 /// Publishes the events of a schedule, one after the other.
-async fn publish_all(service: Service, schedule: Arc<Schedule>) {
+async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>) {
+    let jobs = jobs.part();
     let config = &schedule.settings.config;
     let account = Account::split(schedule.name.as_str()).0;
     let Ok(times) = Times::read(account.unwrap_or_default(), config).await else {
         return tracing::error!(schedule = %schedule.name, "a schedule cannot be read");
     };
-    let (mut done, began) = (schedule.settings.updated_at, service.clock().now());
+    let (mut done, began) = (schedule.settings.updated_at, jobs.context.clock().now());
     loop {
-        let now = service.clock().now();
+        let now = jobs.context.clock().now();
         if let Some(at) = times.owed(config.missed, done, now) {
-            let accepted = service.last_accepted(&schedule, &times, at, began).await;
+            let accepted = jobs.last_accepted(&schedule, &times, at, began).await;
             if accepted.is_none() {
-                publish_one(&service, &schedule, &times, at).await;
+                publish_one(jobs, &schedule, &times, at).await;
             }
             done = accepted.unwrap_or(at);
             continue;
@@ -160,13 +165,13 @@ async fn publish_all(service: Service, schedule: Arc<Schedule>) {
         let Some(next) = times.after(now) else {
             return;
         };
-        let left = Duration::from_millis(next.since(service.clock().now()).max(1));
+        let left = Duration::from_millis(next.since(jobs.context.clock().now()).max(1));
         tokio::time::sleep(left.min(SLEEP_MAX)).await;
     }
 }
 
 /// Publishes one event, again and again until it is accepted or it is time to give up.
-async fn publish_one(service: &Service, schedule: &Schedule, times: &Times, at: Timestamp) {
+async fn publish_one(jobs: Jobs<'_>, schedule: &Schedule, times: &Times, at: Timestamp) {
     let next = times.after(at);
     let until_next = next.map_or(TRIED_MS.1, |next| next.since(at));
     // How far back a new leader looks for missed events.
@@ -181,7 +186,7 @@ async fn publish_one(service: &Service, schedule: &Schedule, times: &Times, at: 
         ..Options::default()
     };
     // From now on: an event that was missed may be hours late already.
-    let now = service.clock().now();
+    let now = jobs.context.clock().now();
     let until = now.plus_ms(until_next.clamp(TRIED_MS.0, TRIED_MS.1));
     // Nodes that are away are no reason to lose an event that shall not be missed.
     let until_reached = match schedule.settings.config.missed {
@@ -191,7 +196,7 @@ async fn publish_one(service: &Service, schedule: &Schedule, times: &Times, at: 
     };
     let mut pause = Duration::from_millis(100);
     let mut is_told = false;
-    while let Err(denied) = ServiceError::caught(service.publish_due(schedule, at, options)).await {
+    while let Err(denied) = ServiceError::caught(jobs.publish_due(schedule, at, options)).await {
         // While there is no leader, all schedules wait, and other lines tell why.
         let is_away = matches!(denied, ServiceError::Unavailable(_));
         if !is_told && !is_away {
@@ -199,13 +204,13 @@ async fn publish_one(service: &Service, schedule: &Schedule, times: &Times, at: 
             tracing::warn!(%schedule, %at, code, %denied, "an event of a schedule is refused");
             is_told = true;
         }
-        if service.clock().now() >= if is_away { until_reached } else { until } {
+        if jobs.context.clock().now() >= if is_away { until_reached } else { until } {
             let (schedule, code) = (&schedule.name, denied.code());
             tracing::warn!(%schedule, %at, code, %denied, "an event of a schedule was given up");
-            return service.flow().scheduled(false);
+            return jobs.state.metrics.scheduled(false);
         }
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(SLEEP_MAX);
     }
-    service.flow().scheduled(true);
+    jobs.state.metrics.scheduled(true);
 }

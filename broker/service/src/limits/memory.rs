@@ -31,7 +31,7 @@ const ANSWERS_FULL: &str =
 
 /// Room for the bytes of answers. Copies share the room.
 #[derive(Clone, Debug)]
-pub struct Room {
+pub struct MemoryBudget {
     units: Arc<Semaphore>,
     units_max: u32,
     shares: Arc<Shares>,
@@ -56,7 +56,7 @@ impl<T: AsRef<[u8]>> AsRef<[u8]> for Held<T> {
     }
 }
 
-impl Room {
+impl MemoryBudget {
     /// Room for so many bytes.
     pub(crate) fn new(bytes: usize) -> Self {
         let units_max = units(bytes);
@@ -72,7 +72,7 @@ impl Room {
         &self.shares
     }
 
-    /// Like [`Room::take`], within the part of the budget that one queue may hold. Responses that
+    /// Like [`MemoryBudget::take`], within the part of the budget that one queue may hold. Responses that
     /// a socket buffer can take whole are not counted against that part.
     pub(crate) async fn take_for(
         &self,
@@ -281,7 +281,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn what_an_answer_takes_comes_back_when_its_text_is_gone() {
-        let room = Room::new(10 * UNIT_BYTES);
+        let room = MemoryBudget::new(10 * UNIT_BYTES);
         let all = room.take(99 * UNIT_BYTES).await.expect("all of it");
         let text = all.hold("x");
         assert_eq!(&text[..], b"x");

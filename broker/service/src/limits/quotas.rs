@@ -79,7 +79,7 @@ struct Rate(Option<(u32, Pace)>);
 
 /// A request that counts as in flight until this value is dropped.
 #[derive(Debug)]
-pub(crate) struct Flight {
+pub(crate) struct InFlightRequest {
     quotas: Arc<Quotas>,
     limited: Limited,
 }
@@ -102,7 +102,7 @@ impl Quotas {
         self: &Arc<Self>,
         limited: Limited,
         connection: &ClientConnection,
-    ) -> Result<Flight, ServiceError> {
+    ) -> Result<InFlightRequest, ServiceError> {
         let mut counted = lock(&connection.counted);
         let is_new = |holder: &Holder| counted.iter().all(|(_, known)| known != holder);
         let new: Vec<_> = limited.iter().filter(|it| is_new(&it.0)).collect();
@@ -118,7 +118,7 @@ impl Quotas {
         }
         used.begin(&limited)?;
         let quotas = Arc::clone(self);
-        Ok(Flight { quotas, limited })
+        Ok(InFlightRequest { quotas, limited })
     }
 }
 
@@ -204,7 +204,7 @@ fn check_room(
     Err(ServiceError::problem("", "quota_exceeded", detail))
 }
 
-impl Flight {
+impl InFlightRequest {
     /// Counts the bytes of events. One request may go past a limit; the next ones wait longer.
     ///
     /// # Errors
@@ -223,7 +223,7 @@ impl Flight {
     }
 }
 
-impl Drop for Flight {
+impl Drop for InFlightRequest {
     fn drop(&mut self) {
         let mut used = lock(&self.quotas.0);
         for (holder, _) in &self.limited {

@@ -6,9 +6,9 @@ use millrace_model::outcome::Lease;
 use millrace_model::ports::Message;
 use millrace_model::{Answer, Proposal, Query, limit};
 
-use crate::context::commit::Answered;
+use crate::context::commit::GroupResult;
 use crate::messaging::event::key_of;
-use crate::{Service, ServiceError};
+use crate::{Messaging, ServiceError};
 
 /// The name that a client gives a receive, to ask the same again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,14 +29,14 @@ impl Attempt {
     }
 }
 
-impl Service {
+impl Messaging<'_> {
     /// What an earlier request of the same attempt has leased and nobody has settled. The leases
     /// begin anew.
     pub(crate) async fn leased_before(
-        &self,
+        self,
         queue: &Queue,
         receive: Receive,
-    ) -> Answered<Vec<Message>> {
+    ) -> GroupResult<Vec<Message>> {
         let leases = match self.leases_of(queue, receive.nonce).await? {
             Ok(leases) if !leases.is_empty() => leases,
             answer => return Ok(answer.map(|_| Vec::new())),
@@ -45,7 +45,11 @@ impl Service {
         let visibility_ms = receive.visibility_ms.unwrap_or(own);
         let receipts = leases.iter().map(|lease| lease.receipt);
         let extend = Settle::all(queue.id, receipts, Verb::Extend { visibility_ms });
-        if let Err(refusal) = self.commit(queue.group, Proposal::bare(extend)).await? {
+        if let Err(refusal) = self
+            .context
+            .commit(queue.group, Proposal::bare(extend))
+            .await?
+        {
             return Ok(Err(refusal));
         }
         let leases = self.leases_of(queue, receive.nonce).await?;
@@ -58,15 +62,17 @@ impl Service {
         }))
     }
 
-    async fn leases_of(&self, queue: &Queue, nonce: u64) -> Answered<Vec<Lease>> {
+    async fn leases_of(self, queue: &Queue, nonce: u64) -> GroupResult<Vec<Lease>> {
         let question = Query::LeasesOf {
             queue: queue.id,
             nonce,
         };
-        let leases = self.ask(queue.group, question, |answer| match answer {
-            Answer::LeasesOf(leases) => Some(leases),
-            _ => None,
-        });
+        let leases = self
+            .context
+            .query(queue.group, question, |answer| match answer {
+                Answer::LeasesOf(leases) => Some(leases),
+                _ => None,
+            });
         leases.await
     }
 }

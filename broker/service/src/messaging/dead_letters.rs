@@ -8,8 +8,7 @@ use millrace_model::{Catalog, Feature, Name, Proposal, Refusal, limit};
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::context::idempotency::{Execution, numbers};
-use crate::jobs::redrives::to_same_kind;
-use crate::{IdempotencyKey, Principal, Service, ServiceError};
+use crate::{IdempotencyKey, Messaging, Principal, ServiceError};
 
 /// Which dead letters move, and where to.
 #[derive(Clone, Debug)]
@@ -20,29 +19,31 @@ pub struct RedriveRequest {
     pub max: u32,
 }
 
-impl Service {
+impl Messaging<'_> {
     /// Moves dead letters of a queue back: how many.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `cannot_redrive`, `kinds_differ`,
     /// `queue_moving`, or what keeps the queue's group from answering.
     pub async fn redrive(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         request: &RedriveRequest,
         key: Option<IdempotencyKey>,
     ) -> Result<u64, ServiceError> {
-        self.authorize(principal, Action::Redrive, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         if let Some(to) = &request.to {
             self.authorize_moving(principal, queue, to).await?;
         }
-        self.note(principal, Action::Redrive, Resource::Queue(queue))
+        self.auth()
+            .audit(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         let most = limit::REDRIVE_MESSAGES_MAX;
         ServiceError::check_range("/max", request.max.into(), 1, most.into())?;
-        self.fresh().await?;
+        self.context.fresh().await?;
         // Each step is bounded, and may find only entries that have to stay.
         let (mut moved, mut cursor) = (0, None);
         for number in 0.. {
@@ -68,25 +69,30 @@ impl Service {
 
     /// Moves at most `left` dead letters from `cursor` on. At format 1 the first step is the last.
     async fn redrive_step(
-        &self,
+        self,
         queue: &str,
         request: &RedriveRequest,
         left: u64,
         cursor: Option<&RedriveCursor>,
         key: Option<IdempotencyKey>,
     ) -> Result<Execution<RedriveProgress>, ServiceError> {
-        let step = self.located(queue, |catalog, queue| async move {
+        let step = self.context.locate(queue, |catalog, queue| async move {
             let mut redrive = command(&catalog, &queue, request)?;
             redrive.max = u32::try_from(left).unwrap_or(request.max);
             if !catalog.has(Feature::RedriveCursor) {
-                let moved = self.commit(queue.group, Proposal::bare(redrive)).await?;
+                let moved = self
+                    .context
+                    .commit(queue.group, Proposal::bare(redrive))
+                    .await?;
                 let step = moved.map(|moved| RedriveProgress { moved, next: None });
                 return Ok(step.map(Execution::First));
             }
             let cursor = cursor.cloned();
             let step = RedriveStep { redrive, cursor };
-            let target = self.queue_target(&queue, key);
-            self.commit_keyed(target, &[], Proposal::bare(step)).await
+            let target = self.context.queue_target(&queue, key);
+            self.context
+                .commit_keyed(target, &[], Proposal::bare(step))
+                .await
         });
         step.await
     }
@@ -94,14 +100,16 @@ impl Service {
     /// Refuses whoever may not have messages of a queue moved to another one that he chooses: he
     /// could read them there.
     pub(crate) async fn authorize_moving(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         to: &Name,
     ) -> Result<(), ServiceError> {
-        self.authorize(principal, Action::Receive, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Receive, Resource::Queue(queue))
             .await?;
-        self.authorize(principal, Action::Send, Resource::Queue(to.as_str()))
+        self.auth()
+            .authorize(principal, Action::Send, Resource::Queue(to.as_str()))
             .await
     }
 
@@ -110,31 +118,35 @@ impl Service {
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `queue_moving`, or what keeps the queue's group from
     /// answering.
-    pub async fn purge(&self, principal: Principal, queue: &str) -> Result<u64, ServiceError> {
+    pub async fn purge(self, principal: Principal, queue: &str) -> Result<u64, ServiceError> {
         self.purge_once(principal, queue, None).await
     }
 
-    /// As [`Service::purge`]. A retry with `key` drops nothing, and gets the first count.
+    /// As [`Self::purge`]. A retry with `key` drops nothing, and gets the first count.
     ///
     /// # Errors
-    /// As [`Service::purge`].
+    /// As [`Self::purge`].
     pub async fn purge_once(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         key: Option<IdempotencyKey>,
     ) -> Result<u64, ServiceError> {
-        self.authorize(principal, Action::Purge, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Purge, Resource::Queue(queue))
             .await?;
-        self.note(principal, Action::Purge, Resource::Queue(queue))
+        self.auth()
+            .audit(principal, Action::Purge, Resource::Queue(queue))
             .await?;
-        let purged = self.located(queue, |_, queue| async move {
+        let purged = self.context.locate(queue, |_, queue| async move {
             let purge = Purge {
                 queue: queue.id,
                 sequence: None,
             };
-            let target = self.queue_target(&queue, key);
-            self.commit_keyed(target, &[], Proposal::bare(purge)).await
+            let target = self.context.queue_target(&queue, key);
+            self.context
+                .commit_keyed(target, &[], Proposal::bare(purge))
+                .await
         });
         purged.await?.count()
     }
@@ -145,19 +157,22 @@ impl Service {
     /// `queue_not_found`, `invalid_name`, `message_not_found`, `message_leased`, `queue_moving`, or
     /// what keeps the queue's group from answering.
     pub async fn cancel(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         sequence: u64,
     ) -> Result<(), ServiceError> {
-        self.authorize(principal, Action::Purge, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Purge, Resource::Queue(queue))
             .await?;
-        let purged = self.located(queue, |_, queue| async move {
+        let purged = self.context.locate(queue, |_, queue| async move {
             let purge = Purge {
                 queue: queue.id,
                 sequence: Some(sequence),
             };
-            self.commit(queue.group, Proposal::bare(purge)).await
+            self.context
+                .commit(queue.group, Proposal::bare(purge))
+                .await
         });
         match purged.await? {
             0 => Err(Refusal::MessageNotFound(sequence).into()),
@@ -191,4 +206,14 @@ fn command(
         revision: catalog.revision,
         max: request.max,
     })
+}
+
+/// Refuses to redrive from one kind of queue to another.
+pub(crate) fn to_same_kind(from: &Queue, to: &Queue) -> Result<(), ServiceError> {
+    if from.settings.config.kind == to.settings.config.kind {
+        return Ok(());
+    }
+    let (from, to) = (&from.name, &to.name);
+    let reason = format!("queues {from:?} and {to:?} must be of the same `kind`");
+    Err(Refusal::KindsDiffer(reason).into())
 }

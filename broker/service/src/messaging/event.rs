@@ -122,7 +122,7 @@ fn content_id(data: &[u8]) -> Vec<u8> {
 
 /// An event that may go on, with its stored form.
 #[derive(Debug)]
-pub(crate) struct Taken {
+pub(crate) struct CheckedEvent {
     pub(crate) event: Event,
     pub(crate) stored: Bytes,
     /// Its size as it was published.
@@ -178,7 +178,7 @@ impl Incoming {
     }
 
     /// The event in its stored form, if a topic takes it.
-    pub(crate) fn taken_by(self, topic: &TopicConfig) -> Result<Taken, Refused> {
+    pub(crate) fn taken_by(self, topic: &TopicConfig) -> Result<CheckedEvent, Refused> {
         if topic.key_required && self.event.partition_key().is_none() {
             return Err(refused(self.event, lacks_key()));
         }
@@ -186,7 +186,7 @@ impl Incoming {
     }
 
     /// The event in its stored form, if it is no larger than allowed.
-    pub(crate) fn taken(self, bytes_max: usize) -> Result<Taken, Refused> {
+    pub(crate) fn taken(self, bytes_max: usize) -> Result<CheckedEvent, Refused> {
         let Self { mut event, bytes } = self;
         if bytes > bytes_max {
             return Err(refused(event, too_large(bytes, bytes_max)));
@@ -204,7 +204,7 @@ impl Incoming {
             let denied = too_large(stored.len(), limit::STORED_EVENT_BYTES_MAX);
             return Err(refused(event, denied));
         }
-        Ok(Taken {
+        Ok(CheckedEvent {
             event,
             stored,
             bytes,

@@ -14,7 +14,7 @@ use millrace_model::{Catalog, Event, Feature, Name, Proposal, QueueId, Stamp, Ti
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::messaging::event::{key_of, outlives, too_large};
-use crate::{Incoming, ParkedList, Principal, Service, ServiceError};
+use crate::{Incoming, Messaging, ParkedList, Principal, ServiceError};
 
 /// The longest name of an origin, in bytes.
 const ORIGIN_BYTES_MAX: u64 = 1_024;
@@ -107,40 +107,45 @@ impl<T> Draft<T> {
     }
 }
 
-impl Service {
-    /// Checks the rights for [`Service::import_messages`], before the request is read. An import
+impl Messaging<'_> {
+    /// Checks the rights for [`Self::import_messages`], before the request is read. An import
     /// bypasses the limits that the queue sets for senders, so it needs the right to change them.
     ///
     /// # Errors
     /// `forbidden`.
     pub async fn may_import_messages(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
     ) -> Result<(), ServiceError> {
         for action in [Action::Send, Action::Put] {
-            self.authorize(principal, action, Resource::Queue(queue))
+            self.auth()
+                .authorize(principal, action, Resource::Queue(queue))
                 .await?;
         }
         Ok(())
     }
 
-    /// Checks the rights for [`Service::import_parked`], before the request is read. A redrive
+    /// Checks the rights for [`Self::import_parked`], before the request is read. A redrive
     /// delivers the events although the topic has not checked them, so an import needs the right
     /// to change the topic.
     ///
     /// # Errors
     /// `forbidden`.
     pub async fn may_import_parked(
-        &self,
+        self,
         principal: Principal,
         list: ParkedList<'_>,
     ) -> Result<(), ServiceError> {
         let topic = Resource::Topic(list.topic);
         let subscription = Resource::Subscription(list.topic, list.subscription);
-        self.authorize(principal, Action::Publish, topic).await?;
-        self.authorize(principal, Action::Put, topic).await?;
-        self.authorize(principal, Action::Put, subscription).await
+        self.auth()
+            .authorize(principal, Action::Publish, topic)
+            .await?;
+        self.auth().authorize(principal, Action::Put, topic).await?;
+        self.auth()
+            .authorize(principal, Action::Put, subscription)
+            .await
     }
 
     /// Appends to a queue those messages of an origin that it has not taken yet. Without messages
@@ -150,7 +155,7 @@ impl Service {
     /// `forbidden`, `queue_not_found`, `queue_moving`, `upgrade_first`, `conflicting_settings` for
     /// a queue of transactions, a problem of the request, or an availability error.
     pub async fn import_messages(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         origin: &str,
@@ -162,11 +167,12 @@ impl Service {
         for name in letter_queues(messages) {
             let name = Name::new(name)
                 .map_err(|why| ServiceError::problem("/items", "invalid_name", why.to_string()))?;
-            self.authorize(principal, Action::Send, Resource::Queue(name.as_str()))
+            self.auth()
+                .authorize(principal, Action::Send, Resource::Queue(name.as_str()))
                 .await?;
         }
         let origin = key_of("import", origin.as_bytes()).key;
-        let imported = self.located(queue, |catalog, queue| async move {
+        let imported = self.context.locate(queue, |catalog, queue| async move {
             if queue.settings.config.transactions.is_some() {
                 let detail = "a queue with `transactions` takes no imported messages";
                 return Err(ServiceError::problem("", "conflicting_settings", detail));
@@ -176,7 +182,9 @@ impl Service {
             });
             let target = ImportTarget::Queue(queue.id, draft.items);
             let (command, payloads) = (Import { origin, target }, draft.payloads);
-            let imported = self.commit(queue.group, Proposal { command, payloads });
+            let imported = self
+                .context
+                .commit(queue.group, Proposal { command, payloads });
             let refusals = draft.refusals;
             Ok((imported.await?).map(|imported| ImportResult { imported, refusals }))
         });
@@ -190,7 +198,7 @@ impl Service {
     /// `forbidden`, `topic_not_found`, `subscription_not_found`, `upgrade_first`, a problem of the
     /// request, or an availability error.
     pub async fn import_parked(
-        &self,
+        self,
         principal: Principal,
         list: ParkedList<'_>,
         origin: &str,
@@ -215,14 +223,16 @@ impl Service {
             target: ImportTarget::Parked(route.topic.id, id, draft.items),
         };
         let (payloads, refusals) = (draft.payloads, draft.refusals);
-        let imported = self.commit(route.topic.group, Proposal { command, payloads });
+        let imported = self
+            .context
+            .commit(route.topic.group, Proposal { command, payloads });
         let imported = imported.await??;
         Ok(ImportResult { imported, refusals })
     }
 
     /// Checks the request, the cluster's format and the quotas. Returns the current catalog.
     async fn check_import<S>(
-        &self,
+        self,
         origin: &str,
         entries: &[ImportEntry<S>],
     ) -> Result<Arc<Catalog>, ServiceError> {
@@ -235,7 +245,7 @@ impl Service {
             ServiceError::check_range(&pointer, entry.sequence, last + 1, (1 << 53) - 1)?;
             last = entry.sequence;
         }
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         if !catalog.has(Feature::Import) {
             let detail = format!(
                 "an import needs format {}, and the cluster is at format {}: finish its upgrade",
@@ -245,27 +255,33 @@ impl Service {
             return Err(ServiceError::problem("", "upgrade_first", detail));
         }
         if !entries.is_empty() {
-            self.check_stored()?;
+            self.check_storage()?;
             let events = entries.iter().filter_map(|it| it.event.clone().ok());
-            self.take_bytes(events.map(Incoming::new).collect::<Vec<_>>().iter())?;
+            self.context.take_bytes(
+                events
+                    .map(Incoming::new)
+                    .collect::<Vec<_>>()
+                    .iter()
+                    .map(Incoming::bytes),
+            )?;
         }
         Ok(catalog)
     }
 
     fn copy_message(
-        &self,
+        self,
         catalog: &Catalog,
         queue: &Queue,
         (event, payload): (&Event, u32),
         state: &MessageState,
     ) -> Result<CopiedMessage, ServiceError> {
-        let now = self.clock().now();
+        let now = self.context.clock().now();
         if let Some(denied) = outlives(queue, state.deliver_at.map(|at| at.since(now))) {
             return Err(denied);
         }
         let letter = state.letter.as_ref().map(|letter| Letter {
             queue: (catalog.queues.get(&*letter.name)).map_or(NO_QUEUE, |it| it.id),
-            name: self.account().full(&letter.name).into_owned(),
+            name: self.context.account().full(&letter.name).into_owned(),
             reason: (letter.reason.as_deref()).map(|it| cut(it, limit::REJECT_REASON_BYTES_MAX)),
             ..*letter
         });

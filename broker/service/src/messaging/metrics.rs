@@ -10,7 +10,7 @@ use crate::EventResult;
 
 /// Counts of events and messages.
 #[derive(Debug)]
-pub(crate) struct Flow {
+pub(crate) struct Metrics {
     published: Counter,
     delivered: Counter,
     parked: Counter,
@@ -30,7 +30,7 @@ pub(crate) struct Flow {
     alarms_firing: Family<[(&'static str, &'static str); 1], Gauge>,
 }
 
-impl Flow {
+impl Metrics {
     /// Counters at zero, known to `registry`.
     pub(crate) fn new(registry: &mut Registry) -> Self {
         let mut counter = |name: &str, about: &str| {

@@ -8,6 +8,7 @@ pub(crate) mod import;
 pub(crate) mod metrics;
 pub(crate) mod parked;
 pub(crate) mod peek;
+pub(crate) mod plugin_lines;
 pub(crate) mod plugin_state;
 pub(crate) mod publish;
 pub(crate) mod receive;
@@ -19,3 +20,57 @@ pub(crate) mod settle;
 pub(crate) mod storage_quota;
 pub(crate) mod stream;
 pub(crate) mod transactions;
+
+use std::sync::Arc;
+
+use millrace_model::{NodeReports, Watch, limit};
+use tokio::sync::Semaphore;
+
+use crate::auth::AuthState;
+use crate::limits::rates::Rates;
+use crate::schema::Schemas;
+use crate::{Auth, Part};
+use metrics::Metrics;
+use storage_quota::StorageUsage;
+
+/// Publishing, sending, receiving and settling; access to stored events.
+pub type Messaging<'a> = Part<'a, MessagingState>;
+
+/// The state of [`Messaging`], and the handles that it uses.
+pub struct MessagingState {
+    auth: Arc<AuthState>,
+    metrics: Arc<Metrics>,
+    reports: Arc<dyn NodeReports>,
+    watch: Arc<dyn Watch>,
+    schemas: Schemas,
+    rates: Rates,
+    storage: StorageUsage,
+    /// Limits the open message streams.
+    streams: Arc<Semaphore>,
+}
+
+impl MessagingState {
+    pub(crate) fn new(
+        auth: &Arc<AuthState>,
+        metrics: &Arc<Metrics>,
+        reports: &Arc<dyn NodeReports>,
+        watch: &Arc<dyn Watch>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            auth: Arc::clone(auth),
+            metrics: Arc::clone(metrics),
+            reports: Arc::clone(reports),
+            watch: Arc::clone(watch),
+            schemas: Schemas::default(),
+            rates: Rates::default(),
+            storage: StorageUsage::default(),
+            streams: Arc::new(Semaphore::new(limit::STREAMS_MAX)),
+        })
+    }
+}
+
+impl<'a> Messaging<'a> {
+    fn auth(self) -> Auth<'a> {
+        Part::new(self.context, &self.state.auth)
+    }
+}

@@ -14,15 +14,14 @@ use millrace_model::{
 };
 
 use crate::auth::access::{Action, Resource};
+use crate::base::backoff::wait;
 use crate::base::lookup;
 use crate::context::idempotency::{Execution, numbers};
-use crate::jobs::cursor::StepMemory;
 use crate::limits::memory::{Listed, answer_bytes, cut};
 use crate::messaging::cross_group;
-use crate::messaging::publish::wait;
+use crate::messaging::plugin_state::{StepMemory, check_rest};
 use crate::messaging::replan::{delay_until, failed, readable, replanned};
-use crate::rollout::deployments::check_rest;
-use crate::{IdempotencyKey, Principal, Service, ServiceError};
+use crate::{IdempotencyKey, Messaging, Principal, ServiceError};
 
 /// The parked list of a subscription.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +34,7 @@ pub struct ParkedList<'a> {
 
 /// Which events of a parked list are meant. What is `None` does not matter.
 #[derive(Clone, Debug, Default)]
-pub struct ParkedWanted {
+pub struct ParkedSelection {
     /// Those with a larger sequence.
     pub after: Option<u64>,
     /// Those with one of these sequences.
@@ -46,7 +45,7 @@ pub struct ParkedWanted {
     pub plugin: Option<String>,
 }
 
-impl ParkedWanted {
+impl ParkedSelection {
     /// Whether every event behind `after` is wanted.
     fn has_no_filter(&self) -> bool {
         self.sequences.is_none() && self.code.is_none() && self.plugin.is_none()
@@ -133,24 +132,26 @@ impl ParkedList<'_> {
     }
 }
 
-impl Service {
+impl Messaging<'_> {
     /// Drops the parked events that are wanted for good, oldest first, up to
     /// [`limit::REDRIVE_MESSAGES_MAX`] of them. How many, and where to go on if there may be more.
     ///
     /// # Errors
-    /// As [`Service::parked`].
+    /// As [`Self::parked`].
     pub async fn discard_wanted(
-        &self,
+        self,
         principal: Principal,
         list: ParkedList<'_>,
-        wanted: &ParkedWanted,
+        wanted: &ParkedSelection,
         key: Option<IdempotencyKey>,
     ) -> Result<(u64, Option<u64>), ServiceError> {
-        self.authorize(principal, Action::Discard, list.resource())
+        self.auth()
+            .authorize(principal, Action::Discard, list.resource())
             .await?;
-        self.note(principal, Action::Discard, list.resource())
+        self.auth()
+            .audit(principal, Action::Discard, list.resource())
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let (route, subscription) = list.find(&catalog)?;
         let (group, id) = (route.topic.group, subscription.id);
         let found = self.find_parked(group, id, wanted, limit::REDRIVE_MESSAGES_MAX);
@@ -158,14 +159,16 @@ impl Service {
         // A retry completes the selection of the first request, and takes no later event.
         let last = found.last().map_or(0, |event| event.sequence);
         let selection = vec![last, found.len() as u64, encode_next(next)];
-        let selection = self.first_context(self.topic_target(&route.topic, key), selection);
+        let selection = self
+            .context
+            .first_context(self.context.topic_target(&route.topic, key), selection);
         let [last, selected, next] = numbers(&selection.await?)?;
         found.retain(|event| event.sequence <= last);
         let earlier = selected.saturating_sub(found.len() as u64);
         // Proposed at once, so that they go into the log together.
         let discards = found.iter().map(|event| {
             let (subscription, sequence) = (id, Some(event.sequence));
-            self.commit(
+            self.context.commit(
                 group,
                 Proposal::bare(Discard {
                     subscription,
@@ -181,7 +184,7 @@ impl Service {
                 Err(unavailable) => failure = failure.or(Some(unavailable)),
             }
         }
-        self.flow().discarded(count);
+        self.state.metrics.discarded(count);
         failure.map_or(Ok((earlier + count, decode_next(next))), Err)
     }
 
@@ -191,24 +194,28 @@ impl Service {
     /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `parked_event_not_found`, or
     /// what keeps the topic's group from answering.
     pub async fn discard_parked(
-        &self,
+        self,
         principal: Principal,
         list: ParkedList<'_>,
         sequence: Option<u64>,
         key: Option<IdempotencyKey>,
     ) -> Result<u64, ServiceError> {
-        self.authorize(principal, Action::Discard, list.resource())
+        self.auth()
+            .authorize(principal, Action::Discard, list.resource())
             .await?;
-        self.note(principal, Action::Discard, list.resource())
+        self.auth()
+            .audit(principal, Action::Discard, list.resource())
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let (route, subscription) = list.find(&catalog)?;
         let discard = Discard {
             subscription: subscription.id,
             sequence,
         };
-        let target = self.topic_target(&route.topic, key);
-        let count = self.commit_keyed(target, &[], Proposal::bare(discard));
+        let target = self.context.topic_target(&route.topic, key);
+        let count = self
+            .context
+            .commit_keyed(target, &[], Proposal::bare(discard));
         let count = match count.await?? {
             Execution::First(count) => count,
             repeat @ Execution::Repeat(_) => return repeat.count(),
@@ -217,7 +224,7 @@ impl Service {
             let detail = format!("no event with the sequence {sequence} is parked");
             return Err(ServiceError::problem("", "parked_event_not_found", detail));
         }
-        self.flow().discarded(count);
+        self.state.metrics.discarded(count);
         Ok(count)
     }
 
@@ -227,15 +234,16 @@ impl Service {
     /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `overloaded`, or what keeps the
     /// topic's group from answering.
     pub async fn parked(
-        &self,
+        self,
         principal: Principal,
         list: ParkedList<'_>,
-        wanted: &ParkedWanted,
+        wanted: &ParkedSelection,
         limit: u32,
     ) -> Result<Listed<ParkedEvent>, ServiceError> {
-        self.authorize(principal, Action::Peek, list.resource())
+        self.auth()
+            .authorize(principal, Action::Peek, list.resource())
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let (route, subscription) = list.find(&catalog)?;
         self.read_parked(route.topic.group, subscription.id, wanted, limit)
             .await
@@ -245,16 +253,16 @@ impl Service {
     /// that.
     ///
     /// # Errors
-    /// As [`Service::parked`], and `parked_event_not_found`.
+    /// As [`Self::parked`], and `parked_event_not_found`.
     pub async fn parked_event(
-        &self,
+        self,
         principal: Principal,
         list: ParkedList<'_>,
         sequence: u64,
     ) -> Result<(Listed<ParkedEvent>, Vec<(u64, LogLine)>), ServiceError> {
-        let wanted = ParkedWanted {
+        let wanted = ParkedSelection {
             sequences: Some(BTreeSet::from([sequence])),
-            ..ParkedWanted::default()
+            ..ParkedSelection::default()
         };
         let found = self.parked(principal, list, &wanted, 1).await?;
         let Some((parked, stored)) = found.items.first() else {
@@ -263,7 +271,7 @@ impl Service {
         };
         let event = Event::from_json(stored.clone()).ok();
         let plugin = parked.plugin.clone();
-        let plugin = plugin.filter(|it| self.may_read_log(principal, list.resource(), it));
+        let plugin = plugin.filter(|it| self.auth().may_read_log(principal, list.resource(), it));
         let Some((plugin, event)) = plugin.zip(event) else {
             return Ok((found, Vec::new()));
         };
@@ -282,10 +290,10 @@ impl Service {
     /// The parked events that are wanted, without their payloads, and where to go on if there may
     /// be more.
     async fn find_parked(
-        &self,
+        self,
         group: GroupId,
         subscription: SubscriptionId,
-        wanted: &ParkedWanted,
+        wanted: &ParkedSelection,
         max: u32,
     ) -> Result<(Vec<ParkedEvent>, Option<u64>), ServiceError> {
         let page = if wanted.has_no_filter() {
@@ -300,7 +308,7 @@ impl Service {
                 after,
                 limit: page,
             };
-            let parked = self.ask(group, question, |answer| match answer {
+            let parked = self.context.query(group, question, |answer| match answer {
                 Answer::Parked(parked) => Some(parked),
                 _ => None,
             });
@@ -321,10 +329,10 @@ impl Service {
     }
 
     async fn read_parked(
-        &self,
+        self,
         group: GroupId,
         subscription: SubscriptionId,
-        wanted: &ParkedWanted,
+        wanted: &ParkedSelection,
         max: u32,
     ) -> Result<Listed<ParkedEvent>, ServiceError> {
         let found = self.find_parked(group, subscription, wanted, max);
@@ -334,8 +342,8 @@ impl Service {
         }
         let places: Vec<PayloadRef> = parked.iter().map(|event| event.payload).collect();
         let bytes = answer_bytes(places.iter().copied());
-        let charge = self.answers().take(bytes).await?;
-        let events = self.ledger().payloads(group, places).await?;
+        let charge = self.context.responses().take(bytes).await?;
+        let events = self.context.log().payloads(group, places).await?;
         Ok(Listed {
             items: parked.into_iter().zip(events).collect(),
             next,
@@ -348,29 +356,31 @@ impl Service {
     /// wanted.
     ///
     /// # Errors
-    /// As [`Service::parked`]; `out_of_range`, or what keeps plans from being made.
+    /// As [`Self::parked`]; `out_of_range`, or what keeps plans from being made.
     pub async fn redrive_parked(
-        &self,
+        self,
         principal: Principal,
         list: ParkedList<'_>,
-        wanted: &ParkedWanted,
+        wanted: &ParkedSelection,
         max: u32,
         key: Option<IdempotencyKey>,
     ) -> Result<ParkedRedrive, ServiceError> {
-        self.authorize(principal, Action::Redrive, list.resource())
+        self.auth()
+            .authorize(principal, Action::Redrive, list.resource())
             .await?;
-        self.check_stored()?;
-        self.note(principal, Action::Redrive, list.resource())
+        self.check_storage()?;
+        self.auth()
+            .audit(principal, Action::Redrive, list.resource())
             .await?;
         let most = limit::REDRIVE_MESSAGES_MAX;
         ServiceError::check_range("/max", max.into(), 1, most.into())?;
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let catalog = self.fresh().await?;
+            let catalog = self.context.fresh().await?;
             let (route, subscription) = list.find(&catalog)?;
-            let target = self.topic_target(&route.topic, key);
-            if let Some(record) = self.earlier_record(target).await? {
+            let target = self.context.topic_target(&route.topic, key);
+            if let Some(record) = self.context.earlier_record(target).await? {
                 return ParkedRedrive::recorded(&record);
             }
             let drive = self.plan_parked(&catalog, route, subscription, (wanted, max));
@@ -387,7 +397,11 @@ impl Service {
                 });
             };
             let context = [passed_over, encode_next(next)];
-            match self.commit_keyed(target, &context, proposal).await? {
+            match self
+                .context
+                .commit_keyed(target, &context, proposal)
+                .await?
+            {
                 Ok(Execution::Repeat(record)) => return ParkedRedrive::recorded(&record),
                 Ok(Execution::First(done)) => {
                     return Ok(ParkedRedrive {
@@ -406,11 +420,11 @@ impl Service {
 
     /// Makes new plans for parked events, and the command that follows them.
     async fn plan_parked(
-        &self,
+        self,
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
         subscription: &Arc<Subscription>,
-        (wanted, max): (&ParkedWanted, u32),
+        (wanted, max): (&ParkedSelection, u32),
     ) -> Result<Drive, ServiceError> {
         let group = route.topic.group;
         let found = self
@@ -423,7 +437,7 @@ impl Service {
         let texts = found.items.into_iter();
         let texts = texts.map(|(parked, text)| (parked.sequence, text));
         let (sequences, events, mut redriven) = readable(texts, subscription.id);
-        let now = self.clock().now();
+        let now = self.context.clock().now();
         let due: Vec<_> = events.iter().map(Event::deliver_at).collect();
         let scope = Scope::Redrive(Arc::clone(subscription));
         let events = (events.into(), now);

@@ -5,7 +5,7 @@ use millrace_model::{Answer, GroupId, PayloadRef, Query};
 
 use crate::auth::access::{Action, Resource};
 use crate::limits::memory::{Listed, answer_bytes, cut};
-use crate::{Principal, Service, ServiceError};
+use crate::{Messaging, Principal, ServiceError};
 
 /// Which entries are wanted.
 #[derive(Clone, Copy, Debug)]
@@ -18,19 +18,20 @@ pub struct PeekRequest {
     pub limit: u32,
 }
 
-impl Service {
+impl Messaging<'_> {
     /// Shows entries of a queue, in order of their sequence.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `queue_moving`, `overloaded`, or what keeps the queue's
     /// group from answering.
     pub async fn peek(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         request: PeekRequest,
     ) -> Result<Listed<Peeked>, ServiceError> {
-        self.authorize(principal, Action::Peek, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Peek, Resource::Queue(queue))
             .await?;
         let (group, mut entries) = self.entries(queue, request).await?;
         let is_full = entries.len() >= request.limit as usize;
@@ -39,8 +40,8 @@ impl Service {
         let next = next.map(|entry| entry.sequence);
         let places: Vec<PayloadRef> = entries.iter().map(|entry| entry.payload).collect();
         let bytes = answer_bytes(places.iter().copied());
-        let charge = self.answers().take(bytes).await?;
-        let events = self.ledger().payloads(group, places).await?;
+        let charge = self.context.responses().take(bytes).await?;
+        let events = self.context.log().payloads(group, places).await?;
         Ok(Listed {
             items: entries.into_iter().zip(events).collect(),
             next,
@@ -51,21 +52,23 @@ impl Service {
 
     /// Entries of a queue without their events, and the group that has them.
     pub(crate) async fn entries(
-        &self,
+        self,
         queue: &str,
         request: PeekRequest,
     ) -> Result<(GroupId, Vec<Peeked>), ServiceError> {
-        let found = self.located(queue, |_, queue| async move {
+        let found = self.context.locate(queue, |_, queue| async move {
             let question = Query::Peek {
                 queue: queue.id,
                 states: request.states,
                 after: request.after,
                 limit: request.limit,
             };
-            let entries = self.ask(queue.group, question, |answer| match answer {
-                Answer::Peeked(entries) => Some(entries),
-                _ => None,
-            });
+            let entries = self
+                .context
+                .query(queue.group, question, |answer| match answer {
+                    Answer::Peeked(entries) => Some(entries),
+                    _ => None,
+                });
             let entries = entries.await?;
             Ok(entries.map(|entries| (queue.group, entries)))
         });

@@ -11,9 +11,13 @@ use millrace_model::cursor::Cursor;
 use millrace_model::memory::{Memory, Moved, Scanned};
 use millrace_model::plugin::World;
 use millrace_model::state::{Entry, Migration, Refusal, Size, Value, Wanted, Write};
-use millrace_model::{Answer, BoxFuture, GroupId, Query, SubscriptionId, Timestamp, limit};
+use millrace_model::subscription::PluginBinding;
+use millrace_model::{
+    Answer, BoxFuture, GroupId, Query, SubscriptionConfig, SubscriptionId, Timestamp, limit,
+};
 
-use crate::{Service, ServiceError};
+use crate::context::commit::GroupResult;
+use crate::{Context, Messaging, ServiceError};
 use changes::Changes;
 
 /// Bytes that a version may write into its copy of the state while it is tried. After half of that,
@@ -44,7 +48,7 @@ pub(crate) struct StepMemory {
 /// is at exactly this step.
 #[derive(Clone)]
 struct Committed {
-    service: Service,
+    context: Context,
     group: GroupId,
     subscription: SubscriptionId,
     step: u64,
@@ -61,11 +65,11 @@ impl fmt::Debug for StepMemory {
     }
 }
 
-impl Service {
+impl Messaging<'_> {
     /// The state of a subscription's plugin; `None` unless the plugin is stateful. Without
     /// `cursor`, the group is asked for it.
     pub(crate) async fn memory(
-        &self,
+        self,
         catalog: &Catalog,
         (route, subscription): (&TopicRoute, &Subscription),
         cursor: Option<&Cursor>,
@@ -84,7 +88,7 @@ impl Service {
             }
         };
         let memory = StepMemory::of(Committed {
-            service: self.clone(),
+            context: self.context.clone(),
             group,
             subscription: subscription.id,
             step,
@@ -99,18 +103,32 @@ impl Service {
 
     /// The state that the next plugin of a subscription makes.
     pub(crate) fn next_memory(
-        &self,
+        self,
         (group, subscription): (GroupId, SubscriptionId),
         (step, migration): (u64, &Migration),
     ) -> Arc<StepMemory> {
         Arc::new(StepMemory::of(Committed {
-            service: self.clone(),
+            context: self.context.clone(),
             group,
             subscription,
             step,
             size: migration.size,
             of_next: true,
         }))
+    }
+
+    /// How far a subscription is, and the last event of its topic.
+    pub(crate) async fn cursor_of(
+        self,
+        group: GroupId,
+        id: SubscriptionId,
+    ) -> GroupResult<(Cursor, u64)> {
+        self.context
+            .query(group, Query::Cursor(id), |answer| match answer {
+                Answer::Cursor(cursor, last) => Some((cursor, last)),
+                _ => None,
+            })
+            .await
     }
 }
 
@@ -193,7 +211,7 @@ impl StepMemory {
             of_next: committed.of_next,
             wanted,
         };
-        let ledger = committed.service.ledger();
+        let ledger = committed.context.log();
         match ledger.look(committed.group, question).await {
             Ok(Answer::State(entries)) => Ok(entries),
             _ => Err(Moved),
@@ -354,6 +372,15 @@ impl Memory for StepMemory {
     fn write(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
         Box::pin(self.change(write))
     }
+}
+
+/// Refuses to change a plugin's state while the next plugin migrates it.
+pub(crate) fn check_rest(config: &SubscriptionConfig) -> Result<(), ServiceError> {
+    let Some(PluginBinding { name, version, .. }) = config.migration() else {
+        return Ok(());
+    };
+    let detail = format!("{name}@{version} migrates the state: wait until it has taken over");
+    Err(ServiceError::problem("", "deployment_open", detail))
 }
 
 #[cfg(test)]

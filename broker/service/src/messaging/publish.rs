@@ -2,6 +2,7 @@
 
 mod admit;
 mod commit;
+mod redact;
 mod repeated;
 mod results;
 mod size;
@@ -17,10 +18,10 @@ use millrace_model::{Event, KeyScope, Refusal, limit};
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::limits::rates::Limited;
-use crate::messaging::event::Taken;
-use crate::{Incoming, Options, Permit, Principal, Refused, Service, ServiceError};
+use crate::messaging::event::CheckedEvent;
+use crate::{Incoming, Messaging, Options, Permit, Principal, Refused, ServiceError};
 
-pub(crate) use commit::{late, routed, wait};
+pub(crate) use commit::{late, routed};
 pub(crate) use results::{deduplication, fates, refused, results};
 
 /// The result of one event.
@@ -64,7 +65,7 @@ impl Published {
     /// The events, each with its id if it has one.
     pub fn events(&self) -> impl Iterator<Item = (Option<&str>, &EventResult)> {
         let ids = self.request.slots.iter().map(|slot| match slot {
-            Slot::Going(at) => Some(self.request.going.events[*at].id.as_str()),
+            Slot::Passed(at) => Some(self.request.going.events[*at].id.as_str()),
             Slot::Refused(refused) => refused.id.as_deref(),
         });
         ids.zip(&self.results)
@@ -78,15 +79,15 @@ impl Published {
 /// Where each event of a request stands.
 #[derive(Debug)]
 pub(crate) enum Slot {
-    /// The event passed the checks. The number is its index in `Going`.
-    Going(usize),
+    /// The event passed the checks. The number is its index in `CheckedEvents`.
+    Passed(usize),
     /// It is refused.
     Refused(Refused),
 }
 
 /// The events of a request that passed the checks so far.
 #[derive(Debug)]
-pub(crate) struct Going {
+pub(crate) struct CheckedEvents {
     pub(crate) events: Arc<[Event]>,
     /// Their stored forms.
     pub(crate) stored: Vec<Bytes>,
@@ -98,26 +99,26 @@ pub(crate) struct Going {
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) slots: Vec<Slot>,
-    pub(crate) going: Going,
+    pub(crate) going: CheckedEvents,
 }
 
 impl Request {
     /// Separates the events that passed the checks from the refused ones, and keeps their order.
-    pub(crate) fn sort(events: Vec<Result<Taken, Refused>>) -> Self {
+    pub(crate) fn sort(events: Vec<Result<CheckedEvent, Refused>>) -> Self {
         let mut going = Vec::with_capacity(events.len());
         let mut stored = Vec::with_capacity(events.len());
         let mut bytes = Vec::with_capacity(events.len());
-        let slot = |event: Result<Taken, Refused>| match event {
+        let slot = |event: Result<CheckedEvent, Refused>| match event {
             Err(refused) => Slot::Refused(refused),
             Ok(taken) => {
                 going.push(taken.event);
                 stored.push(taken.stored);
                 bytes.push(taken.bytes);
-                Slot::Going(stored.len() - 1)
+                Slot::Passed(stored.len() - 1)
             }
         };
         let slots = events.into_iter().map(slot).collect();
-        let going = Going {
+        let going = CheckedEvents {
             events: going.into(),
             stored,
             bytes: bytes.into(),
@@ -126,21 +127,25 @@ impl Request {
     }
 }
 
-impl Service {
-    /// The topic of this name, for [`Service::publish`]: asked before the events are read, so that
+impl Messaging<'_> {
+    /// The topic of this name, for [`Self::publish`]: asked before the events are read, so that
     /// an unknown topic costs nothing.
     ///
     /// # Errors
     /// `topic_not_found`, `invalid_name`, `account_full`, or what keeps the node from telling.
     pub async fn topic_for_events(
-        &self,
+        self,
         principal: Principal,
         name: &str,
     ) -> Result<Arc<Topic>, ServiceError> {
-        self.authorize(principal, Action::Publish, Resource::Topic(name))
+        self.auth()
+            .authorize(principal, Action::Publish, Resource::Topic(name))
             .await?;
-        self.check_stored()?;
-        let catalog = self.catalog_with(|it| it.topics.contains_key(name)).await?;
+        self.check_storage()?;
+        let catalog = self
+            .context
+            .catalog_with(|it| it.topics.contains_key(name))
+            .await?;
         Ok(Arc::clone(&lookup::topic(&catalog, name)?.topic))
     }
 
@@ -151,7 +156,7 @@ impl Service {
     /// When nothing of the request was accepted for a reason that holds for all events, or when the
     /// outcome is not known. What is wrong with one event is told by its result.
     pub async fn publish(
-        &self,
+        self,
         topic: &Arc<Topic>,
         events: Vec<Result<Incoming, Refused>>,
         options: Options,
@@ -165,14 +170,15 @@ impl Service {
     }
 
     async fn take_in(
-        &self,
+        self,
         topic: &Arc<Topic>,
         events: Vec<Result<Incoming, Refused>>,
         options: Options,
         explain: bool,
         permit: &mut Permit,
     ) -> Result<Published, ServiceError> {
-        self.take_bytes(events.iter().flatten())?;
+        self.context
+            .take_bytes(events.iter().flatten().map(Incoming::bytes))?;
         let config = &topic.settings.config;
         // With an admission plugin, the topic's rules are checked later, after the plugin has run.
         let is_judged = config.admission.is_none();
@@ -182,33 +188,33 @@ impl Service {
         };
         let events = events.into_iter().map(|event| taken(event?));
         let mut events: Vec<_> = events.collect();
-        if let Some(results) = self.recalled(topic, options).await? {
+        if let Some(results) = self.earlier_publish(topic, options).await? {
             return Published::new(Request::sort(events), results);
         }
         let (limited, rate) = (
             Limited::Published(topic.id),
             config.max_published_per_second,
         );
-        self.rates().take(limited, rate, events.len())?;
-        let catalog = self.ledger().catalog();
-        if is_judged && let Some(schema) = self.schemas().of(&catalog, topic).await? {
+        self.state.rates.take(limited, rate, events.len())?;
+        let catalog = self.context.log().catalog();
+        if is_judged && let Some(schema) = self.state.schemas.of(&catalog, topic).await? {
             events = self.checked(topic, schema, events).await?;
         }
         let request = Request::sort(events);
         let publishing = commit::Publishing {
-            service: self,
+            messaging: self,
             topic,
             request: &request,
             options,
             explain,
         };
         let results = publishing.first_or_recalled(permit).await?;
-        self.flow().published(&results);
+        self.state.metrics.published(&results);
         Published::new(request, results)
     }
 
     /// Counts the events for which the publisher gets an error.
-    fn note_refused(&self, topic: &Topic, count: u64, published: &Result<Published, ServiceError>) {
+    fn note_refused(self, topic: &Topic, count: u64, published: &Result<Published, ServiceError>) {
         let errors: Vec<_> = match published {
             Ok(published) => {
                 let results = published.results.iter();
@@ -218,14 +224,14 @@ impl Service {
             Err(denied) => vec![(denied, count)],
         };
         for (denied, events) in errors {
-            self.flow().refused(denied.code(), events);
-            self.router().note_refused(topic.id, events);
+            self.state.metrics.refused(denied.code(), events);
+            self.context.router().note_refused(topic.id, events);
         }
     }
 
     /// The results of an earlier request with the same idempotency key, if there was one.
-    async fn recalled(
-        &self,
+    async fn earlier_publish(
+        self,
         topic: &Topic,
         options: Options,
     ) -> Result<Option<Vec<EventResult>>, ServiceError> {
@@ -233,9 +239,11 @@ impl Service {
             return Ok(None);
         };
         let scope = KeyScope::Topic(topic.id);
-        let results = self.remembered(topic.group, scope, key, false).await??;
+        let results = self
+            .earlier_results(topic.group, scope, key, false)
+            .await??;
         if results.is_some() {
-            Box::pin(self.await_repeated_publish(topic)).await?;
+            Box::pin(self.context.await_repeated_publish(topic)).await?;
         }
         Ok(results)
     }

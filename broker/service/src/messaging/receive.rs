@@ -17,11 +17,11 @@ use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::spans;
-use crate::context::commit::Answered;
+use crate::context::commit::GroupResult;
 use crate::context::locate::Binding;
 use crate::limits::memory::shares::{Holder, Share};
 use crate::limits::memory::{Charge, answer_bytes};
-use crate::{Attempt, Principal, Service, ServiceError};
+use crate::{Attempt, Context, Messaging, Principal, ServiceError};
 
 /// What is asked of a receive.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,7 @@ pub struct Received {
 /// The messages that a receive leased. If this is dropped before they are handed out, because the
 /// client went away, they are returned to the queue.
 struct Leased {
-    service: Service,
+    context: Context,
     group: GroupId,
     holder: Holder,
     messages: Vec<Message>,
@@ -59,13 +59,13 @@ impl Drop for Leased {
         // Without a runtime the node has stopped, and the leases end by themselves.
         if let (false, Ok(runtime)) = (self.messages.is_empty(), Handle::try_current()) {
             let messages = std::mem::take(&mut self.messages);
-            let (service, group, holder) = (self.service.clone(), self.group, self.holder);
-            runtime.spawn(async move { service.return_leases(group, holder, &messages).await });
+            let (context, group, holder) = (self.context.clone(), self.group, self.holder);
+            runtime.spawn(async move { return_leases(&context, group, holder, &messages).await });
         }
     }
 }
 
-impl Service {
+impl<'a> Messaging<'a> {
     /// Leases messages of a queue, waiting for the first while the node runs and the client is
     /// there: `left` makes a future that is ready when nobody would take a message any more.
     ///
@@ -74,7 +74,7 @@ impl Service {
     /// group from answering. Nothing stays leased then. A receive whose queue is deleted gets
     /// `queue_not_found`, even if a new queue has the name by then.
     pub fn receive<L: Future<Output = ()>>(
-        &self,
+        self,
         principal: &Principal,
         queue: &str,
         request: ReceiveRequest,
@@ -85,14 +85,14 @@ impl Service {
 
     /// Like `receive`, from the queue that `binding` means.
     pub(crate) fn receive_bound<L: Future<Output = ()>>(
-        &self,
+        self,
         binding: Binding,
         principal: &Principal,
         queue: &str,
         request: ReceiveRequest,
         left: impl Fn() -> L,
     ) -> impl Future<Output = Result<Received, ServiceError>> {
-        let nonce = self.entropy().number() & !Receive::AGAIN;
+        let nonce = self.context.entropy().number() & !Receive::AGAIN;
         self.receive_with(nonce, binding, principal, queue, request, left)
     }
 
@@ -100,19 +100,20 @@ impl Service {
     /// that are not settled yet, those messages are returned again.
     ///
     /// # Errors
-    /// As [`Service::receive`].
+    /// As [`Self::receive`].
     pub async fn receive_again<L: Future<Output = ()>>(
-        &self,
+        self,
         Attempt(nonce): Attempt,
         principal: &Principal,
         queue: &str,
         request: ReceiveRequest,
         left: impl Fn() -> L,
     ) -> Result<Received, ServiceError> {
-        self.authorize(*principal, Action::Receive, Resource::Queue(queue))
+        self.auth()
+            .authorize(*principal, Action::Receive, Resource::Queue(queue))
             .await?;
         request.check()?;
-        let leased = self.located(queue, |_, queue| async move {
+        let leased = self.context.locate(queue, |_, queue| async move {
             let (receive, _) = request.of(&queue, nonce);
             let messages = self.leased_before(&queue, receive).await?;
             Ok(messages.map(|messages| self.leased(&queue, messages)))
@@ -128,7 +129,7 @@ impl Service {
     /// Ends a receive as soon as its caller loses the right to receive. The future of a principal
     /// that cannot lose it is not boxed.
     fn receive_with<L: Future<Output = ()>>(
-        &self,
+        self,
         nonce: u64,
         binding: Binding,
         principal: &Principal,
@@ -138,11 +139,11 @@ impl Service {
     ) -> impl Future<Output = Result<Received, ServiceError>> {
         let received = self.receive_freely(nonce, binding, principal, queue, request, left);
         match principal.who.is_revocable() {
-            true => Either::Right(Box::pin(async {
+            true => Either::Right(Box::pin(async move {
                 tokio::select! {
                     // First: what comes at the same time is not for this user any more.
                     biased;
-                    () = self.withdrawn(*principal, queue) => Ok(Received::default()),
+                    () = self.auth().withdrawn(*principal, queue) => Ok(Received::default()),
                     received = received => received,
                 }
             })),
@@ -151,7 +152,7 @@ impl Service {
     }
 
     async fn receive_freely<L: Future<Output = ()>>(
-        &self,
+        self,
         nonce: u64,
         binding: Binding,
         principal: &Principal,
@@ -159,12 +160,13 @@ impl Service {
         request: ReceiveRequest,
         left: impl Fn() -> L,
     ) -> Result<Received, ServiceError> {
-        self.authorize(*principal, Action::Receive, Resource::Queue(queue))
+        self.auth()
+            .authorize(*principal, Action::Receive, Resource::Queue(queue))
             .await?;
         request.check()?;
-        self.answers().check()?;
+        self.context.responses().check()?;
         let begun = Instant::now();
-        let leased = self.located_as(queue, binding, |catalog, queue| {
+        let leased = self.context.locate_as(queue, binding, |catalog, queue| {
             // A long poll must not keep an old catalog alive.
             drop(catalog);
             let (receive, wait) = request.of(&queue, nonce);
@@ -180,23 +182,23 @@ impl Service {
     }
 
     /// No `async fn`: that would hold the command as long as a long poll waits.
-    fn lease<'a, L: Future<Output = ()> + 'a>(
-        &'a self,
+    fn lease<L: Future<Output = ()> + 'a>(
+        self,
         queue: Arc<Queue>,
         receive: Receive,
         wait: Duration,
         left: &'a impl Fn() -> L,
-    ) -> impl Future<Output = Answered<Leased>> + 'a {
+    ) -> impl Future<Output = GroupResult<Leased>> + 'a {
         let is_limited = queue.settings.config.max_received_per_second.is_some();
         let messages = match is_limited {
-            false => self.ledger().receive(queue.group, receive, wait),
+            false => self.context.log().receive(queue.group, receive, wait),
             true => Box::pin(self.receive_slowly(Arc::clone(&queue), receive, wait)),
         };
         let waits = !wait.is_zero();
         async move {
             let messages = tokio::select! {
                 messages = messages => messages?,
-                () = self.stopped(), if waits => Ok(Vec::new()),
+                () = self.context.stopped(), if waits => Ok(Vec::new()),
                 () = left(), if waits => Ok(Vec::new()),
             };
             if messages.as_ref().is_ok_and(Vec::is_empty) {
@@ -213,9 +215,9 @@ impl Service {
         }
     }
 
-    fn leased(&self, queue: &Queue, messages: Vec<Message>) -> Leased {
+    fn leased(self, queue: &Queue, messages: Vec<Message>) -> Leased {
         Leased {
-            service: self.clone(),
+            context: self.context.clone(),
             group: queue.group,
             holder: Holder::of(queue),
             messages,
@@ -226,14 +228,14 @@ impl Service {
     /// returned to the queue before the error is reported.
     /// `share` is the queue's part of that memory, if the caller has taken it already.
     async fn hand_out(
-        &self,
+        self,
         mut leased: Leased,
         share: Option<Share>,
     ) -> Result<Received, ServiceError> {
         match self.fill(&mut leased, share).await {
             Ok((charge, bytes)) => {
                 let messages = std::mem::take(&mut leased.messages);
-                self.flow().received(messages.len());
+                self.state.metrics.received(messages.len());
                 spans::link(&messages);
                 Ok(Received {
                     messages,
@@ -250,36 +252,52 @@ impl Service {
 
     /// Makes room, and reads the events that did not come along.
     async fn fill(
-        &self,
+        self,
         leased: &mut Leased,
         share: Option<Share>,
     ) -> Result<(Charge, usize), ServiceError> {
         let messages = &mut leased.messages;
         let bytes = answer_bytes(messages.iter().map(|one| one.lease.payload));
         let charge = match share {
-            Some(share) => self.answers().take(bytes).await?.with(share),
-            None => self.answers().take_for(leased.holder, bytes).await?,
+            Some(share) => self.context.responses().take(bytes).await?.with(share),
+            None => {
+                self.context
+                    .responses()
+                    .take_for(leased.holder, bytes)
+                    .await?
+            }
         };
         if messages.iter().any(|message| message.event.is_empty()) {
-            self.ledger().fill(leased.group, messages).await?;
+            self.context.log().fill(leased.group, messages).await?;
         }
         Ok((charge, bytes))
     }
 
     /// Returns messages that cannot be handed out, and waits until that is done. If the future is
     /// dropped, `leased` returns them itself.
-    async fn give_back(&self, mut leased: Leased) {
-        self.return_leases(leased.group, leased.holder, &leased.messages)
-            .await;
+    async fn give_back(self, mut leased: Leased) {
+        return_leases(self.context, leased.group, leased.holder, &leased.messages).await;
         leased.messages.clear();
     }
 
-    /// Ends leases that nobody saw. When that fails, they end by themselves.
-    async fn return_leases(&self, group: GroupId, holder: Holder, messages: &[Message]) {
-        let receipts = messages.iter().map(|one| one.lease.receipt);
-        let settle = Settle::all(holder.queue, receipts, Verb::unseen(self.whole().version));
-        if let Err(denied) = self.commit(group, Proposal::bare(settle)).await {
-            tracing::debug!(code = denied.code(), "leases could not be given back");
+    /// Records an empty receive as a use of the queue, if the queue has `idle_seconds`.
+    async fn note_use(self, queue: &Queue) {
+        if queue.settings.config.idle_seconds.is_none() {
+            return;
+        }
+        let nothing = Receive {
+            queue: queue.id,
+            max: 0,
+            visibility_ms: None,
+            nonce: 0,
+        };
+        if let Err(denied) = self
+            .context
+            .commit(queue.group, Proposal::bare(nothing))
+            .await
+        {
+            let (queue, code) = (&queue.name, denied.code());
+            tracing::debug!(%queue, code, "the queue does not know that it is used");
         }
     }
 }
@@ -313,4 +331,17 @@ impl ReceiveRequest {
 pub(crate) fn check_visibility(seconds: u32) -> Result<(), ServiceError> {
     let most = limit::VISIBILITY_SECONDS_MAX;
     ServiceError::check_range("/visibility_seconds", seconds.into(), 0, most.into())
+}
+
+/// Ends leases that nobody saw. When that fails, they end by themselves.
+async fn return_leases(context: &Context, group: GroupId, holder: Holder, messages: &[Message]) {
+    let receipts = messages.iter().map(|one| one.lease.receipt);
+    let settle = Settle::all(
+        holder.queue,
+        receipts,
+        Verb::unseen(context.full_catalog().version),
+    );
+    if let Err(denied) = context.commit(group, Proposal::bare(settle)).await {
+        tracing::debug!(code = denied.code(), "leases could not be given back");
+    }
 }

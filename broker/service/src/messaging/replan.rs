@@ -10,15 +10,15 @@ use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
 use millrace_model::{Event, SubscriptionId, Timestamp};
 
 use crate::messaging::publish::late;
-use crate::{Service, ServiceError};
+use crate::{Messaging, ServiceError};
 
-impl Service {
+impl Messaging<'_> {
     /// New plans of stored events, one each.
     ///
     /// # Errors
     /// What keeps plans from being made.
     pub(crate) async fn plan_anew(
-        &self,
+        self,
         (catalog, route): (&Arc<Catalog>, &Arc<TopicRoute>),
         scope: Scope,
         (events, accepted_at): (Arc<[Event]>, Timestamp),
@@ -37,7 +37,7 @@ impl Service {
             explain: false,
             memory,
         };
-        let plans = self.router().plan(request).await?;
+        let plans = self.context.router().plan(request).await?;
         match plans.len() == count {
             true => Ok(plans),
             false => Err(ServiceError::bug("there is not one plan for each event")),

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use millrace_model::catalog::Topic;
+use millrace_model::catalog::{Topic, TopicRoute};
+use millrace_model::cursor::Start;
 use millrace_model::query::{EventsWanted, KeptEvent, KeptEvents};
 use millrace_model::{Answer, PayloadRef, Query, Timestamp, Unavailable};
 use serde::Deserialize;
@@ -11,7 +12,7 @@ use tokio::time::Instant;
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::limits::memory::{Listed, answer_bytes, cut};
-use crate::{Principal, Service, ServiceError};
+use crate::{Messaging, Principal, ServiceError};
 
 /// Most tries to read events that the topic drops meanwhile.
 const ATTEMPTS_MAX: usize = 3;
@@ -21,7 +22,7 @@ const SEARCH_MAX: Duration = Duration::from_secs(2);
 
 /// Which events of a topic are wanted.
 #[derive(Clone, Copy, Debug)]
-pub enum Wanted<'a> {
+pub enum EventSelection<'a> {
     /// From this sequence on, oldest first.
     From(u64),
     /// Accepted at this time or later, oldest first.
@@ -40,7 +41,7 @@ pub(crate) fn id_crc(id: &str) -> [u8; 4] {
     crc32c::crc32c(id.as_bytes()).to_be_bytes()
 }
 
-impl Service {
+impl Messaging<'_> {
     /// Shows events that a topic keeps. A search for an id ends with the first that is found, or
     /// when it has taken long enough: [`Listed::next`] says where to go on.
     ///
@@ -48,66 +49,70 @@ impl Service {
     /// `topic_not_found`, `invalid_name`, `overloaded`, or what keeps the topic's group from
     /// answering.
     pub async fn topic_events(
-        &self,
+        self,
         principal: Principal,
         topic: &str,
-        wanted: Wanted<'_>,
+        wanted: EventSelection<'_>,
         limit: u32,
     ) -> Result<Listed<KeptEvent>, ServiceError> {
-        self.authorize(principal, Action::Peek, Resource::Topic(topic))
+        self.auth()
+            .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let topic = &lookup::topic(&catalog, topic)?.topic;
         match wanted {
-            Wanted::From(sequence) => {
+            EventSelection::From(sequence) => {
                 let wanted = EventsWanted::From(sequence);
-                self.read_kept(topic, wanted, limit).await
+                self.read_retained(topic, wanted, limit).await
             }
-            Wanted::Since(at) => {
+            EventSelection::Since(at) => {
                 let wanted = EventsWanted::Since(at);
-                self.read_kept(topic, wanted, limit).await
+                self.read_retained(topic, wanted, limit).await
             }
-            Wanted::WithId { id, before } => self.search(topic, id, before, limit).await,
+            EventSelection::WithId { id, before } => self.search(topic, id, before, limit).await,
         }
     }
 
     /// The first and the last sequence that a topic keeps.
-    pub(crate) async fn kept_range(&self, topic: &Topic) -> Result<(u64, u64), ServiceError> {
+    pub(crate) async fn retained_range(self, topic: &Topic) -> Result<(u64, u64), ServiceError> {
         let question = Query::Events {
             topic: topic.id,
             wanted: EventsWanted::From(u64::MAX),
             limit: 1,
         };
-        let kept = self.ask(topic.group, question, |answer| match answer {
-            Answer::Events(page) => Some(page),
-            _ => None,
-        });
+        let kept = self
+            .context
+            .query(topic.group, question, |answer| match answer {
+                Answer::Events(page) => Some(page),
+                _ => None,
+            });
         let kept = kept.await??;
         Ok((kept.first, kept.last))
     }
 
     /// The newest events that a topic keeps, up to `count` of them, oldest first.
     pub(crate) async fn newest_events(
-        &self,
+        self,
         topic: &Topic,
         count: u32,
     ) -> Result<Listed<KeptEvent>, ServiceError> {
-        let (_, last) = self.kept_range(topic).await?;
+        let (_, last) = self.retained_range(topic).await?;
         let from = (last + 1).saturating_sub(count.into());
-        self.read_kept(topic, EventsWanted::From(from), count).await
+        self.read_retained(topic, EventsWanted::From(from), count)
+            .await
     }
 
     /// Shows one event that a topic keeps.
     ///
     /// # Errors
-    /// As [`Service::topic_events`], and `event_not_kept`.
+    /// As [`Self::topic_events`], and `event_not_kept`.
     pub async fn topic_event(
-        &self,
+        self,
         principal: Principal,
         name: &str,
         sequence: u64,
     ) -> Result<Listed<KeptEvent>, ServiceError> {
-        let found = self.topic_events(principal, name, Wanted::From(sequence), 1);
+        let found = self.topic_events(principal, name, EventSelection::From(sequence), 1);
         let found = found.await?;
         let first = found.items.first().map(|(event, _)| event.sequence);
         if first == Some(sequence) {
@@ -122,7 +127,7 @@ impl Service {
 
     /// Looks for an id from new to old.
     async fn search(
-        &self,
+        self,
         topic: &Topic,
         id: &str,
         mut before: u64,
@@ -131,7 +136,7 @@ impl Service {
         let (until, id_crc) = (Instant::now() + SEARCH_MAX, id_crc(id));
         loop {
             let wanted = EventsWanted::WithId { id_crc, before };
-            let mut listed = self.read_kept(topic, wanted, limit).await?;
+            let mut listed = self.read_retained(topic, wanted, limit).await?;
             listed.items.retain(|(_, event)| has_id(event, id));
             match listed.next {
                 Some(next) if listed.items.is_empty() && Instant::now() < until => before = next,
@@ -141,8 +146,8 @@ impl Service {
     }
 
     /// Some of the events that a topic keeps, with as much as fits into one answer.
-    pub(crate) async fn read_kept(
-        &self,
+    pub(crate) async fn read_retained(
+        self,
         topic: &Topic,
         wanted: EventsWanted,
         limit: u32,
@@ -155,10 +160,12 @@ impl Service {
                 wanted,
                 limit,
             };
-            let page = self.ask(topic.group, question, |answer| match answer {
-                Answer::Events(page) => Some(page),
-                _ => None,
-            });
+            let page = self
+                .context
+                .query(topic.group, question, |answer| match answer {
+                    Answer::Events(page) => Some(page),
+                    _ => None,
+                });
             match self.with_events(topic, wanted, page.await??).await {
                 // The topic may have dropped some of them meanwhile.
                 Err(ServiceError::Unavailable(Unavailable::Fault(_))) if attempt < ATTEMPTS_MAX => {
@@ -170,7 +177,7 @@ impl Service {
 
     /// Reads the events of a page.
     async fn with_events(
-        &self,
+        self,
         topic: &Topic,
         wanted: EventsWanted,
         page: KeptEvents,
@@ -189,14 +196,40 @@ impl Service {
         };
         let places: Vec<PayloadRef> = events.iter().map(|event| event.payload).collect();
         let bytes = answer_bytes(places.iter().copied());
-        let charge = self.answers().take(bytes).await?;
-        let stored = self.ledger().payloads(topic.group, places).await?;
+        let charge = self.context.responses().take(bytes).await?;
+        let stored = self.context.log().payloads(topic.group, places).await?;
         Ok(Listed {
             items: events.into_iter().zip(stored).collect(),
             next,
             bytes,
             charge,
         })
+    }
+
+    /// The sequence with which a replay begins, and the last one of the topic.
+    pub(crate) async fn beginning(
+        self,
+        route: &TopicRoute,
+        from: Start,
+    ) -> Result<(u64, u64), ServiceError> {
+        let wanted = from
+            .time
+            .map_or(EventsWanted::From(u64::MAX), EventsWanted::Since);
+        let question = Query::Events {
+            topic: route.topic.id,
+            wanted,
+            limit: 1,
+        };
+        let kept = self
+            .context
+            .query(route.topic.group, question, |answer| match answer {
+                Answer::Events(page) => Some(page),
+                _ => None,
+            });
+        let kept = kept.await??;
+        let first = kept.events.first().map(|event| event.sequence);
+        let first = from.sequence.or(first).unwrap_or(kept.last + 1);
+        Ok((first, kept.last))
     }
 }
 

@@ -6,7 +6,7 @@ use millrace_model::{Proposal, Refusal, Timestamp};
 
 use crate::auth::access::{Action, Resource};
 use crate::context::idempotency::{Execution, numbers};
-use crate::{IdempotencyKey, Principal, Service, ServiceError};
+use crate::{IdempotencyKey, Messaging, Principal, ServiceError};
 
 /// Which acked messages come back.
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +17,7 @@ pub enum RewindTo {
     Sequence(u64),
 }
 
-impl Service {
+impl Messaging<'_> {
     /// Brings acked messages back, in their order, and gives how many: those that the queue still
     /// has. They come behind what waits, with new sequences.
     ///
@@ -25,7 +25,7 @@ impl Service {
     /// `queue_not_found`, `invalid_name`, `rewind_off`, `queue_moving`, `account_full`,
     /// `queue_full`, or what keeps the queue's group from answering: then some are back.
     pub async fn rewind(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         to: RewindTo,
@@ -33,20 +33,22 @@ impl Service {
         self.rewind_once(principal, queue, to, None).await
     }
 
-    /// As [`Service::rewind`]. A retry with `key` skips the steps that were done.
+    /// As [`Self::rewind`]. A retry with `key` skips the steps that were done.
     ///
     /// # Errors
-    /// As [`Service::rewind`].
+    /// As [`Self::rewind`].
     pub async fn rewind_once(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         to: RewindTo,
         key: Option<IdempotencyKey>,
     ) -> Result<u64, ServiceError> {
-        self.authorize(principal, Action::Redrive, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
-        self.note(principal, Action::Redrive, Resource::Queue(queue))
+        self.auth()
+            .audit(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         let (since, mut from) = match to {
             RewindTo::Time(since) => (since, 0),
@@ -54,9 +56,9 @@ impl Service {
         };
         let (mut rewound, mut until) = (0, None);
         loop {
-            self.check_stored()?;
+            self.check_storage()?;
             let key = key.map(|key| key.step(from));
-            let step = self.located(queue, |_, queue| async move {
+            let step = self.context.locate(queue, |_, queue| async move {
                 if queue.settings.config.rewind_seconds == 0 {
                     let detail = "the queue keeps no acked messages: set its `rewind_seconds`";
                     return Err(ServiceError::problem("", "rewind_off", detail));
@@ -67,8 +69,10 @@ impl Service {
                     from,
                     until,
                 };
-                let target = self.queue_target(&queue, key);
-                self.commit_keyed(target, &[], Proposal::bare(rewind)).await
+                let target = self.context.queue_target(&queue, key);
+                self.context
+                    .commit_keyed(target, &[], Proposal::bare(rewind))
+                    .await
             });
             let step = match step.await? {
                 Execution::First(step) => step,

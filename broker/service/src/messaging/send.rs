@@ -11,12 +11,14 @@ use tracing::Instrument as _;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::{lookup, spans};
-use crate::context::commit::Answered;
+use crate::context::commit::GroupResult;
 use crate::context::locate::moving;
 use crate::limits::rates::Limited;
 use crate::messaging::event::Recognition;
 use crate::messaging::publish::{Request, deduplication, fates, refused, results};
-use crate::{EventResult, Incoming, Options, Principal, Published, Refused, Service, ServiceError};
+use crate::{
+    EventResult, Incoming, Messaging, Options, Principal, Published, Refused, ServiceError,
+};
 
 /// A condition on the queue that a send goes to.
 type Check<'a> = dyn Fn(&Queue) -> Result<(), ServiceError> + Sync + 'a;
@@ -24,43 +26,47 @@ type Check<'a> = dyn Fn(&Queue) -> Result<(), ServiceError> + Sync + 'a;
 /// Events on their way to a queue.
 #[derive(Clone, Copy)]
 struct Sending<'a> {
-    service: &'a Service,
+    messaging: Messaging<'a>,
     request: &'a Request,
     check: &'a Check<'a>,
     options: Options,
 }
 
-impl Service {
-    /// The queue of this name, for [`Service::send`]: asked before the events are read, so that an
+impl Messaging<'_> {
+    /// The queue of this name, for [`Self::send`]: asked before the events are read, so that an
     /// unknown queue costs nothing.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `account_full`, or what keeps the node from telling.
     pub async fn queue_for_events(
-        &self,
+        self,
         principal: Principal,
         name: &str,
     ) -> Result<Arc<Queue>, ServiceError> {
-        self.authorize(principal, Action::Send, Resource::Queue(name))
+        self.auth()
+            .authorize(principal, Action::Send, Resource::Queue(name))
             .await?;
-        self.check_stored()?;
-        let catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
+        self.check_storage()?;
+        let catalog = self
+            .context
+            .catalog_with(|it| it.queues.contains_key(name))
+            .await?;
         Ok(Arc::clone(lookup::queue(&catalog, name)?))
     }
 
     /// A random number for the stamps of one command, if the cluster's format has stamps.
-    pub(crate) fn stamp_seed(&self) -> Option<u64> {
+    pub(crate) fn stamp_seed(self) -> Option<u64> {
         // 55 bits, so that a stamp is encoded in 8 bytes.
-        let has_stamps = self.whole().has(Feature::UniqueIds);
-        has_stamps.then(|| self.entropy().number() >> 9)
+        let has_stamps = self.context.full_catalog().has(Feature::UniqueIds);
+        has_stamps.then(|| self.context.entropy().number() >> 9)
     }
 
     /// Sends events to a queue, past all topics.
     ///
     /// # Errors
-    /// As [`Service::publish`].
+    /// As [`Self::publish`].
     pub fn send(
-        &self,
+        self,
         queue: &Queue,
         events: Vec<Result<Incoming, Refused>>,
         options: Options,
@@ -68,33 +74,36 @@ impl Service {
         self.send_if(queue, events, options, &|_| Ok(()))
     }
 
-    /// As [`Service::send`]. Before each attempt, `check` may refuse the queue as it is then.
+    /// As [`Self::send`]. Before each attempt, `check` may refuse the queue as it is then.
     pub(crate) async fn send_if(
-        &self,
+        self,
         queue: &Queue,
         events: Vec<Result<Incoming, Refused>>,
         options: Options,
         check: &Check<'_>,
     ) -> Result<Published, ServiceError> {
-        self.take_bytes(events.iter().flatten())?;
+        self.context
+            .take_bytes(events.iter().flatten().map(Incoming::bytes))?;
         let config = &queue.settings.config;
         let (limited, rate) = (Limited::Sent(queue.id), config.max_sent_per_second);
-        self.rates().take(limited, rate, events.len())?;
-        let delay = (self.clock().now(), options.delay_ms);
+        self.state.rates.take(limited, rate, events.len())?;
+        let delay = (self.context.clock().now(), options.delay_ms);
         let events = events.into_iter().map(|event| {
             let event = event?.fits(config.kind)?.in_time(queue, delay)?;
             event.taken(config.event_bytes_max())
         });
         let request = Request::sort(events.collect());
         let sending = Sending {
-            service: self,
+            messaging: self,
             request: &request,
             check,
             options,
         };
-        let results = self.located(queue.name.as_str(), |_, queue| sending.commit(queue));
+        let results = self
+            .context
+            .locate(queue.name.as_str(), |_, queue| sending.commit(queue));
         let results = results.await?;
-        self.flow().sent(&results);
+        self.state.metrics.sent(&results);
         Published::new(request, results)
     }
 }
@@ -102,7 +111,7 @@ impl Service {
 impl Sending<'_> {
     /// Commits the events that passed the checks in the queue's current group. Returns one result
     /// for each event of the request.
-    async fn commit(self, queue: Arc<Queue>) -> Answered<Vec<EventResult>> {
+    async fn commit(self, queue: Arc<Queue>) -> GroupResult<Vec<EventResult>> {
         let config = &queue.settings.config;
         let window_ms = config.deduplication_seconds * 1_000;
         let key_ms = self.options.window_ms.unwrap_or(window_ms);
@@ -133,10 +142,10 @@ impl Sending<'_> {
             queue: queue.id,
             deduplication: key.map(|key| deduplication(key, key_ms, &fates)),
             events,
-            marks: marks(going, config.kind, self.service.stamp_seed()),
+            marks: marks(going, config.kind, self.messaging.stamp_seed()),
         };
         let proposal = Proposal { command, payloads };
-        let answered = self.service.commit(queue.group, proposal);
+        let answered = self.messaging.context.commit(queue.group, proposal);
         match answered.instrument(spans::commit(queue.group)).await? {
             Ok(accepted) => Ok(Ok(results(fates, accepted, key.is_some())?)),
             Err(refusal) => Ok(Err(refusal)),
@@ -150,7 +159,7 @@ impl Sending<'_> {
         &self,
         queue: &Queue,
         key: DeduplicationKey,
-    ) -> Answered<Option<Vec<EventResult>>> {
+    ) -> GroupResult<Option<Vec<EventResult>>> {
         if let Some(moving) = queue.moving.filter(|moving| moving.leaves) {
             let left = self.asked(moving.from, queue, key, true).await?;
             if !matches!(left, Ok(None)) {
@@ -169,9 +178,11 @@ impl Sending<'_> {
         queue: &Queue,
         key: DeduplicationKey,
         has_left: bool,
-    ) -> Answered<Option<Vec<EventResult>>> {
+    ) -> GroupResult<Option<Vec<EventResult>>> {
         let scope = KeyScope::Queue(queue.id);
-        self.service.remembered(group, scope, key, has_left).await
+        self.messaging
+            .earlier_results(group, scope, key, has_left)
+            .await
     }
 }
 

@@ -6,15 +6,15 @@ use millrace_model::{Feature, FormatVersion, Proposal, Receipt, Refusal, limit};
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
+use crate::base::backoff::wait;
 use crate::base::lookup;
 use crate::context::locate::{MOVE_MAX, moving};
-use crate::messaging::publish::wait;
 use crate::messaging::receive::check_visibility;
-use crate::{Principal, Service, ServiceError};
+use crate::{Messaging, Principal, ServiceError};
 
 /// What becomes of the leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Settling {
+pub enum SettleAction {
     /// They end: the messages are done.
     Ack {
         /// Whether that counts although a lease has ended, or its message has a newer one. Not in a
@@ -46,7 +46,7 @@ pub enum Settling {
     },
 }
 
-impl Settling {
+impl SettleAction {
     /// The leases that hold end: their messages are done.
     pub const ACK: Self = Self::Ack { is_late: false };
 
@@ -109,7 +109,7 @@ impl Settling {
     }
 }
 
-impl Service {
+impl Messaging<'_> {
     /// Settles receipts of one queue, each for itself. A text that was no receipt is `None` here.
     /// The answer names those that failed by their places, in order.
     ///
@@ -117,13 +117,14 @@ impl Service {
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `batch_too_large`, or what keeps the
     /// queue's group from answering; nothing is settled then.
     pub async fn settle(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         receipts: Vec<Option<Receipt>>,
-        settling: Settling,
+        settling: SettleAction,
     ) -> Result<Settled, ServiceError> {
-        self.authorize(principal, settling.action(), Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, settling.action(), Resource::Queue(queue))
             .await?;
         settling.check()?;
         let most = limit::RECEIVE_MESSAGES_MAX;
@@ -147,6 +148,7 @@ impl Service {
         if open.is_empty() {
             // The queue must be there all the same.
             let catalog = self
+                .context
                 .catalog_with(|it| it.queues.contains_key(queue))
                 .await?;
             lookup::queue(&catalog, queue)?;
@@ -156,37 +158,39 @@ impl Service {
         }
         settled.failed.sort_unstable_by_key(|(place, _)| *place);
         match settling {
-            Settling::Ack { .. } => self.flow().acked(settled.done),
-            Settling::Reject(_) => self.flow().rejected(settled.done),
-            Settling::Succeed if !self.keeps_transactions(queue) => self.flow().acked(settled.done),
-            _ => self.flow().rejected(last_attempts.min(settled.done)),
+            SettleAction::Ack { .. } => self.state.metrics.acked(settled.done),
+            SettleAction::Reject(_) => self.state.metrics.rejected(settled.done),
+            SettleAction::Succeed if !self.keeps_transactions(queue) => {
+                self.state.metrics.acked(settled.done)
+            }
+            _ => self.state.metrics.rejected(last_attempts.min(settled.done)),
         }
         Ok(settled)
     }
 
     /// How many failed pushes are expected to become dead letters. For the metrics only.
-    fn last_attempts(&self, queue: &str, settling: &Settling, open: &[(u32, Receipt)]) -> u32 {
-        if !matches!(settling, Settling::Fail { .. }) {
+    fn last_attempts(self, queue: &str, settling: &SettleAction, open: &[(u32, Receipt)]) -> u32 {
+        if !matches!(settling, SettleAction::Fail { .. }) {
             return 0;
         }
-        let queue = self.known_queue(queue);
+        let queue = self.context.known_queue(queue);
         let max = queue.and_then(|it| Some(it.settings.config.dead_letter.as_ref()?.max_receives));
         let is_last = |receipt: &Receipt| max.is_some_and(|max| receipt.receive_count >= max);
         open.iter().map(|(_, it)| u32::from(is_last(it))).sum()
     }
 
-    fn keeps_transactions(&self, queue: &str) -> bool {
-        let queue = self.known_queue(queue);
+    fn keeps_transactions(self, queue: &str) -> bool {
+        let queue = self.context.known_queue(queue);
         queue.is_some_and(|queue| queue.settings.config.transactions.is_some())
     }
 
     /// Settles receipts. Those whose entries are still moving to another group are retried for up
     /// to `MOVE_MAX`.
     async fn settle_all(
-        &self,
+        self,
         queue: &str,
         mut open: Vec<(u32, Receipt)>,
-        settling: &Settling,
+        settling: &SettleAction,
         all: &mut Settled,
     ) -> Result<(), ServiceError> {
         let until = Instant::now() + MOVE_MAX;
@@ -221,12 +225,12 @@ impl Service {
     }
 
     async fn settle_once(
-        &self,
+        self,
         queue: &str,
         open: &[(u32, Receipt)],
-        settling: &Settling,
+        settling: &SettleAction,
     ) -> Result<Settled, ServiceError> {
-        let settled = self.located(queue, |catalog, queue| async move {
+        let settled = self.context.locate(queue, |catalog, queue| async move {
             let receipts = open.iter().map(|(_, receipt)| *receipt);
             let mut settle = Settle::all(queue.id, receipts, settling.verb(catalog.version));
             settle.is_late = settling.is_late();
@@ -239,7 +243,9 @@ impl Service {
                     *verb = verb.resolve(receipt.receive_count, transactions, None);
                 }
             }
-            self.commit(queue.group, Proposal::bare(settle)).await
+            self.context
+                .commit(queue.group, Proposal::bare(settle))
+                .await
         });
         settled.await
     }

@@ -13,7 +13,7 @@ use millrace_model::metric::{Figures, QueueFigures, TopicFigures};
 use millrace_model::{Account, Name};
 use tokio::time::Instant;
 
-use crate::{Service, ServiceError};
+use crate::{Messaging, ServiceError};
 
 /// How long a count is good.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
@@ -23,7 +23,7 @@ const FULL: &str = "account_full";
 
 /// When the bytes of accounts were counted last, and how many there were.
 #[derive(Debug, Default)]
-pub(crate) struct Stored(Mutex<BTreeMap<Account, (Instant, Usage)>>);
+pub(crate) struct StorageUsage(Mutex<BTreeMap<Account, (Instant, Usage)>>);
 
 /// The bytes that an account stores.
 #[derive(Clone, Copy, Debug)]
@@ -34,17 +34,17 @@ struct Usage {
     total: u64,
 }
 
-impl Service {
+impl Messaging<'_> {
     /// Refuses events for an account that holds as many bytes as it may.
     ///
     /// # Errors
     /// `account_full`.
-    pub(crate) fn check_stored(&self) -> Result<(), ServiceError> {
-        self.check_stored_in(self.account())
+    pub(crate) fn check_storage(self) -> Result<(), ServiceError> {
+        self.check_storage_in(self.context.account())
     }
 
     /// The same for any account: the broker's own jobs run in none.
-    pub(crate) fn check_stored_in(&self, account: Account) -> Result<(), ServiceError> {
+    pub(crate) fn check_storage_in(self, account: Account) -> Result<(), ServiceError> {
         let Some((Usage { total, .. }, most)) = self.usage_and_limit(account) else {
             return Ok(());
         };
@@ -61,7 +61,7 @@ impl Service {
     ///
     /// Only queues count for the first delivery of an event, since their consumers can drain them.
     /// If the events that the topic keeps counted too, they could block their own delivery.
-    pub(crate) fn storage_obstacle(&self, topic: &Name, is_replay: bool) -> Option<Obstacle> {
+    pub(crate) fn storage_obstacle(self, topic: &Name, is_replay: bool) -> Option<Obstacle> {
         let account = topic.account()?;
         let (usage, most) = self.usage_and_limit(account)?;
         let held = if is_replay { usage.total } else { usage.queued };
@@ -73,19 +73,29 @@ impl Service {
     }
 
     /// `None` for an account without a limit.
-    fn usage_and_limit(&self, account: Account) -> Option<(Usage, u64)> {
-        let most = self.whole().account(account)?.limits.stored_bytes?;
-        let counts = &self.stored().0;
+    fn usage_and_limit(self, account: Account) -> Option<(Usage, u64)> {
+        let most = self
+            .context
+            .full_catalog()
+            .account(account)?
+            .limits
+            .stored_bytes?;
+        let counts = &self.state.storage.0;
         // A count is added or removed as a whole.
         let mut counts = counts.lock().unwrap_or_else(PoisonError::into_inner);
         counts.retain(|_, (at, _)| at.elapsed() < COUNT_EVERY);
-        let count = || (Instant::now(), self.within(account).stored_bytes());
+        let count = || {
+            (
+                Instant::now(),
+                self.with(&self.context.within(account)).stored_bytes(),
+            )
+        };
         let (_, usage) = *counts.entry(account).or_insert_with(count);
         Some((usage, most))
     }
 
-    fn stored_bytes(&self) -> Usage {
-        let catalog = self.ledger().catalog();
+    fn stored_bytes(self) -> Usage {
+        let catalog = self.context.log().catalog();
         let queues = catalog.queues.values();
         let queues = queues.filter_map(|it| self.present::<QueueFigures>(Thing::Queue(it.id)));
         let topics = catalog.topics.values();
@@ -97,7 +107,7 @@ impl Service {
         Usage { queued, total }
     }
 
-    fn present<F: Figures>(&self, thing: Thing) -> Option<F> {
-        F::read(&self.watch().now(thing)?)
+    fn present<F: Figures>(self, thing: Thing) -> Option<F> {
+        F::read(&self.state.watch.now(thing)?)
     }
 }

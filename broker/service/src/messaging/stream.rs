@@ -11,8 +11,10 @@ use tokio::time::Instant;
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::context::locate::Binding;
+use crate::context::part::OwnedPart;
+use crate::messaging::MessagingState;
 use crate::messaging::receive::check_visibility;
-use crate::{Principal, ReceiveRequest, Received, Service, ServiceError, Settling};
+use crate::{Messaging, Principal, ReceiveRequest, Received, ServiceError, SettleAction};
 
 /// How long a stream is silent at most. Proxies and clients that hear nothing for longer may take a
 /// connection for dead.
@@ -37,7 +39,7 @@ pub struct StreamRequest {
 
 /// The messages of a queue for one client.
 pub struct MessageStream {
-    service: Service,
+    messaging: OwnedPart<MessagingState>,
     principal: Principal,
     queue: String,
     /// The stream ends with this queue, even if a new one takes its name.
@@ -52,14 +54,14 @@ pub struct MessageStream {
     _place: OwnedSemaphorePermit,
 }
 
-impl Service {
+impl Messaging<'_> {
     /// Begins a stream. An invalid request is refused here, before the answer starts.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `too_many_streams`, or what keeps the
     /// queue's group from answering.
     pub async fn stream(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         request: StreamRequest,
@@ -67,13 +69,15 @@ impl Service {
         let most = u64::from(limit::RECEIVE_MESSAGES_MAX);
         ServiceError::check_range("max_in_flight", request.in_flight_max.into(), 1, most)?;
         check_visibility(request.visibility_seconds.unwrap_or(0))?;
-        self.authorize(principal, Action::Receive, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Receive, Resource::Queue(queue))
             .await?;
         if request.acks {
-            self.authorize(principal, Action::Ack, Resource::Queue(queue))
+            self.auth()
+                .authorize(principal, Action::Ack, Resource::Queue(queue))
                 .await?;
         }
-        let own = self.fresh().await?;
+        let own = self.context.fresh().await?;
         let own = Arc::clone(lookup::queue(&own, queue)?);
         let lease_seconds = request.visibility_seconds;
         let lease_seconds = lease_seconds.unwrap_or(own.settings.config.visibility_seconds);
@@ -86,13 +90,13 @@ impl Service {
                 detail,
             ));
         }
-        let place = self.streams().clone().try_acquire_owned();
+        let place = self.state.streams.clone().try_acquire_owned();
         let place = place.map_err(|_| {
             let detail = "this node keeps as many streams open as it may: try another node";
             ServiceError::problem("", "too_many_streams", detail)
         })?;
         let mut stream = MessageStream {
-            service: self.clone(),
+            messaging: self.owned(),
             principal,
             queue: queue.to_owned(),
             id: own.id,
@@ -102,7 +106,7 @@ impl Service {
             first: None,
             _place: place,
         };
-        self.flow().streams().inc();
+        self.state.metrics.streams().inc();
         stream.first = Some(stream.receive(0, std::future::pending).await?);
         Ok(stream)
     }
@@ -110,7 +114,7 @@ impl Service {
 
 impl Drop for MessageStream {
     fn drop(&mut self) {
-        self.service.flow().streams().dec();
+        self.messaging.part().state.metrics.streams().dec();
     }
 }
 
@@ -119,12 +123,12 @@ impl MessageStream {
     /// `left` makes a future that is ready when nobody would take a message any more.
     ///
     /// # Errors
-    /// As [`Service::receive`].
+    /// As [`crate::Messaging::receive`].
     pub async fn next<L: Future<Output = ()>>(
         &mut self,
         left: impl Fn() -> L,
     ) -> Result<Option<Received>, ServiceError> {
-        if self.service.is_stopping() {
+        if self.messaging.part().context.is_stopping() {
             return Ok(None);
         }
         if let Some(first) = self.first.take() {
@@ -139,7 +143,9 @@ impl MessageStream {
         while self.room() == 0 {
             // A full stream does not receive, so nothing else would notice a revoked right.
             let queue = Resource::Queue(&self.queue);
-            self.service
+            self.messaging
+                .part()
+                .auth()
                 .authorize(self.principal, Action::Receive, queue)
                 .await?;
             self.forget_settled().await?;
@@ -148,7 +154,7 @@ impl MessageStream {
             }
             tokio::select! {
                 () = tokio::time::sleep(pause) => pause = (pause * 2).min(PAUSE.1),
-                () = self.service.stopped() => return Ok(None),
+                () = self.messaging.part().context.stopped() => return Ok(None),
                 () = left() => return Ok(None),
             }
         }
@@ -177,8 +183,9 @@ impl MessageStream {
             wait_seconds: Some(wait_seconds),
             visibility_seconds: Some(self.next_lease_seconds()),
         };
-        let (service, binding) = (&self.service, Binding::Id(self.id));
-        let received = service.receive_bound(binding, &self.principal, &self.queue, request, left);
+        let (messaging, binding) = (self.messaging.part(), Binding::Id(self.id));
+        let received =
+            messaging.receive_bound(binding, &self.principal, &self.queue, request, left);
         let received = received.await?;
         let receipts = received.messages.iter().map(|one| one.lease.receipt);
         self.in_flight.extend(receipts);
@@ -188,7 +195,7 @@ impl MessageStream {
     /// The length of the next leases: that of the request, or the queue's last one that was not 0.
     /// The command always names it, because the queue's may become 0 during the wait.
     fn next_lease_seconds(&mut self) -> u32 {
-        let queue = self.service.known_queue(&self.queue);
+        let queue = self.messaging.part().context.known_queue(&self.queue);
         let own = queue.map(|queue| queue.settings.config.visibility_seconds);
         let seconds = self.request.visibility_seconds.or(own);
         self.lease_seconds = seconds.filter(|it| *it > 0).unwrap_or(self.lease_seconds);
@@ -198,17 +205,21 @@ impl MessageStream {
     /// Forgets the messages that the client has settled, through whatever node, or whose leases
     /// have ended.
     async fn forget_settled(&mut self) -> Result<(), ServiceError> {
-        let service = &self.service;
-        let leased = service.located_as(&self.queue, Binding::Id(self.id), |_, queue| {
-            let question = Query::Leased {
-                queue: queue.id,
-                receipts: self.in_flight.clone(),
-            };
-            service.ask(queue.group, question, |answer| match answer {
-                Answer::Leased(receipts) => Some(receipts),
-                _ => None,
-            })
-        });
+        let messaging = self.messaging.part();
+        let leased = messaging
+            .context
+            .locate_as(&self.queue, Binding::Id(self.id), |_, queue| {
+                let question = Query::Leased {
+                    queue: queue.id,
+                    receipts: self.in_flight.clone(),
+                };
+                messaging
+                    .context
+                    .query(queue.group, question, |answer| match answer {
+                        Answer::Leased(receipts) => Some(receipts),
+                        _ => None,
+                    })
+            });
         self.in_flight = leased.await?;
         Ok(())
     }
@@ -216,9 +227,12 @@ impl MessageStream {
     async fn ack(&mut self) -> Result<(), ServiceError> {
         let receipts: Vec<_> = self.in_flight.drain(..).map(Some).collect();
         if !receipts.is_empty() {
-            let settled = self
-                .service
-                .settle(self.principal, &self.queue, receipts, Settling::ACK);
+            let settled = self.messaging.part().settle(
+                self.principal,
+                &self.queue,
+                receipts,
+                SettleAction::ACK,
+            );
             settled.await?;
         }
         Ok(())

@@ -26,13 +26,13 @@ use serde_json::value::RawValue;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::context::commit::Answered;
+use crate::context::commit::GroupResult;
 use crate::context::locate::moving;
 use crate::messaging::cross_group;
-use crate::messaging::event::{Recognition, Taken};
+use crate::messaging::event::{CheckedEvent, Recognition};
 use crate::messaging::publish::{late, routed};
 use crate::messaging::retained::id_crc;
-use crate::{EventResult, Incoming, Options, PeekRequest, Principal, Service, ServiceError};
+use crate::{EventResult, Incoming, Messaging, Options, PeekRequest, Principal, ServiceError};
 
 pub(crate) use moves::transaction_queue;
 pub use prepare::Prepared;
@@ -57,19 +57,20 @@ struct HeldEvent<'a> {
 /// An event that is ready to be accepted, with its payloads.
 type Ready = (Concluded, Vec<Bytes>, Revision);
 
-impl Service {
+impl Messaging<'_> {
     /// Accepts all events of a transaction, in one step. Asked again, it answers the same.
     ///
     /// # Errors
     /// `transaction_not_found`, `transaction_closed` after a rollback, `groups_differ`, or why an
     /// event cannot be accepted: then the transaction waits on.
     pub async fn commit_transaction(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         sequence: u64,
     ) -> Result<Vec<Accepted>, ServiceError> {
-        self.authorize(principal, Action::Send, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Send, Resource::Queue(queue))
             .await?;
         let Some((id, holder)) = self.held(queue, sequence).await? else {
             return self.ended(queue, sequence, true).await;
@@ -83,18 +84,18 @@ impl Service {
         };
         let held = held.filter(is_own);
         let held = held.ok_or(Refusal::TransactionNotFound(sequence))?;
-        let accepted = self.located(queue, |catalog, queue| {
+        let accepted = self.context.locate(queue, |catalog, queue| {
             let held = &held;
             async move {
                 check_same(&queue, id, sequence)?;
                 let ready = self.all_ready(principal, (&catalog, &queue), held).await?;
                 let proposal = proposal(&catalog, &queue, sequence, ready);
-                let answer = self.commit(queue.group, proposal).await?;
+                let answer = self.context.commit(queue.group, proposal).await?;
                 Ok(answer.map_err(|refusal| unless_arriving(&queue, refusal)))
             }
         });
         let accepted = accepted.await?;
-        self.flow().ended(true);
+        self.state.metrics.ended(true);
         Ok(accepted.into_iter().collect::<Result<_, _>>()?)
     }
 
@@ -104,12 +105,13 @@ impl Service {
     /// `transaction_not_found`, `transaction_closed` after a commit, or what keeps the queue's
     /// group from answering.
     pub async fn roll_back_transaction(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         sequence: u64,
     ) -> Result<(), ServiceError> {
-        self.authorize(principal, Action::Send, Resource::Queue(queue))
+        self.auth()
+            .authorize(principal, Action::Send, Resource::Queue(queue))
             .await?;
         // Without an entry nothing is proposed: another message may have its sequence by then.
         let Some((id, holder)) = self.held(queue, sequence).await? else {
@@ -118,25 +120,25 @@ impl Service {
         if holder.kind != KIND {
             return Err(Refusal::TransactionNotFound(sequence).into());
         }
-        let ended = self.located(queue, |catalog, queue| async move {
+        let ended = self.context.locate(queue, |catalog, queue| async move {
             check_same(&queue, id, sequence)?;
             let proposal = proposal(&catalog, &queue, sequence, Vec::new());
-            let answer = self.commit(queue.group, proposal).await?;
+            let answer = self.context.commit(queue.group, proposal).await?;
             Ok(answer.map_err(|refusal| unless_arriving(&queue, refusal)))
         });
         ended.await?;
-        self.flow().ended(false);
+        self.state.metrics.ended(false);
         Ok(())
     }
 
     /// The event that holds a transaction, if it still waits, and the id of its queue. A queue
     /// never reuses a sequence, so the two name this event for good.
     async fn held(
-        &self,
+        self,
         name: &str,
         sequence: u64,
     ) -> Result<Option<(QueueId, Event)>, ServiceError> {
-        let held = self.located(name, |_, before| async move {
+        let held = self.context.locate(name, |_, before| async move {
             match Box::pin(self.peeked(name, sequence)).await? {
                 Some(holder) => Ok(Ok(Some((before.id, holder)))),
                 None => self.absent(name, &before).await,
@@ -147,8 +149,8 @@ impl Service {
 
     /// What a peek that found nothing means. A peek misses the entries that are on their way to
     /// another group, so the queue must have stayed where it was `before` the peek.
-    async fn absent<T>(&self, name: &str, before: &Queue) -> Answered<Option<T>> {
-        let catalog = self.fresh().await?;
+    async fn absent<T>(self, name: &str, before: &Queue) -> GroupResult<Option<T>> {
+        let catalog = self.context.fresh().await?;
         let after = lookup::queue(&catalog, name)?;
         if is_arriving(before) || is_arriving(after) || before.group != after.group {
             return Ok(Err(moving(name)));
@@ -157,7 +159,7 @@ impl Service {
     }
 
     /// The event of an entry, if the group of the queue has the entry.
-    async fn peeked(&self, queue: &str, sequence: u64) -> Result<Option<Event>, ServiceError> {
+    async fn peeked(self, queue: &str, sequence: u64) -> Result<Option<Event>, ServiceError> {
         let request = PeekRequest {
             states: States {
                 ready: true,
@@ -176,18 +178,18 @@ impl Service {
 
     /// The result of a transaction that has ended.
     async fn ended(
-        &self,
+        self,
         queue: &str,
         sequence: u64,
         is_commit: bool,
     ) -> Result<Vec<Accepted>, ServiceError> {
-        let results = self.located(queue, |_, queue| async move {
+        let results = self.context.locate(queue, |_, queue| async move {
             let scope = KeyScope::Queue(queue.id);
-            let results = self.remembered(queue.group, scope, key(sequence, is_commit), false);
+            let results = self.earlier_results(queue.group, scope, key(sequence, is_commit), false);
             match results.await? {
                 Ok(None) if is_arriving(&queue) => Ok(Err(moving(queue.name.as_str()))),
                 Ok(Some(results)) if is_commit => {
-                    self.ledger().relayed(queue.group, Relay::All).await?;
+                    self.context.log().relayed(queue.group, Relay::All).await?;
                     Ok(Ok(Some(results)))
                 }
                 answer => Ok(answer),
@@ -203,14 +205,16 @@ impl Service {
 
     /// Plans the events of a transaction, as long as one command has room for them.
     async fn all_ready(
-        &self,
+        self,
         principal: Principal,
         (catalog, home): (&Arc<Catalog>, &Queue),
         held: &Held<'_>,
     ) -> Result<Vec<Ready>, ServiceError> {
         let (mut all, mut bytes) = (Vec::with_capacity(held.messages.len()), 0);
         for message in &held.messages {
-            self.authorize_for(principal, message.to.as_ref()).await?;
+            self.auth()
+                .authorize_for(principal, message.to.as_ref())
+                .await?;
             let ready = self.ready(catalog, home, message).await?;
             bytes += memory(&ready);
             if bytes > limit::COMMAND_BYTES_MAX {
@@ -224,7 +228,7 @@ impl Service {
 
     /// Plans an event of a transaction.
     async fn ready(
-        &self,
+        self,
         catalog: &Arc<Catalog>,
         home: &Queue,
         message: &HeldEvent<'_>,
@@ -234,7 +238,8 @@ impl Service {
         match &message.to {
             Destination::Queue(name) => {
                 let queue = lookup::queue(catalog, name.as_str())?;
-                let incoming = Incoming::new(event).in_time(queue, (self.clock().now(), None));
+                let incoming =
+                    Incoming::new(event).in_time(queue, (self.context.clock().now(), None));
                 let incoming = incoming.map_err(|refused| refused.denied)?;
                 let taken = checked(catalog, &message.to, incoming)?;
                 let stamp = self.stamp_seed().map_or(Stamp::None, Stamp::Random);
@@ -251,7 +256,7 @@ impl Service {
     }
 
     async fn to_topic(
-        &self,
+        self,
         catalog: &Arc<Catalog>,
         name: &Name,
         event: Event,
@@ -270,18 +275,22 @@ impl Service {
             route: Arc::clone(route),
             scope: Scope::Topic,
             events: [taken.event].into(),
-            accepted_at: self.clock().now(),
+            accepted_at: self.context.clock().now(),
             explain: false,
             memory: None,
         };
-        let mut plan = self.router().plan(request).await?.pop();
+        let mut plan = self.context.router().plan(request).await?.pop();
         let plan = plan
             .take()
             .ok_or_else(|| ServiceError::bug("an event has a plan"))?;
         if let Some(rejection) = plan.rejection {
             return Err(rejection.into());
         }
-        if let Some(denied) = late(catalog, &plan, options.delay_ms_at(self.clock().now())) {
+        if let Some(denied) = late(
+            catalog,
+            &plan,
+            options.delay_ms_at(self.context.clock().now()),
+        ) {
             return Err(denied);
         }
         let (since, mut payloads) = (plan.since, vec![taken.stored]);
@@ -328,7 +337,7 @@ pub(crate) fn checked(
     catalog: &Catalog,
     to: &Destination,
     incoming: Incoming,
-) -> Result<Taken, ServiceError> {
+) -> Result<CheckedEvent, ServiceError> {
     let taken = match to {
         Destination::Queue(name) => {
             let config = &lookup::queue(catalog, name.as_str())?.settings.config;
@@ -356,7 +365,7 @@ fn memory((concluded, payloads, _): &Ready) -> usize {
 }
 
 /// An event that goes straight to a queue.
-fn to_queue(catalog: &Catalog, queue: &Queue, taken: Taken, stamp: Stamp) -> Ready {
+fn to_queue(catalog: &Catalog, queue: &Queue, taken: CheckedEvent, stamp: Stamp) -> Ready {
     let (config, event) = (&queue.settings.config, &taken.event);
     let known = Recognition::of_queue(config);
     let delivery = Delivery {

@@ -1,4 +1,4 @@
-//! Alarms: list, show, put, delete, and try on the past. [`Service::follow_alarms`] looks at them.
+//! Alarms: list, show, put, delete, and try on the past. [`crate::Observe::follow_alarms`] looks at them.
 
 mod changes;
 mod evaluate;
@@ -19,16 +19,17 @@ use millrace_model::{Account, Name, Refusal, Revision, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::{Precondition, Principal, Put, Service, ServiceError, Span};
+use crate::{Observe, Precondition, Principal, Put, ServiceError, Span};
+use targets::Targets;
+use view::View;
+
 pub use rule::Episode;
 pub(crate) use shares::Shares;
-pub use states::{AlarmState, AlarmStates, AlarmView, StatesWanted};
-use targets::Things;
-use view::View;
+pub use states::{AlarmState, AlarmStates, AlarmStatesQuery, AlarmView};
 
 /// When an alarm would have fired.
 #[derive(Debug)]
-pub struct Tried {
+pub struct AlarmTrial {
     /// How many objects it watches.
     pub objects: usize,
     /// Each time, with the object; the first [`limit::ALARM_OBJECTS_MAX`].
@@ -40,33 +41,31 @@ pub struct Tried {
     pub step_seconds: u64,
 }
 
-impl Service {
+impl Observe<'_> {
     /// Lists alarms by name, one more than [`Span::limit`] if there is one.
     ///
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
     pub async fn alarms(
-        &self,
+        self,
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<Arc<Alarm>>, ServiceError> {
-        self.authorize(principal, Action::List, Resource::Alarm(span.prefix))
+        self.auth()
+            .authorize(principal, Action::List, Resource::Alarm(span.prefix))
             .await?;
-        Ok(span.of(&self.fresh().await?.alarms))
+        Ok(span.of(&self.context.fresh().await?.alarms))
     }
 
     /// Shows an alarm.
     ///
     /// # Errors
     /// `forbidden`, `alarm_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn alarm(
-        &self,
-        principal: Principal,
-        name: &str,
-    ) -> Result<Arc<Alarm>, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Alarm(name))
+    pub async fn alarm(self, principal: Principal, name: &str) -> Result<Arc<Alarm>, ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Alarm(name))
             .await?;
-        let found = self.fresh().await?.alarms.get(name).cloned();
+        let found = self.context.fresh().await?.alarms.get(name).cloned();
         found.ok_or_else(|| lookup::missing("alarm", name, Refusal::AlarmNotFound))
     }
 
@@ -77,39 +76,42 @@ impl Service {
     /// `notifier_not_found`, `precondition_failed`, `limit_reached`, or what keeps the catalog from
     /// being changed.
     pub async fn put_alarm(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         config: AlarmConfig,
         precondition: &Precondition,
     ) -> Result<Put<Alarm>, ServiceError> {
-        self.authorize(principal, Action::Put, Resource::Alarm(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Put, Resource::Alarm(name.as_str()))
             .await?;
         ServiceError::check(config.problems())?;
         let config = self.own_alarm(config)?;
-        self.authorize(principal, Action::Get, view::of(&config))
+        self.auth()
+            .authorize(principal, Action::Get, view::of(&config))
             .await?;
         for notifier in &config.notify {
-            self.authorize(
-                principal,
-                Action::Use,
-                Resource::Notifier(notifier.as_str()),
-            )
-            .await?;
+            self.auth()
+                .authorize(
+                    principal,
+                    Action::Use,
+                    Resource::Notifier(notifier.as_str()),
+                )
+                .await?;
         }
         let command = CatalogCommand::PutAlarm {
-            expect: precondition.expect(version(&self.fresh().await?.alarms, &name))?,
+            expect: precondition.expect(version(&self.context.fresh().await?.alarms, &name))?,
             name,
             config,
         };
-        self.put(principal, command).await
+        self.auth().put(principal, command).await
     }
 
     /// The alarm with the names that this account gives to things. An alarm can watch only its
     /// account's things; an alarm of the default account can watch everything.
-    fn own_alarm(&self, mut config: AlarmConfig) -> Result<AlarmConfig, Refusal> {
+    fn own_alarm(self, mut config: AlarmConfig) -> Result<AlarmConfig, Refusal> {
         if let Some(object) = config.object().filter(|_| config.is_on_broker())
-            && !self.account().is_default()
+            && !self.context.account().is_default()
         {
             return Err(Refusal::DefaultAccountOnly(object.word().to_owned()));
         }
@@ -123,15 +125,18 @@ impl Service {
 
     /// Strips this account's number from a name pattern. Names of other accounts are refused,
     /// except in the default account.
-    fn own_names(&self, names: &mut String) -> Result<(), Refusal> {
+    fn own_names(self, names: &mut String) -> Result<(), Refusal> {
         *names = self
+            .context
             .account()
-            .short(&self.account().full(names))
+            .short(&self.context.account().full(names))
             .into_owned();
         match Account::split(names) {
-            (Some(_), _) if !self.account().is_default() => Err(Refusal::OtherAccount(format!(
-                "{names:?} is of another account: an account has alarms on its own things alone"
-            ))),
+            (Some(_), _) if !self.context.account().is_default() => {
+                Err(Refusal::OtherAccount(format!(
+                    "{names:?} is of another account: an account has alarms on its own things alone"
+                )))
+            }
             _ => Ok(()),
         }
     }
@@ -142,15 +147,17 @@ impl Service {
     /// `forbidden`, `alarm_not_found`, `already_exists` for one that every account has,
     /// `precondition_failed`, or what keeps the catalog from being changed.
     pub async fn delete_alarm(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         precondition: &Precondition,
     ) -> Result<(), ServiceError> {
-        self.authorize(principal, Action::Delete, Resource::Alarm(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Delete, Resource::Alarm(name.as_str()))
             .await?;
-        let expect = precondition.expect(version(&self.fresh().await?.alarms, &name))?;
-        self.delete(principal, CatalogCommand::DeleteAlarm { name, expect })
+        let expect = precondition.expect(version(&self.context.fresh().await?.alarms, &name))?;
+        self.auth()
+            .delete(principal, CatalogCommand::DeleteAlarm { name, expect })
             .await
     }
 
@@ -160,29 +167,30 @@ impl Service {
     /// What is wrong with the configuration, `other_account`, `default_account_only`, `forbidden`,
     /// or `overloaded`.
     pub async fn try_alarm(
-        &self,
+        self,
         principal: Principal,
         config: AlarmConfig,
         hours: u64,
-    ) -> Result<Tried, ServiceError> {
+    ) -> Result<AlarmTrial, ServiceError> {
         ServiceError::check(config.problems())?;
         let config = self.own_alarm(config)?;
-        self.authorize(principal, Action::Get, view::of(&config))
+        self.auth()
+            .authorize(principal, Action::Get, view::of(&config))
             .await?;
         // Two weeks of many queues take a moment: one at a time.
-        let _turn = self.alarm_checks().acquire().await;
-        let service = self.overseen_by(principal);
-        let tried = tokio::task::spawn_blocking(move || service.try_now(&config, hours));
+        let _turn = self.state.alarm_checks.acquire().await;
+        let owned = self.overseen_by(principal);
+        let tried = tokio::task::spawn_blocking(move || owned.part().try_now(&config, hours));
         tried
             .await
             .map_err(|_| ServiceError::bug("an alarm could not be tried"))
     }
 
-    fn try_now(&self, config: &AlarmConfig, hours: u64) -> Tried {
-        let now = self.clock().now().0 / 1_000;
+    fn try_now(self, config: &AlarmConfig, hours: u64) -> AlarmTrial {
+        let now = self.context.clock().now().0 / 1_000;
         let view = View::new(self, config, (now.saturating_sub(hours * 3_600), now));
-        let catalog = self.ledger().catalog();
-        let things = Things::seen(&catalog, self.account());
+        let catalog = self.context.log().catalog();
+        let things = Targets::seen(&catalog, self.context.account());
         let (mut objects, mut episodes, most) = (0, Vec::new(), limit::ALARM_OBJECTS_MAX);
         let mut is_partial = false;
         for object in view::watched(self, (config, usize::MAX), &things) {
@@ -199,7 +207,7 @@ impl Service {
         }
         is_partial |= episodes.len() > most;
         episodes.truncate(most);
-        Tried {
+        AlarmTrial {
             objects,
             episodes,
             is_partial,

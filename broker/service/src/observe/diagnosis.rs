@@ -16,40 +16,40 @@ use millrace_model::{Answer, Catalog, Query, TopicId};
 
 use crate::auth::access::{Action, Resource};
 use crate::catalog::queues::counters;
-use crate::{Principal, Service, ServiceError};
-
+use crate::{Observe, Principal, ServiceError};
 use findings::Facts;
-use throughput::Flow;
+use throughput::Throughput;
 
-impl Service {
+impl Observe<'_> {
     /// Says what there is to say of a queue, the worst first; always something.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `forbidden`, or what keeps the node from telling. A group
     /// without a leader is a finding.
     pub async fn diagnose(
-        &self,
+        self,
         principal: Principal,
         name: &str,
     ) -> Result<Vec<Finding>, ServiceError> {
-        let queue = self.queue(principal, name).await?;
+        let queue = self.catalog().queue(principal, name).await?;
         Ok(self.findings_for(Some(principal), &queue).await)
     }
 
     /// The same for readers who are not known yet, as those of an alarm: without the names of the
     /// queues, topics and subscriptions that lead to the queue.
-    pub(crate) async fn diagnose_alone(&self, name: &str) -> Result<Vec<Finding>, ServiceError> {
-        let queue = self.queue(Principal::BROKER, name).await?;
+    pub(crate) async fn diagnose_alone(self, name: &str) -> Result<Vec<Finding>, ServiceError> {
+        let queue = self.catalog().queue(Principal::BROKER, name).await?;
         Ok(self.findings_for(None, &queue).await)
     }
 
     /// The findings of a queue, with the names that `reader` may see.
-    async fn findings_for(&self, reader: Option<Principal>, queue: &Queue) -> Vec<Finding> {
-        let catalog = self.ledger().catalog();
-        let now = self.clock().now().0 / 1_000;
-        let flow = Flow::read(self.watch(), Thing::Queue(queue.id), now);
+    async fn findings_for(self, reader: Option<Principal>, queue: &Queue) -> Vec<Finding> {
+        let catalog = self.context.log().catalog();
+        let now = self.context.clock().now().0 / 1_000;
+        let flow = Throughput::read(&*self.state.watch, Thing::Queue(queue.id), now);
         let Ok(Ok(counters)) = self
-            .ask(queue.group, Query::Counters(queue.id), counters)
+            .context
+            .query(queue.group, Query::Counters(queue.id), counters)
             .await
         else {
             return vec![findings::no_leader(queue)];
@@ -65,12 +65,12 @@ impl Service {
         };
         let refusing = feeds.iter().filter(|feed| feed.waits_for_queue);
         let jumped = feeds.iter().filter(|feed| {
-            let flow = Flow::read(self.watch(), Thing::Topic(feed.topic), now);
+            let flow = Throughput::read(&*self.state.watch, Thing::Topic(feed.topic), now);
             flow.has_jumped()
         });
         let facts = Facts {
             queue,
-            account: self.account(),
+            account: self.context.account(),
             counters,
             receives: self.receives_of_first(queue).await,
             has_letters,
@@ -83,7 +83,7 @@ impl Service {
     }
 
     /// The receive count of the first message that is not acked.
-    async fn receives_of_first(&self, queue: &Queue) -> u32 {
+    async fn receives_of_first(self, queue: &Queue) -> u32 {
         let question = Query::Peek {
             queue: queue.id,
             states: States {
@@ -94,18 +94,22 @@ impl Service {
             after: None,
             limit: 1,
         };
-        let first = self.ask(queue.group, question, |answer| match answer {
-            Answer::Peeked(entries) => Some(entries.first().map_or(0, |it| it.receive_count)),
-            _ => None,
-        });
+        let first = self
+            .context
+            .query(queue.group, question, |answer| match answer {
+                Answer::Peeked(entries) => Some(entries.first().map_or(0, |it| it.receive_count)),
+                _ => None,
+            });
         first.await.ok().and_then(Result::ok).unwrap_or(0)
     }
 
     /// The queues of these that the caller may see.
-    async fn seen(&self, principal: Principal, queues: Vec<String>) -> Vec<String> {
+    async fn seen(self, principal: Principal, queues: Vec<String>) -> Vec<String> {
         let mut seen = Vec::new();
         for queue in queues {
-            let may_see = self.authorize(principal, Action::Get, Resource::Queue(&queue));
+            let may_see = self
+                .auth()
+                .authorize(principal, Action::Get, Resource::Queue(&queue));
             if may_see.await.is_ok() {
                 seen.push(queue);
             }
@@ -114,7 +118,7 @@ impl Service {
     }
 
     /// The topics that bring events here; only those that the caller may see.
-    async fn feeds(&self, principal: Principal, catalog: &Catalog, queue: &Queue) -> Vec<Feed> {
+    async fn feeds(self, principal: Principal, catalog: &Catalog, queue: &Queue) -> Vec<Feed> {
         let mut feeds = Vec::new();
         for (topic, route) in &catalog.topics {
             let own = route.subscriptions.values().filter(|subscription| {
@@ -122,7 +126,9 @@ impl Service {
                 to.any(|(_, to)| matches!(to, DestinationRef::Queue(name) if *name == queue.name))
             });
             let own: Vec<_> = own.collect();
-            let may_see = self.authorize(principal, Action::Get, Resource::Topic(topic.as_str()));
+            let may_see =
+                self.auth()
+                    .authorize(principal, Action::Get, Resource::Topic(topic.as_str()));
             if !own.is_empty() && may_see.await.is_ok() {
                 feeds.push(Feed {
                     topic: route.topic.id,

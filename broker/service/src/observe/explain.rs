@@ -14,11 +14,14 @@ use millrace_model::{
     Timestamp, TopicId, limit,
 };
 
+use crate::auth::access::Resource;
 use crate::base::lookup;
 use crate::limits::memory::Listed;
 use crate::messaging::peek::PeekRequest;
-use crate::observe::explanation::{Explanation, Place, Told, Whereabouts};
-use crate::{Principal, Service, ServiceError};
+use crate::observe::explanation::{
+    DeliveryState, DeliveryStatus, Explanation, SubscriptionDecision,
+};
+use crate::{Observe, Principal, ServiceError};
 
 /// Most bytes of data that are read again for the reasons of filters. Further filters that refused
 /// the event are told without a reason.
@@ -30,34 +33,39 @@ const PLANNED_BEFORE_MS: u64 = 60_000;
 /// Most lines of plugins that are told of an event.
 const LINES_MAX: u32 = 100;
 
-impl Service {
+impl Observe<'_> {
     /// Shows one event that a topic keeps, with what became of it.
     ///
     /// # Errors
-    /// As [`Service::topic_event`].
+    /// As [`crate::Messaging::topic_event`].
     pub async fn explain(
-        &self,
+        self,
         principal: Principal,
         name: &str,
         sequence: u64,
     ) -> Result<Explanation, ServiceError> {
-        let event = self.topic_event(principal, name, sequence).await?;
-        let catalog = self.ledger().catalog();
+        let event = self
+            .messaging()
+            .topic_event(principal, name, sequence)
+            .await?;
+        let catalog = self.context.log().catalog();
         let route = lookup::topic(&catalog, name)?;
         let topic = route.topic.id;
         let question = Query::Decisions { topic, sequence };
-        let decisions = self.ask(route.topic.group, question, |answer| match answer {
-            Answer::Decisions(decisions) => Some(decisions),
-            _ => None,
-        });
+        let decisions = self
+            .context
+            .query(route.topic.group, question, |answer| match answer {
+                Answer::Decisions(decisions) => Some(decisions),
+                _ => None,
+            });
         let decisions = decisions.await??.ok_or_else(|| {
             let detail = format!("topic {name} has dropped the event in this moment");
             ServiceError::problem("", "event_not_kept", detail)
         })?;
         let published = event.items.first().map(|(_, stored)| stored.clone());
-        let to_come = self.still_to_come(route, sequence).await?;
-        let mut teller = Teller {
-            service: self,
+        let to_come = self.jobs().still_to_come(route, sequence).await?;
+        let mut teller = Explainer {
+            observe: self,
             catalog: &catalog,
             route,
             event: published.and_then(|stored| Event::from_json(stored).ok()),
@@ -74,7 +82,10 @@ impl Service {
         teller.tell_lines(&event.items).await;
         let mut subscriptions = teller.told;
         self.redact_decisions(principal, name, &mut subscriptions);
-        let told = subscriptions.iter().map(Told::bytes).sum::<usize>();
+        let told = subscriptions
+            .iter()
+            .map(SubscriptionDecision::bytes)
+            .sum::<usize>();
         // All of it at once: an answer that waits for more room must not keep what it has.
         drop(event.charge);
         let bytes = event.bytes + told;
@@ -83,16 +94,44 @@ impl Service {
                 items: event.items,
                 next: event.next,
                 bytes,
-                charge: self.answers().take(bytes).await?,
+                charge: self.context.responses().take(bytes).await?,
             },
             subscriptions,
         })
     }
+
+    /// Removes from the explanation of an event of `topic` the subscriptions, the states of
+    /// messages and the log lines that the reader may not `get`.
+    pub(crate) fn redact_decisions(
+        self,
+        principal: Principal,
+        topic: &str,
+        all: &mut Vec<SubscriptionDecision>,
+    ) {
+        all.retain_mut(|decision| {
+            let topic = decision.topic.as_ref().map_or(topic, Name::as_str);
+            // A forgotten subscription may have had any name.
+            let name = decision.name.as_ref().map_or("*", Name::as_str);
+            let subscription = Resource::Subscription(topic, name);
+            decision.log.retain(|(_, line)| {
+                self.auth()
+                    .may_read_log(principal, subscription, &line.plugin)
+            });
+            // The names of destinations stay: the subscription shows them anyway.
+            for place in &mut decision.to {
+                let queue = place.queue.as_ref().map(|it| Resource::Queue(it.as_str()));
+                if queue.is_some_and(|queue| !self.auth().may_get(principal, queue)) {
+                    (place.sequence, place.state) = (None, None);
+                }
+            }
+            self.auth().may_get(principal, subscription)
+        });
+    }
 }
 
 /// Puts decisions into words.
-struct Teller<'a> {
-    service: &'a Service,
+struct Explainer<'a> {
+    observe: Observe<'a>,
     catalog: &'a Catalog,
     /// The topic that the event was published to.
     route: &'a TopicRoute,
@@ -106,7 +145,7 @@ struct Teller<'a> {
     stops: Vec<Stop>,
     /// The plugin version of the redo whose decisions are told of.
     redone_by: Option<String>,
-    told: Vec<Told>,
+    told: Vec<SubscriptionDecision>,
 }
 
 /// A topic that an event came to.
@@ -120,7 +159,7 @@ struct Stop {
 /// Decisions of one subscription, each with where it brought the event.
 type Made = Vec<(Decision, Vec<(QueueId, u64)>, Option<u64>)>;
 
-impl Teller<'_> {
+impl Explainer<'_> {
     /// Tells what was decided at the publish, and what a redrive from a parked list came to, which
     /// counts in place of the subscription's first decision.
     async fn tell(&mut self, all: Vec<Decisions>) -> Result<(), ServiceError> {
@@ -132,7 +171,7 @@ impl Teller<'_> {
             let is_whole = decisions.made.len() < limit::DECISIONS_KEPT_MAX;
             let revision = decisions.revision;
             let mut made = by_subscription(&decisions);
-            let account = self.service.account();
+            let account = self.observe.context.account();
             let redone_by = decisions.redone_by.as_ref();
             self.redone_by = redone_by.map(|plugin| account.short(plugin).into_owned());
             if at > 0 {
@@ -163,7 +202,7 @@ impl Teller<'_> {
             limit: LINES_MAX,
             ..LogQuery::default()
         };
-        let found = self.service.plugin_lines(query).await;
+        let found = self.observe.messaging().plugin_lines(query).await;
         for (node, line) in found.lines {
             let own = self.told.iter_mut().find(|one| {
                 let topic = one.topic.as_ref().unwrap_or(&self.route.topic.name);
@@ -218,7 +257,7 @@ impl Teller<'_> {
     }
 
     /// A subscription whose filter did not take the event, or that has not come to it.
-    fn filtered(&mut self, stop: &Stop, subscription: &Subscription) -> Told {
+    fn filtered(&mut self, stop: &Stop, subscription: &Subscription) -> SubscriptionDecision {
         let is_to_come = self.to_come.contains(&subscription.id);
         let config = &subscription.settings.config;
         // A plugin may have changed the event on the way to another topic.
@@ -237,7 +276,7 @@ impl Teller<'_> {
             });
         let taken = config.unmatched && reason.is_none();
         let reason = reason.or(taken.then(|| "another subscription takes the event".to_owned()));
-        Told {
+        SubscriptionDecision {
             topic: self.elsewhere(stop),
             name: Some(subscription.name.clone()),
             outcome: if is_to_come {
@@ -264,9 +303,9 @@ impl Teller<'_> {
         for entry in entries {
             to.push(self.entry(subscription, entry).await?);
         }
-        to.extend(made.topics.iter().map(|topic| Place {
+        to.extend(made.topics.iter().map(|topic| DeliveryStatus {
             topic: subscription.and_then(|one| onward(self.catalog, one, *topic).name),
-            ..Place::default()
+            ..DeliveryStatus::default()
         }));
         if let Some(sequence) = parked {
             to.push(self.parked_place(made.subscription, sequence).await?);
@@ -277,7 +316,7 @@ impl Teller<'_> {
             None => config.plugin.as_ref(),
         });
         let plugin = plugin.map(|plugin| format!("{}@{}", plugin.name, plugin.version));
-        self.told.push(Told {
+        self.told.push(SubscriptionDecision {
             topic: self.elsewhere(stop),
             name: subscription.map(|one| one.name.clone()),
             outcome: made.outcome,
@@ -301,40 +340,45 @@ impl Teller<'_> {
         &self,
         subscription: Option<&Subscription>,
         (id, sequence): (QueueId, u64),
-    ) -> Result<Place, ServiceError> {
+    ) -> Result<DeliveryStatus, ServiceError> {
         let queue = subscription.and_then(|one| queue(self.catalog, one, id));
         let is_there = |name: &&Name| self.catalog.queues.get(*name).is_some_and(|it| it.id == id);
         if queue.as_ref().is_some_and(|name| name.account().is_some()) {
             // What becomes of the event there is the business of the other account.
-            return Ok(Place {
+            return Ok(DeliveryStatus {
                 queue,
-                ..Place::default()
+                ..DeliveryStatus::default()
             });
         }
         let state = match queue.as_ref().filter(is_there) {
-            _ if sequence == 0 => Whereabouts::Carried,
-            None => Whereabouts::Gone,
+            _ if sequence == 0 => DeliveryState::Carried,
+            None => DeliveryState::Gone,
             Some(name) => {
                 let request = PeekRequest {
                     states: States::ALL,
                     after: Some(sequence - 1),
                     limit: 1,
                 };
-                let found = match self.service.entries(name.as_str(), request).await {
+                let found = match self
+                    .observe
+                    .messaging()
+                    .entries(name.as_str(), request)
+                    .await
+                {
                     Ok((_, found)) => found,
                     // It was deleted in this moment.
                     Err(ServiceError::Refused(Refusal::QueueNotFound(_))) => Vec::new(),
                     Err(denied) => return Err(denied),
                 };
                 let found = found.first().filter(|entry| entry.sequence == sequence);
-                found.map_or(Whereabouts::Gone, |entry| entry.state.into())
+                found.map_or(DeliveryState::Gone, |entry| entry.state.into())
             }
         };
-        Ok(Place {
+        Ok(DeliveryStatus {
             queue,
             sequence: (sequence > 0).then_some(sequence),
             state: Some(state),
-            ..Place::default()
+            ..DeliveryStatus::default()
         })
     }
 
@@ -343,9 +387,9 @@ impl Teller<'_> {
         &self,
         list: SubscriptionId,
         sequence: u64,
-    ) -> Result<Place, ServiceError> {
+    ) -> Result<DeliveryStatus, ServiceError> {
         let state = if sequence == 0 {
-            Whereabouts::Carried
+            DeliveryState::Carried
         } else {
             let question = Query::Parked {
                 subscription: list,
@@ -353,8 +397,9 @@ impl Teller<'_> {
                 limit: 1,
             };
             let found = self
-                .service
-                .ask(self.route.topic.group, question, |answer| match answer {
+                .observe
+                .context
+                .query(self.route.topic.group, question, |answer| match answer {
                     Answer::Parked(events) => Some(events),
                     _ => None,
                 });
@@ -363,15 +408,15 @@ impl Teller<'_> {
                 .first()
                 .is_some_and(|event| event.sequence == sequence);
             if is_there {
-                Whereabouts::Parked
+                DeliveryState::Parked
             } else {
-                Whereabouts::Gone
+                DeliveryState::Gone
             }
         };
-        Ok(Place {
+        Ok(DeliveryStatus {
             sequence: (sequence > 0).then_some(sequence),
             state: Some(state),
-            ..Place::default()
+            ..DeliveryStatus::default()
         })
     }
 }

@@ -13,12 +13,12 @@ pub struct Explanation {
     /// The event.
     pub event: Listed<KeptEvent>,
     /// Each subscription that the event came to.
-    pub subscriptions: Vec<Told>,
+    pub subscriptions: Vec<SubscriptionDecision>,
 }
 
 /// What one subscription decided about an event.
 #[derive(Debug)]
-pub struct Told {
+pub struct SubscriptionDecision {
     /// The topic, where that is not the one that the event was published to.
     pub topic: Option<Name>,
     /// The subscription; `None` when it was changed or deleted so long ago that it is forgotten.
@@ -34,12 +34,12 @@ pub struct Told {
     /// Why, for people.
     pub reason: Option<String>,
     /// Where it brought the event.
-    pub to: Vec<Place>,
+    pub to: Vec<DeliveryStatus>,
     /// What the plugin wrote while it ran for the event, each line with its node.
     pub log: Vec<(u64, LogLine)>,
 }
 
-impl Told {
+impl SubscriptionDecision {
     /// About how many bytes it takes in an answer.
     pub(crate) fn bytes(&self) -> usize {
         let reason = self.reason.as_ref().map_or(0, String::len);
@@ -50,7 +50,7 @@ impl Told {
 
 /// Where a subscription brought an event.
 #[derive(Debug, Default)]
-pub struct Place {
+pub struct DeliveryStatus {
     /// The queue; `None` for a topic or parked list, and when it was deleted and is forgotten.
     pub queue: Option<Name>,
     /// The topic, whose subscriptions decide in turn.
@@ -58,12 +58,12 @@ pub struct Place {
     /// The sequence in the queue or parked list, where that is known.
     pub sequence: Option<u64>,
     /// Where the event is now; `None` for a topic.
-    pub state: Option<Whereabouts>,
+    pub state: Option<DeliveryState>,
 }
 
 /// Where a delivery or parked event is now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whereabouts {
+pub enum DeliveryState {
     /// A receive may take it.
     Ready,
     /// Its time has not come.
@@ -78,7 +78,7 @@ pub enum Whereabouts {
     Carried,
 }
 
-impl Whereabouts {
+impl DeliveryState {
     /// The word of the API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -93,7 +93,7 @@ impl Whereabouts {
     }
 }
 
-impl From<EntryState> for Whereabouts {
+impl From<EntryState> for DeliveryState {
     fn from(state: EntryState) -> Self {
         match state {
             EntryState::Ready => Self::Ready,

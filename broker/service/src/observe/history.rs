@@ -16,7 +16,7 @@ use millrace_model::{Account, Catalog, GroupId, Name, Refusal, Timestamp, limit,
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::{Principal, Service, ServiceError};
+use crate::{Observe, Principal, ServiceError};
 use subject::Subject;
 
 /// How long the past is when nobody says, in milliseconds.
@@ -60,26 +60,26 @@ pub struct History {
 }
 
 /// What a thing looks like now: each series with its value.
-pub type Look = Vec<(&'static str, f64)>;
+pub type CurrentStats = Vec<(&'static str, f64)>;
 
-impl Service {
+impl Observe<'_> {
     /// Tells what things have looked like, as this node remembers it.
     ///
     /// # Errors
     /// `too_many_objects`, `invalid_object`, `unknown_metric`, `invalid_range`, `forbidden`,
     /// `queue_not_found` and the like, or what keeps the node from telling.
     pub async fn history(
-        &self,
+        self,
         principal: Principal,
         request: HistoryRequest<'_>,
     ) -> Result<History, ServiceError> {
         check_count(request.objects.len(), limit::HISTORY_OBJECTS_MAX, "object")?;
-        let range = past_range(self.clock().now(), &request)?;
+        let range = past_range(self.context.clock().now(), &request)?;
         let (mut from, mut step, mut objects) = (range.from, range.step, Vec::new());
         for name in request.objects {
             let subject = self.subject(principal, name).await?;
-            let (service, object) = (self.clone(), subject.object());
-            let past = tokio::task::spawn_blocking(move || subject.past(service.watch(), range));
+            let (watch, object) = (Arc::clone(&self.state.watch), subject.object());
+            let past = tokio::task::spawn_blocking(move || subject.past(&*watch, range));
             let past = past
                 .await
                 .map_err(|_| ServiceError::bug("the past could not be told"))?;
@@ -101,11 +101,11 @@ impl Service {
     /// `too_many_objects`, `invalid_object`, `forbidden`, `queue_not_found` and the like, or what
     /// keeps the node from telling.
     pub async fn look(
-        &self,
+        self,
         principal: Principal,
         objects: &[&str],
         is_first: bool,
-    ) -> Result<Vec<Option<Look>>, ServiceError> {
+    ) -> Result<Vec<Option<CurrentStats>>, ServiceError> {
         check_count(objects.len(), limit::LIVE_OBJECTS_MAX, "watch")?;
         let mut looks = Vec::with_capacity(objects.len());
         for name in objects {
@@ -123,12 +123,19 @@ impl Service {
         Ok(looks)
     }
 
-    async fn look_at(&self, principal: Principal, object: &str) -> Result<Look, ServiceError> {
+    async fn look_at(
+        self,
+        principal: Principal,
+        object: &str,
+    ) -> Result<CurrentStats, ServiceError> {
         let subject = self.subject(principal, object).await?;
-        let (now, at) = (subject.now(self.watch()), self.clock().now().0 / 1_000);
+        let (now, at) = (
+            subject.now(&*self.state.watch),
+            self.context.clock().now().0 / 1_000,
+        );
         Ok(match (subject.object(), now) {
             // Nobody has told of it yet.
-            (object, None) if object.is_told_of() => Look::new(),
+            (object, None) if object.is_told_of() => CurrentStats::new(),
             (object, now) => with_figures!(object, F => values(&read::<F>(now), at)),
         })
     }
@@ -139,26 +146,29 @@ impl Service {
     /// # Errors
     /// `forbidden`.
     pub async fn led_figures<F: Named>(
-        &self,
+        self,
         principal: Principal,
         matches: &str,
         most: usize,
     ) -> Result<(Vec<(String, F)>, usize), ServiceError> {
-        self.authorize(principal, Action::Get, F::all()).await?;
-        let status = self.ledger().status();
+        self.auth()
+            .authorize(principal, Action::Get, F::all())
+            .await?;
+        let status = self.context.log().status();
         let leads = |group| {
             let mut groups = status.groups.iter();
             groups.any(|it| it.id == group && it.leader == Some(status.node))
         };
-        let service = self.overseen_by(principal);
-        let catalog = service.ledger().catalog();
+        let owned = self.overseen_by(principal);
+        let observe = owned.part();
+        let catalog = observe.context.log().catalog();
         let is_wanted = |name: &str| fits(matches, name) || fits(matches, Account::split(name).1);
-        let named = F::named(&service, &catalog);
+        let named = F::named(observe, &catalog);
         let led = named.filter(|(name, group, _)| is_wanted(name) && leads(*group));
         let led: Vec<_> = led.collect();
         let omitted = led.len().saturating_sub(most);
         let told = led.into_iter().take(most).filter_map(|(name, _, thing)| {
-            let now = self.watch().now(thing);
+            let now = self.state.watch.now(thing);
             // A node of which nobody has told yet need not be down.
             let is_known = now.is_some() || !thing.object().is_told_of();
             is_known.then(|| (name.into_owned(), read(now)))
@@ -167,17 +177,18 @@ impl Service {
     }
 
     /// What a name like `queue:orders` or `queues` stands for, for whoever may see it.
-    async fn subject(&self, principal: Principal, object: &str) -> Result<Subject, ServiceError> {
+    async fn subject(self, principal: Principal, object: &str) -> Result<Subject, ServiceError> {
         let thing = self.thing(principal, object).await?;
         // The broker's own sums count all accounts.
         let sees_all = || {
-            self.account().is_default()
-                && (self.whole().accounts.is_empty() || self.may_get(principal, Resource::Cluster))
+            self.context.account().is_default()
+                && (self.context.full_catalog().accounts.is_empty()
+                    || self.auth().may_get(principal, Resource::Cluster))
         };
         if !matches!(thing, Thing::Queues | Thing::Topics) || sees_all() {
             return Ok(Subject::one(thing));
         }
-        let catalog = self.ledger().catalog();
+        let catalog = self.context.log().catalog();
         let queues = catalog.queues.values().map(|it| Thing::Queue(it.id));
         let topics = catalog.topics.values().map(|it| Thing::Topic(it.topic.id));
         let most = limit::ACCOUNT_SUMS_MAX;
@@ -193,28 +204,38 @@ impl Service {
     }
 
     /// The thing of a name like `queue:orders`, for whoever may see it.
-    async fn thing(&self, principal: Principal, object: &str) -> Result<Thing, ServiceError> {
+    async fn thing(self, principal: Principal, object: &str) -> Result<Thing, ServiceError> {
         match object.split_once(':').unwrap_or((object, "")) {
             ("queues", "") => {
-                self.authorize(principal, Action::Get, Resource::Queue("*"))
+                self.auth()
+                    .authorize(principal, Action::Get, Resource::Queue("*"))
                     .await?;
                 Ok(Thing::Queues)
             }
             ("topics", "") => {
-                self.authorize(principal, Action::Get, Resource::Topic("*"))
+                self.auth()
+                    .authorize(principal, Action::Get, Resource::Topic("*"))
                     .await?;
                 Ok(Thing::Topics)
             }
             ("queue", name) => {
-                self.authorize(principal, Action::Get, Resource::Queue(name))
+                self.auth()
+                    .authorize(principal, Action::Get, Resource::Queue(name))
                     .await?;
-                let catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
+                let catalog = self
+                    .context
+                    .catalog_with(|it| it.queues.contains_key(name))
+                    .await?;
                 Ok(Thing::Queue(lookup::queue(&catalog, name)?.id))
             }
             ("topic", name) => {
-                self.authorize(principal, Action::Get, Resource::Topic(name))
+                self.auth()
+                    .authorize(principal, Action::Get, Resource::Topic(name))
                     .await?;
-                let catalog = self.catalog_with(|it| it.topics.contains_key(name)).await?;
+                let catalog = self
+                    .context
+                    .catalog_with(|it| it.topics.contains_key(name))
+                    .await?;
                 Ok(Thing::Topic(lookup::topic(&catalog, name)?.topic.id))
             }
             (word, name) => match Object::of(word).filter(|_| !name.is_empty()) {
@@ -227,43 +248,48 @@ impl Service {
     }
 
     async fn subscription_thing(
-        &self,
+        self,
         principal: Principal,
         path: &str,
     ) -> Result<Thing, ServiceError> {
         let (topic, name) = path.split_once('/').unwrap_or((path, ""));
         let resource = Resource::Subscription(topic, name);
-        self.authorize(principal, Action::Get, resource).await?;
+        self.auth()
+            .authorize(principal, Action::Get, resource)
+            .await?;
         let is_known = |catalog: &Catalog| {
             let route = catalog.topics.get(topic);
             route.is_some_and(|route| route.subscriptions.contains_key(name))
         };
-        let catalog = self.catalog_with(is_known).await?;
+        let catalog = self.context.catalog_with(is_known).await?;
         let route = lookup::topic(&catalog, topic)?;
         let id = lookup::subscription(route, name)?.id;
         Ok(Thing::Subscription(id))
     }
 
-    async fn plugin_thing(&self, principal: Principal, path: &str) -> Result<Thing, ServiceError> {
+    async fn plugin_thing(self, principal: Principal, path: &str) -> Result<Thing, ServiceError> {
         let (name, version) = path.split_once('@').unwrap_or((path, ""));
         let resource = Resource::Plugin(name);
-        self.authorize(principal, Action::Get, resource).await?;
+        self.auth()
+            .authorize(principal, Action::Get, resource)
+            .await?;
         let is_known = |catalog: &Catalog| {
             let plugin = Name::new(name).ok();
             plugin.is_some_and(|name| catalog.plugin(&name, version).is_some())
         };
-        match is_known(&*self.catalog_with(is_known).await?) {
-            true => Ok(Thing::plugin(&self.account().full(path))),
+        match is_known(&*self.context.catalog_with(is_known).await?) {
+            true => Ok(Thing::plugin(&self.context.account().full(path))),
             false => Err(Refusal::PluginNotFound(path.to_owned()).into()),
         }
     }
 
     async fn cluster_thing(
-        &self,
+        self,
         principal: Principal,
         object: &str,
     ) -> Result<Thing, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Cluster)
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Cluster)
             .await?;
         let groups = self.groups().map(Thing::Group);
         let mut things = groups.chain(self.nodes().into_iter().map(Thing::Node));
@@ -322,7 +348,7 @@ pub trait Named: Figures {
 
     /// All of them by name, each with the group whose leader tells of it.
     fn named<'t>(
-        service: &Service,
+        observe: Observe<'_>,
         catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)>;
 }
@@ -333,7 +359,7 @@ impl Named for QueueFigures {
     }
 
     fn named<'t>(
-        _service: &Service,
+        _observe: Observe<'_>,
         catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
         let queues = catalog.queues.iter();
@@ -347,7 +373,7 @@ impl Named for TopicFigures {
     }
 
     fn named<'t>(
-        _service: &Service,
+        _observe: Observe<'_>,
         catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
         let topics = catalog.topics.iter();
@@ -362,7 +388,7 @@ impl Named for SubscriptionFigures {
     }
 
     fn named<'t>(
-        _service: &Service,
+        _observe: Observe<'_>,
         catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
         catalog.topics.iter().flat_map(|(topic, route)| {
@@ -381,10 +407,10 @@ impl Named for PluginFigures {
     }
 
     fn named<'t>(
-        service: &Service,
+        observe: Observe<'_>,
         catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        let account = service.account();
+        let account = observe.context.account();
         catalog.plugins.keys().map(move |(name, version)| {
             let name = format!("{name}@{version}");
             let thing = Thing::plugin(&account.full(&name));
@@ -399,10 +425,10 @@ impl Named for GroupFigures {
     }
 
     fn named<'t>(
-        service: &Service,
+        observe: Observe<'_>,
         _catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        let groups = service.groups();
+        let groups = observe.groups();
         groups.map(|id| (id.to_string().into(), GroupId::CATALOG, Thing::Group(id)))
     }
 }
@@ -413,10 +439,10 @@ impl Named for NodeFigures {
     }
 
     fn named<'t>(
-        service: &Service,
+        observe: Observe<'_>,
         _catalog: &'t Arc<Catalog>,
     ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        let nodes = service.nodes().into_iter();
+        let nodes = observe.nodes().into_iter();
         nodes.map(|id| (id.to_string().into(), GroupId::CATALOG, Thing::Node(id)))
     }
 }
@@ -431,7 +457,7 @@ fn named<F: Figures>() -> impl Iterator<Item = &'static Metric<F>> {
     F::TABLE.iter().filter(|series| !series.name.is_empty())
 }
 
-fn values<F: Figures>(figures: &F, at: u64) -> Look {
+fn values<F: Figures>(figures: &F, at: u64) -> CurrentStats {
     let values = named::<F>().map(|series| (series.name, series.value(figures, at)));
     values.collect()
 }

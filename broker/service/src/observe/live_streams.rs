@@ -4,30 +4,30 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use millrace_model::limit;
 
-use crate::{Principal, Service, ServiceError};
+use crate::{Observe, Principal, ServiceError};
 
 /// Most streams of one user: others find room, whatever somebody does.
 const OF_A_USER_MAX: usize = limit::LIVE_STREAMS_MAX / 2;
 
 /// One entry for each open stream: the user's name, or `None` for a caller who is no user.
 #[derive(Debug, Default)]
-pub(crate) struct Lookers(Mutex<Vec<Option<String>>>);
+pub(crate) struct LiveStreams(Mutex<Vec<Option<String>>>);
 
 /// The place of a client that looks again and again, given back when it is dropped.
 #[derive(Debug)]
-pub struct Looking {
-    lookers: Arc<Lookers>,
+pub struct LiveStreamPermit {
+    lookers: Arc<LiveStreams>,
     who: Option<String>,
 }
 
-impl Lookers {
+impl LiveStreams {
     fn lock(&self) -> MutexGuard<'_, Vec<Option<String>>> {
         // A name is added or removed as a whole.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Looking {
+impl Drop for LiveStreamPermit {
     fn drop(&mut self) {
         let mut all = self.lookers.lock();
         if let Some(own) = all.iter().position(|who| *who == self.who) {
@@ -36,16 +36,16 @@ impl Drop for Looking {
     }
 }
 
-impl Service {
+impl Observe<'_> {
     /// Takes a place for one more stream of figures or tasks.
     ///
     /// # Errors
     /// `too_many_streams`.
-    pub fn begin_looking(&self, principal: Principal) -> Result<Looking, ServiceError> {
-        let me = self.me(principal);
+    pub fn open_live_stream(self, principal: Principal) -> Result<LiveStreamPermit, ServiceError> {
+        let me = self.auth().me(principal);
         let user = me.user.map(|user| user.name.full(me.account).to_string());
         let who = user.or_else(|| me.subject.map(|subject| subject.name.clone()));
-        let lookers = Arc::clone(self.lookers());
+        let lookers = Arc::clone(&self.state.live_streams);
         let mut all = lookers.lock();
         let own = all.iter().filter(|it| **it == who).count();
         if all.len() >= limit::LIVE_STREAMS_MAX || (who.is_some() && own >= OF_A_USER_MAX) {
@@ -55,6 +55,6 @@ impl Service {
         }
         all.push(who.clone());
         drop(all);
-        Ok(Looking { lookers, who })
+        Ok(LiveStreamPermit { lookers, who })
     }
 }

@@ -8,3 +8,91 @@ pub(crate) mod history;
 pub(crate) mod live_streams;
 pub(crate) mod plugin_log;
 pub(crate) mod reports;
+
+use std::sync::{Arc, Mutex};
+
+use millrace_model::{NodeReports, Revision, Watch};
+use tokio::sync::Semaphore;
+
+use crate::auth::AuthState;
+use crate::catalog::CatalogState;
+use crate::context::part::OwnedPart;
+use crate::jobs::JobsState;
+use crate::messaging::MessagingState;
+use crate::messaging::metrics::Metrics;
+use crate::{Auth, CatalogApi, Jobs, Messaging, Part, Principal};
+use alarms::Shares;
+use live_streams::LiveStreams;
+
+/// Stats, diagnoses, explanations, plugin logs and alarms.
+pub type Observe<'a> = Part<'a, ObserveState>;
+
+/// The state of [`Observe`], and the handles that it uses.
+pub struct ObserveState {
+    auth: Arc<AuthState>,
+    messaging: Arc<MessagingState>,
+    catalog: Arc<CatalogState>,
+    jobs: Arc<JobsState>,
+    metrics: Arc<Metrics>,
+    reports: Arc<dyn NodeReports>,
+    watch: Arc<dyn Watch>,
+    live_streams: Arc<LiveStreams>,
+    /// Limits the requests that wait for plugin log lines.
+    log_followers: Semaphore,
+    /// Held by the request that evaluates alarms.
+    alarm_checks: Semaphore,
+    /// How many objects each alarm may watch, cached for one revision of the catalog.
+    alarm_shares: Mutex<(Option<Revision>, Arc<Shares>)>,
+}
+
+impl ObserveState {
+    pub(crate) fn new(
+        auth: &Arc<AuthState>,
+        messaging: &Arc<MessagingState>,
+        catalog: &Arc<CatalogState>,
+        jobs: &Arc<JobsState>,
+        metrics: &Arc<Metrics>,
+        reports: &Arc<dyn NodeReports>,
+        watch: &Arc<dyn Watch>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            auth: Arc::clone(auth),
+            messaging: Arc::clone(messaging),
+            catalog: Arc::clone(catalog),
+            jobs: Arc::clone(jobs),
+            metrics: Arc::clone(metrics),
+            reports: Arc::clone(reports),
+            watch: Arc::clone(watch),
+            live_streams: Arc::default(),
+            log_followers: Semaphore::new(plugin_log::FOLLOWERS_MAX),
+            alarm_checks: Semaphore::new(1),
+            alarm_shares: Mutex::default(),
+        })
+    }
+}
+
+impl<'a> Observe<'a> {
+    fn auth(self) -> Auth<'a> {
+        Part::new(self.context, &self.state.auth)
+    }
+
+    fn messaging(self) -> Messaging<'a> {
+        Part::new(self.context, &self.state.messaging)
+    }
+
+    fn catalog(self) -> CatalogApi<'a> {
+        Part::new(self.context, &self.state.catalog)
+    }
+
+    fn jobs(self) -> Jobs<'a> {
+        Part::new(self.context, &self.state.jobs)
+    }
+
+    /// This part as `principal` sees it: an operator sees all accounts at once.
+    fn overseen_by(self, principal: Principal) -> OwnedPart<ObserveState> {
+        if principal.who.is_user() || !self.context.account().is_default() {
+            return self.owned();
+        }
+        self.with(&self.context.unscoped()).owned()
+    }
+}

@@ -18,7 +18,7 @@ use millrace_model::metric::{
 use millrace_model::report::Report;
 use millrace_model::{Catalog, GroupId, Revision, SubscriptionId, Watch, limit};
 
-use crate::Service;
+use crate::Observe;
 use crate::observe::alarms::Shares;
 use receivers::Receivers;
 use topics::Topics;
@@ -26,30 +26,34 @@ use topics::Topics;
 /// How often all nodes are asked.
 const EVERY: Duration = Duration::from_secs(5);
 
-impl Service {
+impl Observe<'_> {
     /// Asks all nodes again and again how they do, and writes that to `board`. Never ends.
     pub async fn follow_nodes(self, board: Arc<Board>) {
         let mut gathered = Gathered::new(board);
         loop {
-            let reports = self.node_reports().reports().await;
+            let reports = self.state.reports.reports().await;
             let groups: Vec<_> = self.groups().collect();
-            let at = self.clock().now().0 / 1_000;
+            let at = self.context.clock().now().0 / 1_000;
             let reports = (at, reports);
-            gathered.add(reports, &groups, (&self.ledger().catalog(), self.watch()));
+            gathered.add(
+                reports,
+                &groups,
+                (&self.context.log().catalog(), &*self.state.watch),
+            );
             tokio::time::sleep(EVERY).await;
         }
     }
 
     /// All groups, that of the catalog first.
-    pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> {
+    pub(crate) fn groups(self) -> impl Iterator<Item = GroupId> {
         [GroupId::CATALOG]
             .into_iter()
-            .chain(self.ledger().data_groups())
+            .chain(self.context.log().data_groups())
     }
 
     /// The members of the cluster, in order.
-    pub(crate) fn nodes(&self) -> BTreeSet<u64> {
-        let status = self.ledger().status();
+    pub(crate) fn nodes(self) -> BTreeSet<u64> {
+        let status = self.context.log().status();
         let members = status.groups.iter().flat_map(|group| &group.members);
         members.map(|member| member.node).collect()
     }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::run::Run;
 use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask, BacktestsWanted};
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::plugin::World;
@@ -17,10 +18,9 @@ use millrace_model::subscription::{OnFailure, PluginBinding};
 use millrace_model::{Catalog, Timestamp, Unavailable};
 use tokio::time::Instant;
 
-use self::run::Run;
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::{Principal, Service, ServiceError};
+use crate::{Principal, Rollout, ServiceError};
 
 /// How many events are compared when the request does not say it.
 const LAST_DEFAULT: u64 = 10_000;
@@ -34,7 +34,7 @@ const TOLD_EVERY: Duration = Duration::from_secs(15);
 /// A subscription as it is, and as it would be.
 type Versions = [Arc<Subscription>; 2];
 
-impl Service {
+impl Rollout<'_> {
     /// Begins to compare a plugin version with that of a subscription, on this node.
     ///
     /// # Errors
@@ -43,21 +43,25 @@ impl Service {
     /// `event_not_kept` when the topic keeps nothing of the range, `overloaded` when this node runs
     /// too many backtests, or what keeps plugins and events from being had.
     pub async fn start_backtest(
-        &self,
+        self,
         principal: Principal,
         names: (&str, &str),
         wanted: Backtest,
     ) -> Result<BacktestTask, ServiceError> {
         self.authorize_backtest(principal, names).await?;
         let plugin = Resource::Plugin(wanted.plugin.name.as_str());
-        self.authorize(principal, Action::Use, plugin).await?;
-        let catalog = self.fresh().await?;
+        self.auth()
+            .authorize(principal, Action::Use, plugin)
+            .await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, names.0)?;
         let present = lookup::subscription(route, names.1)?;
         let own = present.settings.config.plugin.as_ref();
         let binding = wanted.plugin.clone().binding(own);
         let to = &present.settings.config.to;
-        self.check_plugin(&catalog, &binding, Some(to)).await?;
+        self.catalog()
+            .check_plugin(&catalog, &binding, Some(to))
+            .await?;
         let versions = [
             with_plugin(present, present.settings.config.plugin.clone()),
             with_plugin(present, Some(binding)),
@@ -71,8 +75,8 @@ impl Service {
             to: plugin_of(&versions[1]).unwrap_or_default(),
             ..report
         };
-        let begins = (self.ledger().status().node, self.clock().now());
-        let tasks = self.own_backtests();
+        let begins = (self.context.log().status().node, self.context.clock().now());
+        let tasks = &*self.state.backtests;
         let task = tasks
             .begin(begins, present.id, report)
             .ok_or(ServiceError::Overloaded(
@@ -85,8 +89,9 @@ impl Service {
             wanted,
         };
         // Its own room for events: clients that read slowly hold up no backtest.
-        let service = self.apart(run::READ_BYTES);
-        tokio::spawn(service.run_backtest(task.clone(), run));
+        let context = self.context.isolated(run::READ_BYTES);
+        let (owned, started) = (self.with(&context).owned(), task.clone());
+        tokio::spawn(async move { owned.part().run_backtest(started, run).await });
         Ok(task)
     }
 
@@ -96,7 +101,7 @@ impl Service {
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, or what keeps the node from telling.
     pub async fn backtests(
-        &self,
+        self,
         principal: Principal,
         names: (&str, &str),
     ) -> Result<Vec<BacktestTask>, ServiceError> {
@@ -109,10 +114,10 @@ impl Service {
     /// One of them.
     ///
     /// # Errors
-    /// As [`Service::backtests`]; `backtest_not_found`, or `not_ready` when a node does not answer
+    /// As [`Self::backtests`]; `backtest_not_found`, or `not_ready` when a node does not answer
     /// that may know it.
     pub async fn backtest(
-        &self,
+        self,
         principal: Principal,
         names: (&str, &str),
         id: u64,
@@ -128,18 +133,19 @@ impl Service {
     /// while.
     ///
     /// # Errors
-    /// As [`Service::backtest`].
+    /// As [`Self::backtest`].
     pub async fn stop_backtest(
-        &self,
+        self,
         principal: Principal,
         names: (&str, &str),
         id: u64,
     ) -> Result<BacktestTask, ServiceError> {
         let task = self.backtest(principal, names, id).await?;
         let plugin = task.report.to.split('@').next().unwrap_or_default();
-        self.authorize(principal, Action::Use, Resource::Plugin(plugin))
+        self.auth()
+            .authorize(principal, Action::Use, Resource::Plugin(plugin))
             .await?;
-        let wanted = (Some(id), Some(self.clock().now()));
+        let wanted = (Some(id), Some(self.context.clock().now()));
         one(id, self.ask_backtests(principal, names, wanted).await?)
     }
 
@@ -147,9 +153,9 @@ impl Service {
     /// stops.
     ///
     /// # Errors
-    /// As [`Service::backtest`].
+    /// As [`Self::backtest`].
     pub async fn backtest_after(
-        &self,
+        self,
         principal: Principal,
         names: (&str, &str),
         known: &BacktestTask,
@@ -158,7 +164,7 @@ impl Service {
         loop {
             tokio::select! {
                 () = tokio::time::sleep(LOOK_EVERY) => {}
-                () = self.stopped() => return Ok(None),
+                () = self.context.stopped() => return Ok(None),
             }
             let now = self.backtest(principal, names, known.id).await?;
             if now != *known || Instant::now() >= until {
@@ -168,37 +174,39 @@ impl Service {
     }
 
     async fn ask_backtests(
-        &self,
+        self,
         principal: Principal,
         names: (&str, &str),
         (id, cancelled_at): (Option<u64>, Option<Timestamp>),
     ) -> Result<BTreeMap<u64, Option<Vec<BacktestTask>>>, ServiceError> {
         self.authorize_backtest(principal, names).await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, names.0)?;
         let wanted = BacktestsWanted {
             subscription: lookup::subscription(route, names.1)?.id,
             id,
             cancelled_at,
         };
-        Ok(self.node_reports().backtests(wanted).await)
+        Ok(self.state.reports.backtests(wanted).await)
     }
 
     /// A report shows parts of events.
     async fn authorize_backtest(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
     ) -> Result<(), ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        self.authorize(principal, Action::Peek, Resource::Topic(topic))
+        self.auth()
+            .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await
     }
 
     /// An empty report about the events that the request wants, as far as the topic keeps them.
     async fn range(
-        &self,
+        self,
         route: &TopicRoute,
         wanted: &Backtest,
     ) -> Result<BacktestReport, ServiceError> {
@@ -210,7 +218,7 @@ impl Service {
                 "must be 1 or more",
             ));
         }
-        let (first, last) = self.kept_range(topic).await?;
+        let (first, last) = self.messaging().retained_range(topic).await?;
         let to_sequence = wanted.to_sequence.unwrap_or(last).min(last);
         let newest = |count: u64| (to_sequence + 1).saturating_sub(count);
         let asked = match (wanted.from_sequence, wanted.last) {

@@ -9,16 +9,17 @@ use std::sync::Arc;
 use millrace_model::catalog::Subscription;
 use millrace_model::deployment::{Cause, Deploy, Deployment, Mode, OldState, Permissions};
 use millrace_model::plugin::World;
-use millrace_model::score::{DeploymentId, Guard, Score};
+use millrace_model::score::Guard;
 use millrace_model::subscription::{Canary, PluginBinding};
 use millrace_model::{Name, SubscriptionConfig, limit, problem};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::precondition::Tag;
-use crate::{Precondition, Principal, Service, ServiceError};
+use crate::messaging::plugin_state::check_rest;
+use crate::{Precondition, Principal, Rollout, ServiceError};
 
-pub(crate) use guard::Sentence;
-pub use history::{Deployed, Ended};
+pub(crate) use guard::GuardDecision;
+pub use history::{DeploymentEnd, DeploymentStatus};
 
 /// How long the present version is compared with one that took its place, if the guard does not say
 /// it, in seconds.
@@ -26,43 +27,50 @@ const GUARDED_SECONDS: u32 = 600;
 
 /// Which deployment of a subscription is meant.
 #[derive(Clone, Copy, Debug)]
-pub enum Which {
+pub enum DeploymentRef {
     /// The newest.
     Latest,
     /// The one with this number.
     Number(u64),
 }
 
-impl Service {
+impl Rollout<'_> {
     /// Gives a subscription another plugin, version or configuration, or a canary. The rest of its
     /// configuration stays. Gives also what the version may do.
     ///
     /// # Errors
-    /// As [`Service::put_subscription`]; `subscription_not_found`, `consent_needed`,
+    /// As [`crate::CatalogApi::put_subscription`]; `subscription_not_found`, `consent_needed`,
     /// `impure_plugin`, or `deployment_open` while another version is the canary.
     pub async fn deploy(
-        &self,
+        self,
         principal: Principal,
         names: (Name, Name),
         wanted: Deploy,
         precondition: &Precondition,
     ) -> Result<(Arc<Subscription>, Permissions), ServiceError> {
         let (topic, name) = (names.0.as_str(), names.1.as_str());
-        self.authorize(principal, Action::Put, Resource::Subscription(topic, name))
+        self.auth()
+            .authorize(principal, Action::Put, Resource::Subscription(topic, name))
             .await?;
         let plugin = Resource::Plugin(wanted.plugin.name.as_str());
-        self.authorize(principal, Action::Use, plugin).await?;
+        self.auth()
+            .authorize(principal, Action::Use, plugin)
+            .await?;
         let share = wanted
             .share()
             .map_err(|problem| ServiceError::Problems(vec![problem]))?;
         let guard = guard(&wanted)?;
-        let present = self.subscription(principal, topic, name).await?;
+        let present = self.catalog().subscription(principal, topic, name).await?;
         let config = &present.settings.config;
         let plugin = wanted.plugin.clone().binding(config.plugin.as_ref());
         check_no_other_canary(config, &plugin)?;
-        let permissions = self.check_consent(config, &plugin, &wanted.accept).await?;
+        let permissions = self
+            .catalog()
+            .check_consent(config, &plugin, &wanted.accept)
+            .await?;
         check_state(&wanted, (config.plugin.as_ref(), &plugin), &permissions)?;
-        self.check_purity(principal, topic, Some(&config.to), &plugin)
+        self.catalog()
+            .check_purity(principal, topic, Some(&config.to), &plugin)
             .await?;
         let before = config.plugin.clone();
         // Who repeats the request when it has worked already gets the same answer.
@@ -93,13 +101,13 @@ impl Service {
     /// Lets the canary or shadow of a subscription handle all events.
     ///
     /// # Errors
-    /// As [`Service::deploy`]; `deployment_not_found`, or `deployment_ended`. One that migrates the
+    /// As [`Self::deploy`]; `deployment_not_found`, or `deployment_ended`. One that migrates the
     /// state takes over by itself: `deployment_open`.
     pub async fn promote(
-        &self,
+        self,
         principal: Principal,
         names: (Name, Name),
-        (which, reason): (Which, Option<String>),
+        (which, reason): (DeploymentRef, Option<String>),
         precondition: &Precondition,
     ) -> Result<Arc<Subscription>, ServiceError> {
         let present = self.subscription_to_change(principal, &names).await?;
@@ -121,12 +129,12 @@ impl Service {
     /// Brings back the plugin that a subscription had before a deployment. A canary ends.
     ///
     /// # Errors
-    /// As [`Service::deploy`], and `deployment_not_found`.
+    /// As [`Self::deploy`], and `deployment_not_found`.
     pub async fn roll_back(
-        &self,
+        self,
         principal: Principal,
         names: (Name, Name),
-        (which, reason): (Which, Option<String>),
+        (which, reason): (DeploymentRef, Option<String>),
         precondition: &Precondition,
     ) -> Result<Arc<Subscription>, ServiceError> {
         let present = self.subscription_to_change(principal, &names).await?;
@@ -137,20 +145,21 @@ impl Service {
     }
 
     async fn subscription_to_change(
-        &self,
+        self,
         principal: Principal,
         (topic, name): &(Name, Name),
     ) -> Result<Arc<Subscription>, ServiceError> {
         let (topic, name) = (topic.as_str(), name.as_str());
-        self.authorize(principal, Action::Put, Resource::Subscription(topic, name))
+        self.auth()
+            .authorize(principal, Action::Put, Resource::Subscription(topic, name))
             .await?;
-        self.subscription(principal, topic, name).await
+        self.catalog().subscription(principal, topic, name).await
     }
 
     /// Changes the plugins of a subscription, unless somebody else has changed the subscription
     /// since the caller looked at `present`: preparing a plugin takes up to minutes.
     async fn change_plugins(
-        &self,
+        self,
         principal: Principal,
         names: (Name, Name),
         (present, (plugin, canary)): (&Subscription, Plugins),
@@ -171,22 +180,10 @@ impl Service {
             matches: vec![Tag::Version(version)],
             matches_none: Vec::new(),
         };
-        let put = self.change_subscription(principal, names, (config, cause), &unchanged);
+        let put = self
+            .catalog()
+            .change_subscription(principal, names, (config, cause), &unchanged);
         Ok(put.await?.thing)
-    }
-
-    /// How the canary of a subscription does on all nodes that answer.
-    pub(crate) async fn score(&self, subscription: &Subscription) -> Option<Score> {
-        let canary = subscription.settings.config.canary.as_ref();
-        canary.filter(|canary| !canary.migrates)?;
-        let deployment = DeploymentId {
-            subscription: subscription.id,
-            number: subscription.deployments.last()?.number,
-        };
-        let mut all = Score::default();
-        let scores = self.node_reports().scores(deployment).await;
-        scores.values().flatten().for_each(|score| all.add(score));
-        Some(all)
     }
 }
 
@@ -196,15 +193,6 @@ fn because(reason: Option<String>) -> Cause {
         reason,
         ..Cause::default()
     }
-}
-
-/// Refuses to change a plugin's state while the next plugin migrates it.
-pub(crate) fn check_rest(config: &SubscriptionConfig) -> Result<(), ServiceError> {
-    let Some(PluginBinding { name, version, .. }) = config.migration() else {
-        return Ok(());
-    };
-    let detail = format!("{name}@{version} migrates the state: wait until it has taken over");
-    Err(ServiceError::problem("", "deployment_open", detail))
 }
 
 /// Refuses to reset or migrate a state that the plugin does not have, or with a change of nothing.
@@ -280,7 +268,7 @@ type Plugins = (Option<PluginBinding>, Option<Canary>);
 
 /// The plugin from before a deployment. For a canary, that is the plugin that kept running beside
 /// it.
-fn before(all: &[Deployment], which: Which) -> Result<Option<PluginBinding>, ServiceError> {
+fn before(all: &[Deployment], which: DeploymentRef) -> Result<Option<PluginBinding>, ServiceError> {
     let place = history::place(all, which)?;
     if all[place].canary.is_some() {
         return Ok(all[place].plugin.clone());

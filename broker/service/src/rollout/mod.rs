@@ -4,3 +4,60 @@ pub(crate) mod backtest;
 pub(crate) mod deployments;
 pub(crate) mod redo;
 pub(crate) mod trial;
+
+use std::sync::Arc;
+
+use millrace_model::NodeReports;
+use tokio::sync::Semaphore;
+
+use crate::auth::AuthState;
+use crate::catalog::CatalogState;
+use crate::messaging::MessagingState;
+use crate::{Auth, Backtests, CatalogApi, Messaging, Part};
+
+/// Trials, backtests, deployments and redos of plugin versions.
+pub type Rollout<'a> = Part<'a, RolloutState>;
+
+/// The state of [`Rollout`], and the handles that it uses.
+pub struct RolloutState {
+    auth: Arc<AuthState>,
+    messaging: Arc<MessagingState>,
+    catalog: Arc<CatalogState>,
+    reports: Arc<dyn NodeReports>,
+    backtests: Arc<Backtests>,
+    /// Held by the backtest that is comparing a page of events.
+    backtest_turn: Semaphore,
+}
+
+impl RolloutState {
+    pub(crate) fn new(
+        auth: &Arc<AuthState>,
+        messaging: &Arc<MessagingState>,
+        catalog: &Arc<CatalogState>,
+        reports: &Arc<dyn NodeReports>,
+        backtests: &Arc<Backtests>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            auth: Arc::clone(auth),
+            messaging: Arc::clone(messaging),
+            catalog: Arc::clone(catalog),
+            reports: Arc::clone(reports),
+            backtests: Arc::clone(backtests),
+            backtest_turn: Semaphore::new(1),
+        })
+    }
+}
+
+impl<'a> Rollout<'a> {
+    fn auth(self) -> Auth<'a> {
+        Part::new(self.context, &self.state.auth)
+    }
+
+    fn messaging(self) -> Messaging<'a> {
+        Part::new(self.context, &self.state.messaging)
+    }
+
+    fn catalog(self) -> CatalogApi<'a> {
+        Part::new(self.context, &self.state.catalog)
+    }
+}

@@ -17,8 +17,8 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value};
 
 use crate::auth::access::{Action, Resource};
-use crate::jobs::cursor::StepMemory;
-use crate::{Charge, Principal, Service, ServiceError, Wanted};
+use crate::messaging::plugin_state::StepMemory;
+use crate::{Charge, EventSelection, Principal, Rollout, ServiceError};
 
 /// How long a trial may take.
 const TRIAL_MAX: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ pub struct TrialResult {
 /// The events of a trial, each with its case.
 type Events = Vec<(Event, Option<TrialCase>)>;
 
-impl Service {
+impl Rollout<'_> {
     /// Runs a plugin version on the events of a trial: all at once, and again one by one.
     ///
     /// # Errors
@@ -47,17 +47,21 @@ impl Service {
     /// `plugin_refused_config`, `out_of_range` when it takes too long, or what keeps the plugin
     /// from being run.
     pub async fn try_plugin(
-        &self,
+        self,
         principal: Principal,
         (name, version): (&Name, &str),
         trial: Trial,
     ) -> Result<Vec<TrialResult>, ServiceError> {
-        self.authorize(principal, Action::Use, Resource::Plugin(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Use, Resource::Plugin(name.as_str()))
             .await?;
-        let version = self.plugin_version(principal, name, version).await?;
+        let version = self
+            .catalog()
+            .plugin_version(principal, name, version)
+            .await?;
         let config = trial.config.clone();
         let config = config.unwrap_or_else(|| JsonDocument(Value::Object(Map::new())));
-        let problems = self.config_problems(&version, &config).await?;
+        let problems = self.catalog().config_problems(&version, &config).await?;
         ServiceError::check(problem::below("/config", problems))?;
         let destinations: Vec<_> = trial.destinations.iter().map(Name::to_string).collect();
         let binding = PluginBinding {
@@ -65,11 +69,11 @@ impl Service {
             version: version.version.clone(),
             config: config.clone(),
         };
-        let router = self.router();
+        let router = self.context.router();
         let configured = router.configure(version.clone(), binding, destinations.clone());
         configured.await.map_err(refused)?;
         let old_state = old_state(&version.description, &trial)?;
-        let now = self.clock().now();
+        let now = self.context.clock().now();
         let (accepted_at, events, _charge) = self.trial_events(principal, trial, now).await?;
         let (events, cases): (Vec<_>, Vec<_>) = events.into_iter().unzip();
         let remembers = version.description.world == World::Stateful;
@@ -94,7 +98,7 @@ impl Service {
 
     /// The events with their room, and when they were accepted.
     async fn trial_events(
-        &self,
+        self,
         principal: Principal,
         trial: Trial,
         now: Timestamp,
@@ -130,7 +134,7 @@ impl Service {
 
     /// Events that a topic keeps, and when the first of them was accepted.
     async fn stored_events(
-        &self,
+        self,
         principal: Principal,
         stored: &StoredEvents,
     ) -> Result<(Option<Timestamp>, Events, Charge), ServiceError> {
@@ -141,8 +145,10 @@ impl Service {
             1,
             limit::PAGE_ITEMS_MAX.into(),
         )?;
-        let wanted = Wanted::From(stored.from_sequence);
-        let found = self.topic_events(principal, stored.topic.as_str(), wanted, limit);
+        let wanted = EventSelection::From(stored.from_sequence);
+        let found = self
+            .messaging()
+            .topic_events(principal, stored.topic.as_str(), wanted, limit);
         let found = found.await?;
         let accepted_at = found.items.first().map(|(kept, _)| kept.accepted_at);
         let events = found.items.into_iter().map(|(_, text)| {

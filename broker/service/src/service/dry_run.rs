@@ -12,12 +12,12 @@ use millrace_model::ports::{
 };
 use millrace_model::{
     Answer, BoxFuture, Catalog, ClusterAdmin, Command, GroupId, Outcome, PayloadRef, Proposal,
-    Query, Refusal, ReplicatedLog, Revision, Unavailable,
+    Query, Refusal, ReplicatedLog, Unavailable,
 };
 use prometheus_client::registry::Registry;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Limits, Ports, Service};
+use super::{Limits, Parts, Ports, Service, new_context};
 use crate::{Clock, Entropy, ServiceError};
 
 /// The refusal of every write that does not go to the catalog.
@@ -30,44 +30,27 @@ impl Service {
     /// # Errors
     /// An availability error.
     pub async fn dry_run(&self) -> Result<Self, ServiceError> {
-        let real = &self.handle.parts;
+        let real = &self.parts;
+        let clock = self.context.clock();
         let turn = Arc::clone(&real.dry_runs).acquire_owned().await;
         real.ports.log.fresh().await?;
         let ledger = Arc::new(DryRunLedger {
             real: real.ports.clone(),
             catalog: Mutex::new(real.ports.log.copy_catalog()),
-            clock: real.clock.clone(),
+            clock: clock.clone(),
             _turn: turn.expect("the semaphore is never closed"),
         });
-        let mut service = Self::new(
-            Ports {
-                log: Arc::clone(&ledger) as _,
-                admin: ledger,
-                ..real.ports.clone()
-            },
-            real.clock.clone(),
-            Entropy::system(),
-            Limits::default(),
-            &mut Registry::default(),
-        );
-        let handle = Arc::get_mut(&mut service.handle);
-        let parts = handle.and_then(|handle| Arc::get_mut(&mut handle.parts));
-        let parts = parts.expect("a new service is not shared");
-        parts.is_dry_run = true;
-        parts.default_alias = real.default_alias.clone();
-        parts.shared_secrets = Arc::clone(&real.shared_secrets);
-        parts.logins = Arc::clone(&real.logins);
-        Ok(service)
-    }
-
-    /// The revision of the catalog at this node. Every effective change raises it.
-    #[must_use]
-    pub fn revision(&self) -> Revision {
-        self.whole().revision
-    }
-
-    pub(crate) fn is_dry_run(&self) -> bool {
-        self.handle.parts.is_dry_run
+        let ports = Ports {
+            log: Arc::clone(&ledger) as _,
+            admin: ledger,
+            ..real.ports.clone()
+        };
+        let context = new_context(&ports, clock.clone(), Entropy::system(), Limits::default());
+        let parts = Arc::new(Parts {
+            is_dry_run: true,
+            ..Parts::new(ports, real.auth.for_dry_run(), &mut Registry::default())
+        });
+        Ok(Self { context, parts })
     }
 }
 

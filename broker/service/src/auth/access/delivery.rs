@@ -4,16 +4,16 @@ use millrace_model::access::{Action, Asker, Deed, Kind, Resource, decide};
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{Name, Refusal};
 
-use super::{Principal, There};
-use crate::{Service, ServiceError};
+use super::{ForeignDecision, Principal};
+use crate::{Auth, ServiceError};
 
-impl Service {
+impl Auth<'_> {
     /// Authorizes sending events to a queue or topic.
     ///
     /// # Errors
-    /// As [`Service::authorize`].
+    /// As [`Self::authorize`].
     pub(crate) async fn authorize_for(
-        &self,
+        self,
         principal: Principal,
         to: DestinationRef<'_>,
     ) -> Result<(), ServiceError> {
@@ -25,30 +25,30 @@ impl Service {
     /// the topic in. That replaces a missing allow, but never overrides a deny.
     ///
     /// # Errors
-    /// As [`Service::authorize`].
+    /// As [`Self::authorize`].
     pub async fn authorize_delivery(
-        &self,
+        self,
         principal: Principal,
         topic: &str,
         to: DestinationRef<'_>,
     ) -> Result<(), ServiceError> {
         let (action, resource) = sending(to);
-        let deed = Deed::new(action, resource).within(self.account());
-        if deed.owner == self.account() {
+        let deed = Deed::new(action, resource).within(self.context.account());
+        if deed.owner == self.context.account() {
             self.authorize_at_home(principal, topic, to, deed).await?;
         } else {
             let deed = principal.context(deed);
             self.authorize_abroad(principal, topic, deed).await?;
         }
         let deed = Deed {
-            for_topic: Some((self.account(), topic)),
+            for_topic: Some((self.context.account(), topic)),
             ..Deed::new(action, resource)
         };
         self.check_deed_not_denied(principal, deed)
     }
 
     async fn authorize_at_home(
-        &self,
+        self,
         principal: Principal,
         topic: &str,
         to: DestinationRef<'_>,
@@ -59,9 +59,9 @@ impl Service {
             done => return done,
         };
         // The catalog is current: `authorize` refreshed it before it refused.
-        let catalog = self.whole();
+        let catalog = self.context.full_catalog();
         let own = catalog.policy_for(&deed);
-        if decide(Asker::Topic(self.account(), topic), [], own, &deed) {
+        if decide(Asker::Topic(self.context.account(), topic), [], own, &deed) {
             return Ok(());
         }
         Err(denied)
@@ -71,31 +71,31 @@ impl Service {
     /// home to send there. The queue must let in the topic: its owner has no say over who changes
     /// the subscription later.
     async fn authorize_abroad(
-        &self,
+        self,
         principal: Principal,
         topic: &str,
         deed: Deed<'_>,
     ) -> Result<(), ServiceError> {
-        self.renew_authority().await?;
-        let whole = self.whole();
-        let home = deed.read_by(self.account());
+        self.renew_lease().await?;
+        let whole = self.context.full_catalog();
+        let home = deed.read_by(self.context.account());
         if deed.kind != Kind::Queue {
             let thing = home.thing_text();
             let detail =
                 format!("{thing} is of another account: name a queue there, or a topic here");
             return Err(Refusal::OtherAccount(detail).into());
         }
-        if !self.may_with(principal.acting(), &deed, There::Agrees) {
+        if !self.may_with(principal.acting(), &deed, ForeignDecision::Agrees) {
             let detail = format!("this needs {home}");
             return Err(ServiceError::problem("", "forbidden", detail));
         }
-        let topic = Name::new(&self.account().full(topic));
+        let topic = Name::new(&self.context.account().full(topic));
         let queue = whole.queues.get(&*deed.owner.full(&deed.name));
         let lets_in = topic.is_ok_and(|topic| queue.is_some_and(|it| it.takes_from(&topic)));
         if lets_in {
             return Ok(());
         }
-        let (account, thing) = (self.account(), home.thing_text());
+        let (account, thing) = (self.context.account(), home.thing_text());
         let detail = format!(
             "{thing} does not let the topic in: its policy must allow queue:send to \
              topic/{account}:TOPIC, and must not deny it to the account"

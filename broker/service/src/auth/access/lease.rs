@@ -13,7 +13,7 @@ use millrace_model::Revision;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
-use crate::{Service, ServiceError};
+use crate::{Auth, ServiceError};
 
 /// How long a copy of the catalog counts. An election of a leader takes about as long, so the users
 /// of other groups do not notice it.
@@ -26,7 +26,7 @@ const RENEW_EVERY: Duration = Duration::from_millis(500);
 const DRIFT: Duration = Duration::from_millis(50);
 
 /// The right of a node to go by its own copy of the catalog.
-pub(crate) struct Authority {
+pub(crate) struct AuthLease {
     began: Instant,
     /// Until when, in milliseconds since `began`.
     until: AtomicU64,
@@ -40,7 +40,7 @@ pub(crate) struct Authority {
     revoked_operators: watch::Sender<BTreeSet<u64>>,
 }
 
-impl Default for Authority {
+impl Default for AuthLease {
     fn default() -> Self {
         Self {
             began: Instant::now(),
@@ -53,7 +53,7 @@ impl Default for Authority {
     }
 }
 
-impl Authority {
+impl AuthLease {
     /// Whether the node may go by its copy now.
     pub(crate) fn is_current(&self) -> bool {
         if !self.is_used.load(Ordering::Relaxed) {
@@ -90,14 +90,14 @@ impl Authority {
     }
 }
 
-impl Service {
+impl Auth<'_> {
     /// Ready when this node's copy of the catalog has every change that was acknowledged before.
     /// One question serves all who waited when it began.
     ///
     /// # Errors
     /// What keeps the node from telling.
-    pub(crate) async fn renew_authority(&self) -> Result<(), ServiceError> {
-        let authority = self.authority();
+    pub(crate) async fn renew_lease(self) -> Result<(), ServiceError> {
+        let authority = &self.state.lease;
         let now = Instant::now();
         let mut asked = authority.asked.lock().await;
         if let Some((begun, answer)) = &*asked
@@ -106,7 +106,7 @@ impl Service {
             return answer.clone();
         }
         let begun = Instant::now();
-        let answer = self.ledger().fresh().await.map_err(ServiceError::from);
+        let answer = self.context.log().fresh().await.map_err(ServiceError::from);
         if answer.is_ok() {
             let until = authority.millis(begun + LEASE);
             authority.until.store(until, Ordering::Release);
@@ -118,19 +118,19 @@ impl Service {
     /// Keeps this node's copy of the catalog current while users come, and wakes those who wait for
     /// messages when rights may have been withdrawn. Never ends.
     pub async fn follow_rights(self) {
-        let (authority, mut seen) = (self.authority(), Revision::default());
+        let (authority, mut seen) = (&self.state.lease, Revision::default());
         loop {
             tokio::time::sleep(RENEW_EVERY).await;
             let is_used = authority.is_used.swap(false, Ordering::Relaxed);
             if !is_used && authority.changes.receiver_count() == 0 {
                 continue;
             }
-            let renewed = tokio::time::timeout(RENEW_EVERY, self.renew_authority()).await;
+            let renewed = tokio::time::timeout(RENEW_EVERY, self.renew_lease()).await;
             let is_current = matches!(renewed, Ok(Ok(())));
             if !is_current {
                 authority.end_if_late();
             }
-            let revision = self.ledger().catalog().revision;
+            let revision = self.context.log().catalog().revision;
             if !is_current || revision != seen {
                 authority.tell_of_changes();
             }
@@ -139,9 +139,9 @@ impl Service {
     }
 
     /// Ready when no node goes by rights any more that were withdrawn before.
-    pub(crate) async fn outlast_old_rights(&self) {
-        self.authority().tell_of_changes();
-        let groups = self.ledger().status().groups;
+    pub(crate) async fn outlast_old_rights(self) {
+        self.state.lease.tell_of_changes();
+        let groups = self.context.log().status().groups;
         if groups.iter().any(|group| group.members.len() > 1) {
             tokio::time::sleep(LEASE + DRIFT).await;
         }

@@ -6,25 +6,25 @@ use std::time::Duration;
 use millrace_model::access::{Action, Resource};
 
 use super::{Principal, Who};
-use crate::Service;
+use crate::Auth;
 
-impl Service {
+impl Auth<'_> {
     /// Ends the running requests of operator tokens that were removed from their file.
-    pub fn revoke_operator_tokens(&self, numbers: &[u64]) {
-        let revoked = self.authority().revoked_operators();
+    pub fn revoke_operator_tokens(self, numbers: &[u64]) {
+        let revoked = self.state.lease.revoked_operators();
         revoked.send_modify(|revoked| revoked.extend(numbers));
     }
 
-    pub(super) fn is_revoked_operator(&self, who: Who) -> bool {
-        let revoked = self.authority().revoked_operators();
+    pub(super) fn is_revoked_operator(self, who: Who) -> bool {
+        let revoked = self.state.lease.revoked_operators();
         matches!(who, Who::Operator(number) if revoked.borrow().contains(&number))
     }
 
     /// Ready when `principal` may not receive from `queue` any more, or this node cannot tell.
     /// Credentials that have ended before are left to `authorize`, which reports the reason.
-    pub(crate) async fn withdrawn(&self, principal: Principal, queue: &str) {
+    pub(crate) async fn withdrawn(self, principal: Principal, queue: &str) {
         if let Who::Operator(number) = principal.who {
-            let mut revoked = self.authority().revoked_operators().subscribe();
+            let mut revoked = self.state.lease.revoked_operators().subscribe();
             if self.is_revoked_operator(principal.who) {
                 return pending().await;
             }
@@ -32,7 +32,7 @@ impl Service {
             let _ = revoked.wait_for(|it| it.contains(&number)).await;
             return;
         }
-        let mut changes = self.authority().changes();
+        let mut changes = self.state.lease.changes();
         let receives = || self.authorize(principal, Action::Receive, Resource::Queue(queue));
         tokio::select! {
             () = self.expired(principal) => {}
@@ -44,14 +44,14 @@ impl Service {
     }
 
     /// Ready when the key or the login of `principal` expires.
-    async fn expired(&self, principal: Principal) {
+    async fn expired(self, principal: Principal) {
         let end = match principal.who {
             Who::Login(login) => self.login(login).map(|login| login.ends_at),
             _ => self.me(principal).key.and_then(|key| key.config.expires_at),
         };
         match end {
             Some(end) => {
-                let left_ms = end.0.saturating_sub(self.clock().now().0);
+                let left_ms = end.0.saturating_sub(self.context.clock().now().0);
                 tokio::time::sleep(Duration::from_millis(left_ms)).await;
             }
             None => pending().await,
@@ -59,11 +59,11 @@ impl Service {
     }
 
     /// Ready when the login is gone, as after its identity provider was removed.
-    async fn logged_out(&self, who: Who) {
+    async fn logged_out(self, who: Who) {
         let Who::Login(login) = who else {
             return pending().await;
         };
-        let Some(mut alive) = self.logins().watch(login) else {
+        let Some(mut alive) = self.state.logins.watch(login) else {
             return pending().await;
         };
         // Nothing is ever sent: the channel closes with the login.

@@ -10,7 +10,7 @@ use millrace_model::digest;
 use millrace_model::user::{AccessKeyId, AccessSalt};
 
 use super::Who;
-use crate::{Service, ServiceError};
+use crate::{Auth, ServiceError};
 
 /// Length of the secret of an access key, in characters: that of AWS. 160 random bits.
 const SECRET_CHARACTERS: usize = 40;
@@ -22,7 +22,7 @@ pub(crate) struct SharedSecrets(RwLock<Secrets>);
 #[derive(Default)]
 struct Secrets {
     current: Arc<[[u8; 32]]>,
-    /// See [`Service::share_secrets_and_fallbacks`].
+    /// See [`crate::Auth::share_secrets_and_fallbacks`].
     fallbacks: Vec<[u8; 32]>,
 }
 
@@ -63,40 +63,40 @@ impl SharedSecrets {
     }
 }
 
-impl Service {
+impl Auth<'_> {
     /// A stamp for a text that stands in a link: whoever has it got it from the broker, so that
     /// nothing is stored of the link.
     ///
     /// # Errors
     /// `secrets_missing`.
-    pub fn stamp(&self, text: &str) -> Result<String, ServiceError> {
-        let all = self.shared_secrets().all();
+    pub fn stamp(self, text: &str) -> Result<String, ServiceError> {
+        let all = self.state.shared_secrets.all();
         let newest = all.first().ok_or_else(missing)?;
-        Ok(stamped(newest, &self.account().full(text)))
+        Ok(stamped(newest, &self.context.account().full(text)))
     }
 
-    /// Whether [`Service::stamp`] made the stamp for this text, at any node.
+    /// Whether [`Self::stamp`] made the stamp for this text, at any node.
     #[must_use]
-    pub fn is_stamped(&self, text: &str, stamp: &str) -> bool {
-        let all = self.shared_secrets().all();
+    pub fn is_stamped(self, text: &str, stamp: &str) -> bool {
+        let all = self.state.shared_secrets.all();
         // Digests are compared: how long that takes tells nothing of the right stamp.
         let given = digest::of(stamp.as_bytes());
         // Other accounts have things of the same names.
-        let text = self.account().full(text);
+        let text = self.context.account().full(text);
         all.iter()
             .any(|shared| digest::of(stamped(shared, &text).as_bytes()) == given)
     }
 
     /// Takes the secrets that all nodes share, in place of those before. New access keys follow
     /// from the first one.
-    pub fn share_secrets<'a>(&self, secrets: impl IntoIterator<Item = &'a str>) {
+    pub fn share_secrets<'a>(self, secrets: impl IntoIterator<Item = &'a str>) {
         self.share_secrets_and_fallbacks(secrets, &[]);
     }
 
-    /// As [`Service::share_secrets`]. The `fallbacks` only open existing access keys and sealed
+    /// As [`Self::share_secrets`]. The `fallbacks` only open existing access keys and sealed
     /// values. They may be guessable, so no stamp is checked with them.
     pub fn share_secrets_and_fallbacks<'a>(
-        &self,
+        self,
         secrets: impl IntoIterator<Item = &'a str>,
         fallbacks: &[String],
     ) {
@@ -105,24 +105,24 @@ impl Service {
             current: secrets.into_iter().map(key).collect(),
             fallbacks: fallbacks.iter().map(String::as_str).map(key).collect(),
         };
-        let shared = self.shared_secrets();
+        let shared = &self.state.shared_secrets;
         *shared.0.write().unwrap_or_else(PoisonError::into_inner) = keys;
     }
 
     /// Keys that only the nodes of the cluster have, for what is stored encrypted: the first one
     /// encrypts, and all may decrypt. None without shared secrets.
     #[must_use]
-    pub fn sealing_keys(&self) -> Vec<[u8; 32]> {
-        let all = self.shared_secrets().with_fallbacks();
+    pub fn sealing_keys(self) -> Vec<[u8; 32]> {
+        let all = self.state.shared_secrets.with_fallbacks();
         let key = |secret: &[u8; 32]| digest::keyed(secret, b"sealing").0;
         all.iter().map(key).collect()
     }
 
-    /// The first of [`Service::sealing_keys`].
+    /// The first of [`Self::sealing_keys`].
     ///
     /// # Errors
     /// `secrets_missing`.
-    pub fn sealing_key(&self) -> Result<[u8; 32], ServiceError> {
+    pub fn sealing_key(self) -> Result<[u8; 32], ServiceError> {
         self.sealing_keys().first().copied().ok_or_else(missing)
     }
 
@@ -130,26 +130,26 @@ impl Service {
     ///
     /// # Errors
     /// `invalid_credentials`, `secrets_missing`, or what keeps the node from telling.
-    pub async fn signer(&self, access_key_id: &str) -> Result<Signer, ServiceError> {
+    pub async fn signer(self, access_key_id: &str) -> Result<Signer, ServiceError> {
         let id = AccessKeyId::read(access_key_id).ok_or_else(unknown)?;
-        if self.authority().is_current()
+        if self.state.lease.is_current()
             && let Some(signer) = self.find_signer(id)
         {
             return Ok(signer);
         }
         // The key may have been made through another node.
-        self.renew_authority().await?;
+        self.renew_lease().await?;
         match self.find_signer(id) {
             Some(signer) => Ok(signer),
-            None if self.shared_secrets().all().is_empty() => Err(missing()),
+            None if self.state.shared_secrets.all().is_empty() => Err(missing()),
             None => Err(unknown()),
         }
     }
 
-    fn find_signer(&self, id: AccessKeyId) -> Option<Signer> {
-        let catalog = self.whole();
+    fn find_signer(self, id: AccessKeyId) -> Option<Signer> {
+        let catalog = self.context.full_catalog();
         let key = self.good_key(&catalog, id.key)?;
-        let all = self.shared_secrets().with_fallbacks();
+        let all = self.state.shared_secrets.with_fallbacks();
         let secrets = all.iter().map(|shared| derived(shared, id.salt));
         let secret = { secrets }.find(|secret| digest::of(secret.as_bytes()) == key.digest)?;
         let is_same = key.config.access == Some(id.salt);

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
 
-use crate::auth::access::{There, may};
+use crate::auth::access::{ForeignDecision, may};
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
@@ -111,6 +111,6 @@ proptest! {
         let deed = Deed::new(action, thing);
         let (whole, part) = (key(None), key(Some(restriction.clone())));
         let alone = millrace_model::access::allows([&restriction], &deed);
-        prop_assert_eq!(may(&catalog, &part, &deed, There::IsAsked), may(&catalog, &whole, &deed, There::IsAsked) && alone);
+        prop_assert_eq!(may(&catalog, &part, &deed, ForeignDecision::IsAsked), may(&catalog, &whole, &deed, ForeignDecision::IsAsked) && alone);
     }
 }

@@ -13,10 +13,10 @@ use millrace_model::router::MigrateRequest;
 use millrace_model::state::{Entry, Migration, Wanted};
 use millrace_model::{Answer, Proposal, Query, Refusal, Timestamp, limit};
 
-use super::StepMemory;
 use super::run::{PAUSE_MAX, Place};
-use crate::rollout::deployments::Sentence;
-use crate::{Service, ServiceError};
+use crate::messaging::plugin_state::StepMemory;
+use crate::rollout::deployments::GuardDecision;
+use crate::{Jobs, ServiceError};
 
 /// The result of one part of the state.
 enum Part {
@@ -28,11 +28,11 @@ enum Part {
     Failed(String),
 }
 
-impl Service {
+impl Jobs<'_> {
     /// Advances a migration by one part, or ends it. If it is blocked, returns the longest pause
     /// before the next try. `known` is where the subscription is, unless the group has to be asked.
     pub(super) async fn migrate(
-        &self,
+        self,
         place: Place<'_>,
         known: &mut Option<Cursor>,
     ) -> Result<Option<Duration>, ServiceError> {
@@ -40,7 +40,7 @@ impl Service {
         let group = route.topic.group;
         let cursor = match known.take() {
             Some(cursor) => cursor,
-            None => self.cursor_of(group, subscription.id).await??.0,
+            None => self.messaging().cursor_of(group, subscription.id).await??.0,
         };
         let began = subscription.deployments.last();
         let own = |it: &&Migration| began.is_some_and(|began| began.revision == it.revision);
@@ -50,14 +50,14 @@ impl Service {
         };
         let sentence = if migration.is_done {
             let keys = migration.size.keys;
-            Sentence::Promote(format!("the state is migrated: it has {keys} keys"))
-        } else if self.clock().now().since(began.at) > limit::MIGRATION_MS_MAX {
+            GuardDecision::Promote(format!("the state is migrated: it has {keys} keys"))
+        } else if self.context.clock().now().since(began.at) > limit::MIGRATION_MS_MAX {
             let why = "migration_timeout: the plugin has not migrated the state within an hour";
-            Sentence::RollBack(why.to_owned())
+            GuardDecision::RollBack(why.to_owned())
         } else {
             match self.migrate_part(place, &cursor, migration).await? {
                 Part::Done(part) => {
-                    return match self.commit(group, Proposal::bare(part)).await? {
+                    return match self.context.commit(group, Proposal::bare(part)).await? {
                         Ok(cursor) => {
                             *known = Some(cursor);
                             Ok(None)
@@ -67,18 +67,19 @@ impl Service {
                     };
                 }
                 Part::Moved => return Ok(Some(PAUSE_MAX)),
-                Part::Failed(why) => Sentence::RollBack(why),
+                Part::Failed(why) => GuardDecision::RollBack(why),
             }
         };
         let topic = &route.topic.name;
-        self.end_deployment((topic, subscription), sentence, None)
+        self.rollout()
+            .end_deployment((topic, subscription), sentence, None)
             .await?;
         Ok(None)
     }
 
     /// Reads the next keys, and hands them over.
     async fn migrate_part(
-        &self,
+        self,
         place: Place<'_>,
         cursor: &Cursor,
         migration: &Migration,
@@ -95,7 +96,7 @@ impl Service {
                 limit: limit::PAGE_ITEMS_MAX,
             },
         };
-        let Answer::State(old) = self.ledger().look(group, question).await? else {
+        let Answer::State(old) = self.context.log().look(group, question).await? else {
             return Ok(Part::Moved);
         };
         let last = old.last().map(|(key, _)| key.clone());
@@ -105,13 +106,15 @@ impl Service {
             upto: last,
             writes: Vec::new(),
         };
-        let made = self.next_memory((group, subscription.id), (cursor.step, migration));
+        let made = self
+            .messaging()
+            .next_memory((group, subscription.id), (cursor.step, migration));
         self.hand_over(place, migration.at, (old, made), part).await
     }
 
     /// Has the plugin migrate these keys, or only the first of them if it writes a lot.
     async fn hand_over(
-        &self,
+        self,
         (catalog, route, subscription): Place<'_>,
         at: Timestamp,
         (mut old, made): (Vec<Entry>, Arc<StepMemory>),
@@ -127,7 +130,7 @@ impl Service {
             at,
             memory: made.lend(),
         };
-        let migrated = match self.router().migrate(request).await? {
+        let migrated = match self.context.router().migrate(request).await? {
             Ok(migrated) => migrated,
             Err(why) => {
                 let mut why = format!("{}: {}", why.code, why.detail);

@@ -10,19 +10,15 @@ use std::collections::BTreeSet;
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::command::{Paired, Replay};
 use millrace_model::cursor::{Cursor, Start};
-use millrace_model::query::EventsWanted;
-use millrace_model::{Answer, GroupId, Proposal, Query, Refusal, SubscriptionId, limit};
-
-pub(crate) use crate::messaging::plugin_state::StepMemory;
-pub use state::StatePage;
-pub(crate) use state::check_memory;
+use millrace_model::{Proposal, Refusal, SubscriptionId, limit};
 
 use crate::auth::access::{Action, Resource};
+use crate::base::backoff::wait;
 use crate::base::lookup;
-use crate::context::commit::Answered;
 use crate::context::idempotency::{Execution, Target};
-use crate::messaging::publish::wait;
-use crate::{IdempotencyKey, Principal, Service, ServiceError};
+use crate::{IdempotencyKey, Jobs, Principal, ServiceError};
+
+pub use state::StatePage;
 
 /// What is asked of a replay.
 #[derive(Clone, Copy, Debug)]
@@ -35,71 +31,84 @@ pub struct ReplayOrder {
     pub has_new_ids: bool,
 }
 
-impl Service {
+impl Jobs<'_> {
     /// The position of a subscription that runs from events, and the last event of its topic.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `cursor_not_found`, or what
     /// keeps the topic's group from answering.
     pub async fn cursor(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
     ) -> Result<(Cursor, u64), ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         let found = lookup::subscription(route, name)?;
         check_run(found)?;
-        Ok(self.cursor_of(route.topic.group, found.id).await??)
+        Ok(self
+            .messaging()
+            .cursor_of(route.topic.group, found.id)
+            .await??)
     }
 
     /// Has a subscription that runs from events go through a part of the past again, or pass over
     /// events.
     ///
     /// # Errors
-    /// As [`Service::cursor`]; `out_of_range` when the part is still to come, or ends before it
+    /// As [`Self::cursor`]; `out_of_range` when the part is still to come, or ends before it
     /// begins; `account_full`.
     pub async fn replay(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
         order: ReplayOrder,
         key: Option<IdempotencyKey>,
     ) -> Result<(Cursor, u64), ServiceError> {
         let resource = Resource::Subscription(topic, name);
-        self.authorize(principal, Action::Redrive, resource).await?;
+        self.auth()
+            .authorize(principal, Action::Redrive, resource)
+            .await?;
         ServiceError::check(order.from.problem("/from").into_iter().collect())?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         let found = lookup::subscription(route, name)?;
         check_run(found)?;
-        self.authorize_start(principal, route, order.from).await?;
-        let (from, last) = self.beginning(route, order.from).await?;
+        self.catalog()
+            .authorize_start(principal, route, order.from)
+            .await?;
+        let (from, last) = self.messaging().beginning(route, order.from).await?;
         ServiceError::check_range("/from/sequence", from, 0, last + 1)?;
         if let Some(to) = order.to {
             ServiceError::check_range("/to", to, from, last.max(from))?;
         }
         if from <= last {
-            self.check_stored()?;
+            self.messaging().check_storage()?;
         }
-        self.note(principal, Action::Redrive, resource).await?;
+        self.auth()
+            .audit(principal, Action::Redrive, resource)
+            .await?;
         let replay = Replay {
             subscription: found.id,
             from,
             to: order.to,
             has_new_ids: order.has_new_ids,
         };
-        let target = self.topic_target(&route.topic, key);
+        let target = self.context.topic_target(&route.topic, key);
         match self.change(target, replay).await? {
             Execution::First(cursor) => Ok((cursor, last)),
-            Execution::Repeat(_) => Ok(self.cursor_of(route.topic.group, found.id).await??),
+            Execution::Repeat(_) => Ok(self
+                .messaging()
+                .cursor_of(route.topic.group, found.id)
+                .await??),
         }
     }
 
     /// Changes a cursor, as soon as its group has heard of the subscription.
-    async fn change<C>(&self, target: Target, change: C) -> Result<Execution<Cursor>, ServiceError>
+    async fn change<C>(self, target: Target, change: C) -> Result<Execution<Cursor>, ServiceError>
     where
         C: Paired<Outcome = Cursor> + Clone,
     {
@@ -107,6 +116,7 @@ impl Service {
         loop {
             attempt += 1;
             match self
+                .context
                 .commit_keyed(target, &[], Proposal::bare(change.clone()))
                 .await?
             {
@@ -119,52 +129,18 @@ impl Service {
         }
     }
 
-    /// The sequence with which a replay begins, and the last one of the topic.
-    pub(crate) async fn beginning(
-        &self,
-        route: &TopicRoute,
-        from: Start,
-    ) -> Result<(u64, u64), ServiceError> {
-        let wanted = from
-            .time
-            .map_or(EventsWanted::From(u64::MAX), EventsWanted::Since);
-        let question = Query::Events {
-            topic: route.topic.id,
-            wanted,
-            limit: 1,
-        };
-        let kept = self.ask(route.topic.group, question, |answer| match answer {
-            Answer::Events(page) => Some(page),
-            _ => None,
-        });
-        let kept = kept.await??;
-        let first = kept.events.first().map(|event| event.sequence);
-        let first = from.sequence.or(first).unwrap_or(kept.last + 1);
-        Ok((first, kept.last))
-    }
-
-    /// How far a subscription is, and the last event of its topic.
-    pub(crate) async fn cursor_of(
-        &self,
-        group: GroupId,
-        id: SubscriptionId,
-    ) -> Answered<(Cursor, u64)> {
-        self.ask(group, Query::Cursor(id), |answer| match answer {
-            Answer::Cursor(cursor, last) => Some((cursor, last)),
-            _ => None,
-        })
-        .await
-    }
-
     /// The subscriptions of a topic that have not come to an event yet.
     pub(crate) async fn still_to_come(
-        &self,
+        self,
         route: &TopicRoute,
         sequence: u64,
     ) -> Result<BTreeSet<SubscriptionId>, ServiceError> {
         let mut waiting = BTreeSet::new();
         for follower in route.followers() {
-            let cursor = self.cursor_of(route.topic.group, follower.id).await?;
+            let cursor = self
+                .messaging()
+                .cursor_of(route.topic.group, follower.id)
+                .await?;
             let done = cursor.map_or(0, |(cursor, _)| {
                 cursor.replay.map_or(cursor.next, |replay| replay.then)
             });

@@ -18,11 +18,13 @@ use millrace_model::{Name, Refusal, Revision, SubscriptionId, limit};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use super::StepMemory;
 use super::step::{Here, Tried};
-use crate::catalog::pushes::PushScope;
+use crate::context::leadership::Leadership;
+use crate::context::part::OwnedPart;
+use crate::jobs::JobsState;
+use crate::messaging::plugin_state::StepMemory;
 use crate::messaging::plugin_state::changes::Changes;
-use crate::{Service, ServiceError};
+use crate::{Jobs, ServiceError};
 
 /// How often the node looks for changes of the subscriptions, and what it leads.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -75,17 +77,18 @@ struct Known {
     was_in_vain: bool,
 }
 
-impl Service {
+impl Jobs<'_> {
     /// Runs subscriptions over the events of topics whose group this node leads. Never ends.
     pub async fn follow_events(self) {
-        let service = self.everywhere().apart(READ_BYTES);
+        let context = self.context.unscoped().isolated(READ_BYTES);
+        let jobs = self.with(&context);
         let turns = Arc::new(Semaphore::new(TURNS));
         let mut running = BTreeMap::new();
         let mut followed = None;
         loop {
-            let scope = service.push_scope();
+            let scope = jobs.context.leadership();
             if followed.as_ref() != Some(&scope) {
-                service.run_each(&scope, &turns, &mut running);
+                jobs.run_each(&scope, &turns, &mut running);
                 followed = Some(scope);
             }
             tokio::time::sleep(LOOK_EVERY).await;
@@ -94,13 +97,13 @@ impl Service {
 
     /// Brings the tasks up to date: one for each subscription as it is configured now.
     fn run_each(
-        &self,
-        scope: &PushScope,
+        self,
+        scope: &Leadership,
         turns: &Arc<Semaphore>,
         running: &mut BTreeMap<SubscriptionId, Running>,
     ) {
         let mut before = std::mem::take(running);
-        let catalog = self.ledger().catalog();
+        let catalog = self.context.log().catalog();
         let led = catalog.topics.values();
         let led = led.filter(|route| scope.leads(route.topic.group));
         for (route, follower) in led.flat_map(|it| it.followers().map(move |one| (it, one))) {
@@ -113,7 +116,7 @@ impl Service {
             let same = same.filter(|it| it.version == version);
             let task = same.unwrap_or_else(|| {
                 let names = (route.topic.name.clone(), follower.name.clone());
-                let running = run(self.clone(), names, version, Arc::clone(turns));
+                let running = run(self.owned(), names, version, Arc::clone(turns));
                 let task = tokio::spawn(running).abort_handle();
                 Running { version, task }
             });
@@ -124,7 +127,7 @@ impl Service {
     /// Advances a subscription over the next events, or waits for some. If it is blocked, returns
     /// the longest pause before the next try.
     async fn take_on(
-        &self,
+        self,
         (catalog, route, subscription): Place<'_>,
         turns: &Semaphore,
         known: &mut Known,
@@ -142,7 +145,7 @@ impl Service {
         let group = route.topic.group;
         let cursor = match known.cursor.take() {
             Some(cursor) => cursor,
-            None => self.cursor_of(group, subscription.id).await??.0,
+            None => self.messaging().cursor_of(group, subscription.id).await??.0,
         };
         // An event that found no room, or no plugin to take it, is tried alone.
         let most = match cursor.obstacle {
@@ -150,11 +153,15 @@ impl Service {
             None => limit::PAGE_ITEMS_MAX,
         };
         let wanted = EventsWanted::From(cursor.next);
-        let mut read = self.read_kept(&route.topic, wanted, most).await?;
+        let mut read = self
+            .messaging()
+            .read_retained(&route.topic, wanted, most)
+            .await?;
         let first = read.items.first().map(|(event, _)| event.sequence);
         if first.is_none() {
             let next = self
-                .ledger()
+                .context
+                .log()
                 .next_event(group, route.topic.id, cursor.next - 1);
             // A replay wakes nobody: it is noticed after `EVENT_WAIT` at the latest. The topic may
             // have dropped what came: the group is asked for the cursor in any case.
@@ -179,13 +186,16 @@ impl Service {
 
     /// Plans and commits a step, and keeps in `known` only what the group has applied of it.
     async fn take_step(
-        &self,
+        self,
         here: Here<'_>,
         events: &[(KeptEvent, Bytes)],
         known: &mut Known,
     ) -> Result<Option<Duration>, ServiceError> {
         let names = (&**here.route, &**here.subscription);
-        let memory = self.memory(here.catalog, names, Some(here.cursor)).await?;
+        let memory = self
+            .messaging()
+            .memory(here.catalog, names, Some(here.cursor))
+            .await?;
         let copied = known.copied.take();
         let copied = copied.filter(|(step, _)| *step == here.cursor.step);
         if let (Some(memory), Some((_, changed))) = (&memory, copied) {
@@ -204,7 +214,7 @@ impl Service {
 
     /// Plans and commits a step. If the group takes it, `known` has the new cursor.
     async fn commit_step(
-        &self,
+        self,
         (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
         events: &[(KeptEvent, Bytes)],
         known: &mut Known,
@@ -219,7 +229,7 @@ impl Service {
         if *upto < cursor.next && *obstacle == cursor.obstacle && !may_make_room {
             return Ok(rest(obstacle.as_ref()));
         }
-        match self.commit(here.route.topic.group, step).await? {
+        match self.context.commit(here.route.topic.group, step).await? {
             Ok(reached) => {
                 known.was_in_vain = reached.step == cursor.step;
                 let rest = rest(reached.obstacle.as_ref());
@@ -244,22 +254,23 @@ fn rest(obstacle: Option<&Obstacle>) -> Option<Duration> {
 /// Runs one version of a subscription. The next version gets a task of its own, so that what a task
 /// knows is neither used for another deployment nor lost in the middle of one.
 async fn run(
-    service: Service,
+    jobs: OwnedPart<JobsState>,
     (topic, name): (Name, Name),
     version: Revision,
     turns: Arc<Semaphore>,
 ) {
+    let jobs = jobs.part();
     let mut known = Known::default();
     let mut pause = PAUSE;
     loop {
-        let catalog = service.ledger().catalog();
+        let catalog = jobs.context.log().catalog();
         let route = catalog.topics.get(&topic);
         let found = route.and_then(|route| {
             let subscription = route.subscriptions.get(&name)?;
             (subscription.settings.version == version).then_some((&catalog, route, subscription))
         });
         let Some(place) = found else { return };
-        let taken = ServiceError::caught(service.take_on(place, &turns, &mut known));
+        let taken = ServiceError::caught(jobs.take_on(place, &turns, &mut known));
         let rest = match taken.await {
             Ok(None) => {
                 pause = PAUSE;

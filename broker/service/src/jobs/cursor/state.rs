@@ -1,17 +1,14 @@
 //! What a plugin remembers, as people see and set it.
 
-use millrace_model::catalog::Catalog;
 use millrace_model::command::SetState;
 use millrace_model::cursor::Cursor;
-use millrace_model::plugin::World;
 use millrace_model::state::{Entry, Size, Wanted, Write};
-use millrace_model::subscription::PluginBinding;
-use millrace_model::{Answer, Query, SubscriptionConfig, limit};
+use millrace_model::{Answer, Query, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::rollout::deployments::check_rest;
-use crate::{Charge, Principal, Service, ServiceError};
+use crate::messaging::plugin_state::check_rest;
+use crate::{Charge, Jobs, Principal, ServiceError};
 
 /// About how many bytes of values end a page.
 const PAGE_BYTES: usize = 3 * 1024 * 1024;
@@ -31,24 +28,29 @@ pub struct StatePage {
     pub charge: Charge,
 }
 
-impl Service {
+impl Jobs<'_> {
     /// Shows what the plugin of a subscription remembers.
     ///
     /// # Errors
-    /// As [`Service::cursor`], and `overloaded`.
+    /// As [`Self::cursor`], and `overloaded`.
     pub async fn state(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
         wanted: Wanted,
     ) -> Result<StatePage, ServiceError> {
         let resource = Resource::Subscription(topic, name);
-        self.authorize(principal, Action::Peek, resource).await?;
-        let catalog = self.fresh().await?;
+        self.auth()
+            .authorize(principal, Action::Peek, resource)
+            .await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         let found = lookup::subscription(route, name)?;
         super::check_run(found)?;
-        let (cursor, _) = self.cursor_of(route.topic.group, found.id).await??;
+        let (cursor, _) = self
+            .messaging()
+            .cursor_of(route.topic.group, found.id)
+            .await??;
         let most = match &wanted {
             Wanted::Keys(_) => usize::MAX,
             Wanted::Prefix { limit, .. } => *limit as usize,
@@ -59,10 +61,12 @@ impl Service {
             of_next: false,
             wanted,
         };
-        let entries = self.ask(route.topic.group, question, |answer| match answer {
-            Answer::State(entries) => Some(entries),
-            _ => None,
-        });
+        let entries = self
+            .context
+            .query(route.topic.group, question, |answer| match answer {
+                Answer::State(entries) => Some(entries),
+                _ => None,
+            });
         let entries = entries.await??;
         let bytes = entries
             .iter()
@@ -74,7 +78,7 @@ impl Service {
             next: last.map(|(key, _)| key.clone()),
             size: cursor.state,
             bytes,
-            charge: self.answers().take(bytes).await?,
+            charge: self.context.responses().take(bytes).await?,
             entries,
         })
     }
@@ -83,16 +87,18 @@ impl Service {
     /// `clears`.
     ///
     /// # Errors
-    /// As [`Service::cursor`]; `out_of_range`, `limit_reached`, or `deployment_open` while another
+    /// As [`Self::cursor`]; `out_of_range`, `limit_reached`, or `deployment_open` while another
     /// version migrates the state.
     pub async fn set_state(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
         (clears, writes): (bool, Vec<Write>),
     ) -> Result<Cursor, ServiceError> {
         let resource = Resource::Subscription(topic, name);
-        self.authorize(principal, Action::Put, resource).await?;
+        self.auth()
+            .authorize(principal, Action::Put, resource)
+            .await?;
         let most = limit::PAGE_ITEMS_MAX.into();
         ServiceError::check_range("/items", writes.len() as u64, 0, most)?;
         for (at, Write { key, value }) in writes.iter().enumerate() {
@@ -102,56 +108,18 @@ impl Service {
             let (place, most) = (format!("/items/{at}/value"), limit::STATE_VALUE_BYTES_MAX);
             ServiceError::check_range(&place, bytes as u64, 0, most as u64)?;
         }
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         let found = lookup::subscription(route, name)?;
         super::check_run(found)?;
         check_rest(&found.settings.config)?;
-        self.note(principal, Action::Put, resource).await?;
+        self.auth().audit(principal, Action::Put, resource).await?;
         let set = SetState {
             subscription: found.id,
             clears,
             writes,
         };
-        let changed = self.change(self.topic_target(&route.topic, None), set);
+        let changed = self.change(self.context.topic_target(&route.topic, None), set);
         changed.await?.first()
     }
-}
-
-/// Refuses settings under which a stateful plugin cannot work: it needs the events in order, each
-/// once.
-pub(crate) fn check_memory(
-    catalog: &Catalog,
-    config: &SubscriptionConfig,
-) -> Result<(), ServiceError> {
-    let described = |plugin: &PluginBinding| {
-        let version = catalog.plugin(&plugin.name, &plugin.version);
-        version.map(|version| &version.description)
-    };
-    let all = config.plugins().filter_map(|(_, plugin)| described(plugin));
-    let all: Vec<_> = all.map(|it| it.world == World::Stateful).collect();
-    let remembers = all.contains(&true);
-    let is_tried = config.canary.as_ref().is_some_and(|it| !it.migrates);
-    let are_alike = config.plugin.is_some() && !all.contains(&false);
-    let migration = config.migration().and_then(described);
-    let (pointer, detail) = if remembers && config.run.is_at_publish() {
-        (
-            "/run",
-            "a plugin of the world stateful needs `run: from_events`",
-        )
-    } else if migration.is_some_and(|it| !it.migrates) {
-        let detail = "the version has no `migrate`: it can go on with the state, or reset it";
-        ("/canary/migrates", detail)
-    } else if remembers && is_tried && !are_alike {
-        let detail = "a plugin of the world stateful can only be tried beside another one of that \
-                      world: switch at once";
-        ("/canary", detail)
-    } else {
-        return Ok(());
-    };
-    Err(ServiceError::problem(
-        pointer,
-        "conflicting_settings",
-        detail,
-    ))
 }

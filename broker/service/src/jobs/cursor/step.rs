@@ -13,10 +13,10 @@ use millrace_model::router::{Rejection, Scope};
 use millrace_model::subscription::{DestinationRef, OnFailure};
 use millrace_model::{Event, Name, Proposal, Revision, SubscriptionConfig, limit};
 
-use super::StepMemory;
 use crate::messaging::cross_group;
+use crate::messaging::plugin_state::StepMemory;
 use crate::messaging::replan::{delay_until, failed, readable, replanned, stays};
-use crate::{Service, ServiceError};
+use crate::{Jobs, ServiceError};
 
 /// How often a plugin gets an event with `on_failure: retry`.
 const ATTEMPTS_MAX: u32 = 10;
@@ -74,12 +74,12 @@ impl Tried {
     }
 }
 
-impl Service {
+impl Jobs<'_> {
     /// Makes the command that takes a subscription over these events, which are the next ones. It
     /// ends before an event that the plugin gets again, and when it is large enough. `counted`
     /// has the events that scores and tallies have counted, and gets those that they count now.
     pub(super) async fn plan_step(
-        &self,
+        self,
         (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
         events: &[(KeptEvent, Bytes)],
         (tried, counted): (&mut Tried, &mut BTreeSet<u64>),
@@ -97,7 +97,9 @@ impl Service {
             bytes: 0,
             upto: here.cursor.next - 1,
             since: here.route.since,
-            obstacle: self.storage_obstacle(&here.route.topic.name, is_past(here, events)),
+            obstacle: self
+                .messaging()
+                .storage_obstacle(&here.route.topic.name, is_past(here, events)),
         };
         if step.obstacle.is_some() {
             return Ok(step.finish(here));
@@ -141,7 +143,7 @@ impl Service {
 
     /// Plans events that were accepted at the same time, or whose time does not matter.
     async fn plan_together(
-        &self,
+        self,
         (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
         scope: Scope,
         events: &[(KeptEvent, Bytes)],
@@ -163,8 +165,11 @@ impl Service {
         let place = (here.catalog, here.route);
         let accepted = (Arc::clone(&events), accepted_at.unwrap_or_default());
         let lent = memory.map(StepMemory::lend);
-        let plans = self.plan_anew(place, scope, accepted, lent).await?;
-        let now = self.clock().now();
+        let plans = self
+            .messaging()
+            .plan_anew(place, scope, accepted, lent)
+            .await?;
+        let now = self.context.clock().now();
         for ((sequence, mut plan), event) in sequences.into_iter().zip(plans).zip(&*events) {
             *since = plan.since.max(*since);
             let own = (&**here.catalog, subscription.id);

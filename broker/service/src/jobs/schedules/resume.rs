@@ -4,7 +4,7 @@ use millrace_model::catalog::Schedule;
 use millrace_model::subscription::Destination;
 use millrace_model::{DeduplicationKey, KeyScope, Name, Timestamp};
 
-use crate::Service;
+use crate::Jobs;
 use crate::catalog::schedules::times::Times;
 use crate::messaging::event::key_of;
 
@@ -13,11 +13,11 @@ pub(super) fn key(name: &Name, at: Timestamp) -> DeduplicationKey {
     key_of("schedule", format!("{name}\n{}", at.0).as_bytes())
 }
 
-impl Service {
+impl Jobs<'_> {
     /// The last event of a run of accepted ones, from `first` up to `until`; `None` if `first` is
     /// not known to be accepted. Events are published in order, so none before the result is owed.
     pub(super) async fn last_accepted(
-        &self,
+        self,
         schedule: &Schedule,
         times: &Times,
         first: Timestamp,
@@ -38,9 +38,9 @@ impl Service {
     }
 
     /// False if the group cannot say: the event is then published again, under its key.
-    async fn is_accepted(&self, schedule: &Schedule, at: Timestamp) -> bool {
+    async fn is_accepted(self, schedule: &Schedule, at: Timestamp) -> bool {
         let place = {
-            let catalog = self.ledger().catalog();
+            let catalog = self.context.log().catalog();
             match &schedule.settings.config.to {
                 Destination::Topic(name) => {
                     let topic = catalog.topics.get(name).map(|route| &route.topic);
@@ -55,7 +55,9 @@ impl Service {
         let Some((group, scope)) = place else {
             return false;
         };
-        let results = self.remembered(group, scope, key(&schedule.name, at), false);
+        let results =
+            self.messaging()
+                .earlier_results(group, scope, key(&schedule.name, at), false);
         matches!(results.await, Ok(Ok(Some(_))))
     }
 }

@@ -8,31 +8,31 @@ use millrace_model::router::Scope;
 use millrace_model::topic::SchemaMode;
 use millrace_model::{Event, PlanRequest, Problem, problem};
 
-use super::Going;
-use crate::messaging::event::{Taken, lacks_key, too_large};
-use crate::schema::{Budget, Schema};
-use crate::{Incoming, Refused, Service, ServiceError, schema};
+use super::CheckedEvents;
+use crate::messaging::event::{CheckedEvent, lacks_key, too_large};
+use crate::schema::{self, Budget, Schema};
+use crate::{Incoming, Messaging, Refused, ServiceError};
 
 /// After so long, a request's checks give their slot in the lane to the next request. If its client
 /// has left, they end there.
 const TURN: Duration = Duration::from_millis(20);
 
-impl Service {
+impl Messaging<'_> {
     /// Runs the topic's admission plugin and then checks the topic's rules, so that the rules hold
     /// for the events as they are stored.
     pub(crate) async fn taken_in(
-        &self,
+        self,
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
         mut events: Vec<Result<Incoming, Refused>>,
-    ) -> Result<Vec<Result<Taken, Refused>>, ServiceError> {
+    ) -> Result<Vec<Result<CheckedEvent, Refused>>, ServiceError> {
         let config = &route.topic.settings.config;
         if config.admission.is_some() {
             self.ask_admission(catalog, route, &mut events).await?;
         }
         let taken = events.into_iter().map(|event| event?.taken_by(config));
         let taken = taken.collect();
-        match self.schemas().of(catalog, &route.topic).await? {
+        match self.state.schemas.of(catalog, &route.topic).await? {
             Some(schema) => self.checked(&route.topic, schema, taken).await,
             None => Ok(taken),
         }
@@ -40,7 +40,7 @@ impl Service {
 
     /// Lets the admission plugin of a topic change or refuse events.
     async fn ask_admission(
-        &self,
+        self,
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
         events: &mut [Result<Incoming, Refused>],
@@ -52,11 +52,11 @@ impl Service {
             route: Arc::clone(route),
             scope: Scope::Topic,
             events: asked,
-            accepted_at: self.clock().now(),
+            accepted_at: self.context.clock().now(),
             explain: false,
             memory: None,
         };
-        let answers = self.router().admit(request).await?;
+        let answers = self.context.router().admit(request).await?;
         if answers.len() != count {
             return Err(ServiceError::bug(
                 "an admission has not one answer for each event",
@@ -80,12 +80,12 @@ impl Service {
 
     /// Checks the data of events: inline if that is quick, else on a blocking thread.
     pub(crate) async fn checked(
-        &self,
+        self,
         topic: &Arc<Topic>,
         schema: Arc<Schema>,
-        mut events: Vec<Result<Taken, Refused>>,
-    ) -> Result<Vec<Result<Taken, Refused>>, ServiceError> {
-        let data = |taken: &Taken| taken.event.data.bytes().len();
+        mut events: Vec<Result<CheckedEvent, Refused>>,
+    ) -> Result<Vec<Result<CheckedEvent, Refused>>, ServiceError> {
+        let data = |taken: &CheckedEvent| taken.event.data.bytes().len();
         let bytes: usize = events.iter().flatten().map(data).sum();
         if schema.is_quick(bytes) {
             let mut budget = Budget::new(bytes);
@@ -94,9 +94,9 @@ impl Service {
             }
             return Ok(events);
         }
-        let (own, of) = (self.clone(), Arc::clone(topic));
+        let (own, of) = (self.owned(), Arc::clone(topic));
         let check = move |mut slot, budget: &mut Budget| {
-            own.check_schema(&of, &schema, &mut slot, budget);
+            own.part().check_schema(&of, &schema, &mut slot, budget);
             slot
         };
         self.in_turns(topic, events, bytes, check).await
@@ -105,13 +105,13 @@ impl Service {
     /// Runs `check` on each item in the lane of the topic's account. The items have so many `bytes`
     /// of data together.
     async fn in_turns<T: Send + 'static, R: Send + 'static>(
-        &self,
+        self,
         topic: &Topic,
         items: Vec<T>,
         bytes: usize,
         check: impl Fn(T, &mut Budget) -> R + Send + 'static,
     ) -> Result<Vec<R>, ServiceError> {
-        let account = schema::owner(topic, self.account());
+        let account = schema::owner(topic, self.context.account());
         let mut done = Vec::with_capacity(items.len());
         let mut state = (items.into_iter(), Budget::new(bytes), check);
         while state.0.len() > 0 {
@@ -132,10 +132,10 @@ impl Service {
 
     /// Refuses an event whose data breaks the topic's schema.
     fn check_schema(
-        &self,
+        self,
         topic: &Topic,
         schema: &Schema,
-        slot: &mut Result<Taken, Refused>,
+        slot: &mut Result<CheckedEvent, Refused>,
         budget: &mut Budget,
     ) {
         let Ok(taken) = slot else { return };
@@ -148,7 +148,7 @@ impl Service {
     /// Why the topic's schema refuses an event. Where the topic only warns, a violation is counted
     /// and logged.
     fn violation(
-        &self,
+        self,
         topic: &Topic,
         schema: &Schema,
         event: &Event,
@@ -161,7 +161,7 @@ impl Service {
         if topic.settings.config.schema_mode == SchemaMode::Warn {
             let (topic, event) = (&topic.name, problem::excerpt(event.id.as_str()));
             tracing::warn!(%topic, event, pointer, detail, "data breaks the schema of its topic");
-            self.flow().warned();
+            self.state.metrics.warned();
             return None;
         }
         Some(ServiceError::Problems(problems))
@@ -169,17 +169,17 @@ impl Service {
 
     /// Checks events again after their topic has changed. Returns the refusal of each, if any.
     pub(super) async fn refusals(
-        &self,
+        self,
         catalog: &Catalog,
         topic: &Arc<Topic>,
-        going: &Going,
+        going: &CheckedEvents,
     ) -> Result<Vec<Option<ServiceError>>, ServiceError> {
-        let schema = self.schemas().of(catalog, topic).await?;
+        let schema = self.state.schemas.of(catalog, topic).await?;
         let (most, key_required) = {
             let config = &topic.settings.config;
             (config.event_bytes_max(), config.key_required)
         };
-        let (own, of) = (self.clone(), Arc::clone(topic));
+        let (own, of) = (self.owned(), Arc::clone(topic));
         let (events, sizes) = (Arc::clone(&going.events), Arc::clone(&going.bytes));
         let refusal = move |at: usize, budget: &mut Budget| {
             let (event, bytes) = (&events[at], sizes[at]);
@@ -189,7 +189,7 @@ impl Service {
             if key_required && event.partition_key().is_none() {
                 return Some(lacks_key());
             }
-            own.violation(&of, schema.as_ref()?, event, budget)
+            own.part().violation(&of, schema.as_ref()?, event, budget)
         };
         let (all, bytes) = ((0..going.events.len()).collect(), going.bytes.iter().sum());
         self.in_turns(topic, all, bytes, refusal).await

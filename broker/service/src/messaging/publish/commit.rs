@@ -2,7 +2,6 @@
 //! between.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
@@ -12,33 +11,24 @@ use millrace_model::trace::SPANS;
 use millrace_model::{Proposal, Refusal, limit};
 use tracing::{Instrument as _, info_span};
 
-use super::results::{Fate, deduplication, fates, refused, results};
+use super::results::{PendingResult, deduplication, fates, refused, results};
 use super::{EventResult, Request, Slot, size};
+use crate::base::backoff::wait;
 use crate::base::{lookup, spans};
 use crate::messaging::cross_group;
 use crate::messaging::event::{Recognition, outlives};
 use crate::messaging::retained::id_crc;
-use crate::{Incoming, Options, Permit, Service, ServiceError};
+use crate::{Incoming, Messaging, Options, Permit, ServiceError};
 
 /// Events on their way to a topic.
 #[derive(Clone, Copy)]
 pub(super) struct Publishing<'a> {
-    pub(super) service: &'a Service,
+    pub(super) messaging: Messaging<'a>,
     /// The topic as it was when it took the events.
     pub(super) topic: &'a Topic,
     pub(super) request: &'a Request,
     pub(super) options: Options,
     pub(super) explain: bool,
-}
-
-/// The longest wait between two attempts is two to the power of this, in milliseconds.
-const WAIT_POWER_MAX: usize = 7;
-
-/// Backs off, so that a change of the catalog can reach this node or the data group: 1, 2, 4 … 128
-/// milliseconds.
-pub(crate) async fn wait(attempt: usize) {
-    let ms = 1 << attempt.saturating_sub(1).min(WAIT_POWER_MAX);
-    tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
 impl Publishing<'_> {
@@ -57,7 +47,10 @@ impl Publishing<'_> {
         if results.iter().any(|event| event.result.is_ok()) {
             return Ok(results);
         }
-        let recalled = self.service.recalled(self.topic, self.options).await?;
+        let recalled = self
+            .messaging
+            .earlier_publish(self.topic, self.options)
+            .await?;
         Ok(recalled.unwrap_or(results))
     }
 
@@ -67,7 +60,7 @@ impl Publishing<'_> {
         loop {
             attempt += 1;
             let is_there = |catalog: &Catalog| catalog.topics.contains_key(name);
-            let catalog = self.service.catalog_with(is_there).await?;
+            let catalog = self.messaging.context.catalog_with(is_there).await?;
             let route = lookup::topic(&catalog, name)?;
             let admitted = self.admitted(&catalog, route).await?;
             let own = admitted.as_ref().map_or(*self, |request| Publishing {
@@ -86,7 +79,7 @@ impl Publishing<'_> {
                 return refused(fates);
             }
             let group = route.topic.group;
-            let answered = self.service.commit(group, proposal);
+            let answered = self.messaging.context.commit(group, proposal);
             match answered.instrument(spans::commit(group)).await? {
                 Ok(accepted) => {
                     return results(fates, accepted, self.options.deduplication.is_some());
@@ -112,14 +105,14 @@ impl Publishing<'_> {
         let going = &self.request.going;
         let event = |slot: &Slot| match slot {
             Slot::Refused(refused) => Err(refused.clone()),
-            Slot::Going(at) => Ok(Incoming::of_size(
+            Slot::Passed(at) => Ok(Incoming::of_size(
                 going.events[*at].clone(),
                 going.bytes[*at],
             )),
         };
         let events = self.request.slots.iter().map(event).collect();
         // Boxed: events that meet no such plugin pay nothing for it.
-        let taken = Box::pin(self.service.taken_in(catalog, route, events)).await?;
+        let taken = Box::pin(self.messaging.taken_in(catalog, route, events)).await?;
         Ok(Some(Request::sort(taken)))
     }
 
@@ -132,7 +125,7 @@ impl Publishing<'_> {
         if route.topic.settings.version == self.topic.settings.version {
             return Ok(Vec::new());
         }
-        self.service
+        self.messaging
             .refusals(catalog, &route.topic, &self.request.going)
             .await
     }
@@ -149,11 +142,11 @@ impl Publishing<'_> {
             route: Arc::clone(route),
             scope: Scope::Topic,
             events: Arc::clone(events),
-            accepted_at: self.service.clock().now(),
+            accepted_at: self.messaging.context.clock().now(),
             explain: self.explain,
             memory: None,
         };
-        let plans = self.service.router().plan(request).await?;
+        let plans = self.messaging.context.router().plan(request).await?;
         if plans.len() != events.len() {
             return Err(ServiceError::bug("there is not one plan for each event"));
         }
@@ -167,7 +160,7 @@ impl Publishing<'_> {
         route: &TopicRoute,
         plans: Vec<Plan>,
         refusals: Vec<Option<ServiceError>>,
-    ) -> (Proposal<Publish>, Vec<Fate>) {
+    ) -> (Proposal<Publish>, Vec<PendingResult>) {
         let Request { slots, going } = self.request;
         let mut events = Vec::with_capacity(plans.len());
         let mut payloads = Vec::with_capacity(plans.len());
@@ -179,13 +172,13 @@ impl Publishing<'_> {
         let since = plans.iter().map(|plan| plan.since).max();
         let mut plans = plans.into_iter().zip(asked).zip(&going.stored);
         let mut refusals = refusals.into_iter();
-        let now = self.service.clock().now();
+        let now = self.messaging.context.clock().now();
         let fate = |slot: &Slot| match slot {
-            Slot::Refused(refused) => Fate {
+            Slot::Refused(refused) => PendingResult {
                 refused: Some(refused.denied.clone()),
-                ..Fate::default()
+                ..PendingResult::default()
             },
-            Slot::Going(_) => {
+            Slot::Passed(_) => {
                 let ((mut plan, asked), stored) =
                     plans.next().expect("each that goes on has a plan");
                 let refused = refusals.next().flatten();
@@ -227,9 +220,9 @@ pub(crate) fn late(catalog: &Catalog, plan: &Plan, delay_ms: Option<u64>) -> Opt
 }
 
 /// Takes the rejection and the explanation out of a plan. `refused` wins over the rejection.
-fn fate_of(plan: &mut Plan, refused: Option<ServiceError>) -> Fate {
+fn fate_of(plan: &mut Plan, refused: Option<ServiceError>) -> PendingResult {
     let rejection = plan.rejection.take();
-    Fate {
+    PendingResult {
         refused: refused.or_else(|| rejection.map(ServiceError::from)),
         explained: std::mem::take(&mut plan.explained),
         parked: plan.parked.len(),

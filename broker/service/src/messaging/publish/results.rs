@@ -11,7 +11,7 @@ use crate::ServiceError;
 
 /// What is known of one event before its command has an outcome.
 #[derive(Default)]
-pub(crate) struct Fate {
+pub(crate) struct PendingResult {
     /// Why it is not in the command.
     pub(crate) refused: Option<ServiceError>,
     pub(crate) explained: Vec<Explained>,
@@ -19,13 +19,13 @@ pub(crate) struct Fate {
 }
 
 /// The fates of events that need no plan: only the earlier checks refuse any.
-pub(crate) fn fates(request: &Request) -> Vec<Fate> {
-    let fate = |slot: &Slot| Fate {
+pub(crate) fn fates(request: &Request) -> Vec<PendingResult> {
+    let fate = |slot: &Slot| PendingResult {
         refused: match slot {
-            Slot::Going(_) => None,
+            Slot::Passed(_) => None,
             Slot::Refused(refused) => Some(refused.denied.clone()),
         },
-        ..Fate::default()
+        ..PendingResult::default()
     };
     request.slots.iter().map(fate).collect()
 }
@@ -34,7 +34,7 @@ pub(crate) fn fates(request: &Request) -> Vec<Fate> {
 pub(crate) fn deduplication(
     key: DeduplicationKey,
     window_ms: u64,
-    fates: &[Fate],
+    fates: &[PendingResult],
 ) -> Deduplication {
     let declined = (0..).zip(fates).filter_map(|(place, fate)| {
         let denied = fate.refused.as_ref()?;
@@ -48,7 +48,7 @@ pub(crate) fn deduplication(
 }
 
 /// The results of a request whose events were all refused.
-pub(crate) fn refused(fates: Vec<Fate>) -> Result<Vec<EventResult>, ServiceError> {
+pub(crate) fn refused(fates: Vec<PendingResult>) -> Result<Vec<EventResult>, ServiceError> {
     results(fates, Vec::new(), false)
 }
 
@@ -56,16 +56,16 @@ pub(crate) fn refused(fates: Vec<Fate>) -> Result<Vec<EventResult>, ServiceError
 /// for a request with an idempotency key: `results` then covers every event, and may come from an
 /// earlier attempt, which wins. Otherwise it covers only the events in the command.
 pub(crate) fn results(
-    fates: Vec<Fate>,
+    fates: Vec<PendingResult>,
     results: Vec<Result<Accepted, Refusal>>,
     is_whole: bool,
 ) -> Result<Vec<EventResult>, ServiceError> {
-    let told = |fate: &&Fate| is_whole || fate.refused.is_none();
+    let told = |fate: &&PendingResult| is_whole || fate.refused.is_none();
     if fates.iter().filter(told).count() != results.len() {
         return Err(ServiceError::bug("there is not one result for each event"));
     }
     let mut results = results.into_iter();
-    let result = |fate: Fate| match fate.refused {
+    let result = |fate: PendingResult| match fate.refused {
         Some(denied) if !is_whole => EventResult {
             result: Err(denied),
             explained: fate.explained,
@@ -78,7 +78,7 @@ pub(crate) fn results(
 
 /// The result of one event. This attempt's explanation is added only if it agrees with the outcome,
 /// which may come from an earlier attempt.
-fn told_by(result: Result<Accepted, Refusal>, fate: Fate) -> EventResult {
+fn told_by(result: Result<Accepted, Refusal>, fate: PendingResult) -> EventResult {
     let was_declined = matches!(result, Err(Refusal::Declined(_)));
     let told = EventResult::of(result);
     if was_declined != fate.refused.is_some() {

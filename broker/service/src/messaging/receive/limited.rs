@@ -9,25 +9,29 @@ use millrace_model::ports::Message;
 use millrace_model::{Refusal, Unavailable};
 use tokio::time::Instant;
 
-use crate::Service;
+use crate::Messaging;
 
-impl Service {
+impl Messaging<'_> {
     /// Receives within the limit of the queue: fewer messages, or later.
     pub(super) async fn receive_slowly(
-        &self,
+        self,
         queue: Arc<Queue>,
         receive: Receive,
         wait: Duration,
     ) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
         let until = Instant::now() + wait;
-        let reservation = self.rates().reserve(&queue, receive.max, until).await;
+        let reservation = self.state.rates.reserve(&queue, receive.max, until).await;
         if reservation.count == 0 {
             return Ok(Ok(Vec::new()));
         }
         let (max, has_waited) = (reservation.count, reservation.has_waited);
         let left = until.saturating_duration_since(Instant::now());
         let receive = Receive { max, ..receive };
-        let messages = self.ledger().receive(queue.group, receive, left).await?;
+        let messages = self
+            .context
+            .log()
+            .receive(queue.group, receive, left)
+            .await?;
         reservation.spend(messages.as_ref().map_or(0, Vec::len));
         Ok(messages.map_err(|refusal| match refusal {
             // The group reports the same to a receive that waited there.
@@ -38,9 +42,9 @@ impl Service {
 
     /// Whether the limit was set or lowered since `queue` was looked up, and leases that ignored
     /// the new limit can be returned without counting as a receive.
-    pub(super) fn must_follow_new_limit(&self, queue: &Queue) -> bool {
+    pub(super) fn must_follow_new_limit(self, queue: &Queue) -> bool {
         let rate = |queue: &Queue| queue.settings.config.max_received_per_second;
-        let present = self.known_queue(queue.name.as_str());
+        let present = self.context.known_queue(queue.name.as_str());
         let present = present.and_then(|present| rate(&present));
         present.is_some_and(|present| rate(queue).is_none_or(|before| present < before))
             && self.has_uncounted_return()

@@ -9,31 +9,31 @@ use millrace_model::{Feature, Proposal};
 use tokio::time::Instant;
 
 use super::{Leased, ReceiveRequest, Received};
-use crate::context::commit::Answered;
+use crate::context::commit::GroupResult;
 use crate::limits::memory::answer_bytes;
 use crate::limits::memory::shares::Holder;
-use crate::{Service, ServiceError};
+use crate::{Messaging, ServiceError};
 
-impl Service {
+impl Messaging<'_> {
     /// Whether the cluster's format lets a pusher return leases uncounted, and skip messages.
     #[must_use]
-    pub fn has_uncounted_return(&self) -> bool {
-        self.whole().has(Feature::UncountedReturn)
+    pub fn has_uncounted_return(self) -> bool {
+        self.context.full_catalog().has(Feature::UncountedReturn)
     }
 
     /// Leases messages of a queue to push them. With `after`, only those behind that sequence, and
-    /// without a long poll; this needs [`Service::has_uncounted_return`]. Waits as long as the
+    /// without a long poll; this needs [`Self::has_uncounted_return`]. Waits as long as the
     /// queue has used up its share of memory, and holds no lease meanwhile.
     ///
     /// # Errors
-    /// As [`Service::receive`].
+    /// As [`Self::receive`].
     pub async fn receive_to_push(
-        &self,
+        self,
         queue: &Queue,
         request: ReceiveRequest,
         after: Option<u64>,
     ) -> Result<Received, ServiceError> {
-        let (holder, shares) = (Holder::of(queue), self.answers().shares());
+        let (holder, shares) = (Holder::of(queue), self.context.responses().shares());
         let mut needed = 1;
         loop {
             drop(shares.take(holder, needed).await);
@@ -59,39 +59,41 @@ impl Service {
     }
 
     async fn lease_to_push(
-        &self,
+        self,
         queue: &Queue,
         request: ReceiveRequest,
         after: Option<u64>,
     ) -> Result<Leased, ServiceError> {
-        let nonce = self.entropy().number() & !Receive::AGAIN;
+        let nonce = self.context.entropy().number() & !Receive::AGAIN;
         let (id, stays) = (queue.id, std::future::pending::<()>);
         let stays = &stays;
-        let leased = self.located(queue.name.as_str(), |_, queue| async move {
-            let (receive, wait) = request.of(&queue, nonce);
-            match after {
-                // The queue was created again: its own task pushes it.
-                _ if queue.id != id => Ok(Ok(self.leased(&queue, Vec::new()))),
-                Some(after) => self.lease_after(&queue, receive, (after, wait)).await,
-                None => self.lease(queue, receive, wait, stays).await,
-            }
-        });
+        let leased = self
+            .context
+            .locate(queue.name.as_str(), |_, queue| async move {
+                let (receive, wait) = request.of(&queue, nonce);
+                match after {
+                    // The queue was created again: its own task pushes it.
+                    _ if queue.id != id => Ok(Ok(self.leased(&queue, Vec::new()))),
+                    Some(after) => self.lease_after(&queue, receive, (after, wait)).await,
+                    None => self.lease(queue, receive, wait, stays).await,
+                }
+            });
         leased.await
     }
 
     /// `wait` bounds the wait for the queue's `max_received_per_second`.
     async fn lease_after(
-        &self,
+        self,
         queue: &Queue,
         receive: Receive,
         (after, wait): (u64, Duration),
-    ) -> Answered<Leased> {
+    ) -> GroupResult<Leased> {
         let until = Instant::now() + wait;
-        let reservation = self.rates().reserve(queue, receive.max, until).await;
+        let reservation = self.state.rates.reserve(queue, receive.max, until).await;
         let max = reservation.count;
         let receive = Receive { max, ..receive };
         let command = Proposal::bare(ReceiveAfter { after, receive });
-        let leases = self.commit(queue.group, command).await?;
+        let leases = self.context.commit(queue.group, command).await?;
         Ok(leases.map(|leases| {
             reservation.spend(leases.len());
             let unread = |lease| Message {
@@ -102,9 +104,9 @@ impl Service {
         }))
     }
 
-    fn leased_like(&self, other: &Leased, messages: Vec<Message>) -> Leased {
+    fn leased_like(self, other: &Leased, messages: Vec<Message>) -> Leased {
         Leased {
-            service: self.clone(),
+            context: self.context.clone(),
             group: other.group,
             holder: other.holder,
             messages,

@@ -7,19 +7,19 @@ use millrace_model::subscription::Destination;
 
 use crate::base::lookup;
 use crate::limits::rates::Limited;
-use crate::{Service, ServiceError};
+use crate::{Messaging, ServiceError};
 
-impl Service {
+impl Messaging<'_> {
     /// Counts the events of a transaction, given by their destinations, against the limits.
     ///
     /// # Errors
     /// `account_full`, `rate_limited`: the transaction stays open.
     pub(super) fn admit_commit<'a>(
-        &self,
+        self,
         catalog: &Catalog,
         destinations: impl Iterator<Item = &'a Destination>,
     ) -> Result<(), ServiceError> {
-        self.check_stored()?;
+        self.check_storage()?;
         let mut counts = BTreeMap::<_, usize>::new();
         for destination in destinations {
             let limit = match destination {
@@ -38,6 +38,7 @@ impl Service {
         }
         // All events of a destination at once: one request may go past a limit.
         let mut counts = counts.into_iter();
-        counts.try_for_each(|((limited, rate), events)| self.rates().take(limited, rate, events))
+        counts
+            .try_for_each(|((limited, rate), events)| self.state.rates.take(limited, rate, events))
     }
 }

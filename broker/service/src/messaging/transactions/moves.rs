@@ -7,16 +7,16 @@ use millrace_model::subscription::Destination;
 use millrace_model::{Event, GroupId, limit};
 
 use super::{Held, KIND};
-use crate::{PeekRequest, Principal, Service, ServiceError};
+use crate::{Messaging, PeekRequest, Principal, ServiceError};
 
-impl Service {
+impl Messaging<'_> {
     /// Refuses to take a queue away from `group` while it has an open transaction that can be
     /// committed only there. Needs the service of all accounts.
     ///
     /// # Errors
     /// `groups_differ`, or the error of a peek.
     pub(crate) async fn check_may_leave(
-        &self,
+        self,
         queue: &Queue,
         group: GroupId,
     ) -> Result<(), ServiceError> {
@@ -28,7 +28,7 @@ impl Service {
         loop {
             let page = self.peek(Principal::BROKER, queue.name.as_str(), request);
             let page = page.await?;
-            let catalog = self.fresh().await?;
+            let catalog = self.context.fresh().await?;
             for (entry, stored) in page.items {
                 let holder = Event::from_json(stored);
                 if holder.is_ok_and(|holder| is_bound_to(&catalog, queue, &holder, group)) {

@@ -16,7 +16,7 @@ use super::{Held, HeldEvent, KIND, checked, groups_differ};
 use crate::base::lookup;
 use crate::context::fifo_order::reachable;
 use crate::messaging::event::outlives;
-use crate::{IdempotencyKey, Incoming, Options, PeekRequest, Principal, Service, ServiceError};
+use crate::{IdempotencyKey, Incoming, Messaging, Options, PeekRequest, Principal, ServiceError};
 
 /// How often one idempotency key prepares again after a rollback. Further prepares ignore the key.
 const PREPARES_PER_KEY_MAX: u64 = 16;
@@ -37,16 +37,16 @@ struct Draft {
     topics: Vec<Arc<TopicRoute>>,
 }
 
-impl Service {
-    /// Puts events into a queue, where they wait for [`Service::commit_transaction`] or
-    /// [`Service::roll_back_transaction`]. Admission plugins and full queues decide at the commit.
+impl Messaging<'_> {
+    /// Puts events into a queue, where they wait for [`Self::commit_transaction`] or
+    /// [`Self::roll_back_transaction`]. Admission plugins and full queues decide at the commit.
     /// A retry with `key` gets the same transaction, unless that one was rolled back.
     ///
     /// # Errors
     /// `queue_not_found`, `topic_not_found`, `no_transactions`, `out_of_range`, `groups_differ`,
     /// the reason why a destination refuses an event, or an availability error.
     pub async fn prepare_transaction(
-        &self,
+        self,
         principal: Principal,
         queue: &str,
         messages: Vec<(Destination, Incoming)>,
@@ -57,7 +57,7 @@ impl Service {
         let most = limit::TRANSACTION_EVENTS_MAX as u64;
         ServiceError::check_range("/messages", messages.len() as u64, 1, most)?;
         for (to, _) in &messages {
-            self.authorize_for(principal, to.as_ref()).await?;
+            self.auth().authorize_for(principal, to.as_ref()).await?;
         }
         let delay_ms = u64::from(rules.first_query_seconds) * 1_000;
         let draft = self.draft(&queue, messages).await;
@@ -75,16 +75,16 @@ impl Service {
             }
         }
         let sequence = self.store(&queue, Ok(draft?), delay_ms, None).await?;
-        Ok(prepared(sequence, self.clock().now()))
+        Ok(prepared(sequence, self.context.clock().now()))
     }
 
     /// Checks the events against their destinations.
     async fn draft(
-        &self,
+        self,
         queue: &Queue,
         messages: Vec<(Destination, Incoming)>,
     ) -> Result<Draft, ServiceError> {
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let home = lookup::queue(&catalog, queue.name.as_str())?;
         let (mut held, mut topics) = (Vec::with_capacity(messages.len()), Vec::new());
         for (at, (to, incoming)) in messages.into_iter().enumerate() {
@@ -106,14 +106,14 @@ impl Service {
 
     /// The stored form of an event, unless a commit would refuse the event now.
     async fn acceptable(
-        &self,
+        self,
         catalog: &Arc<Catalog>,
         to: &Destination,
         incoming: Incoming,
     ) -> Result<Bytes, ServiceError> {
         let taken = checked(catalog, to, incoming)?;
         let delay_ms = taken.event.deliver_at();
-        let delay_ms = delay_ms.map(|at| at.since(self.clock().now()));
+        let delay_ms = delay_ms.map(|at| at.since(self.context.clock().now()));
         let name = match to {
             Destination::Topic(name) => name,
             Destination::Queue(name) => {
@@ -128,8 +128,8 @@ impl Service {
             return Ok(taken.stored);
         }
         let may_be_late = delay_ms.is_some_and(|delay_ms| {
-            let whole = self.whole();
-            let queues = reachable(&whole, &name.full(self.account()));
+            let whole = self.context.full_catalog();
+            let queues = reachable(&whole, &name.full(self.context.account()));
             queues.iter().any(|queue| queue.drops_before(delay_ms))
         });
         if may_be_late {
@@ -150,7 +150,7 @@ impl Service {
 
     /// Sends a transaction to its queue, and returns its sequence.
     async fn store(
-        &self,
+        self,
         queue: &Queue,
         draft: Result<Draft, ServiceError>,
         delay_ms: u64,
@@ -175,7 +175,7 @@ impl Service {
 
     /// When a transaction was prepared, or the present time if that is not known any more. `None`
     /// if it was rolled back: a producer that prepares it again wants to commit it.
-    async fn prepared_at(&self, queue: &str, sequence: u64) -> Option<Timestamp> {
+    async fn prepared_at(self, queue: &str, sequence: u64) -> Option<Timestamp> {
         let request = PeekRequest {
             states: States::ALL,
             after: sequence.checked_sub(1),
@@ -188,7 +188,7 @@ impl Service {
         }
         match self.ended(queue, sequence, true).await {
             Err(ServiceError::Refused(Refusal::TransactionClosed(_))) => None,
-            _ => Some(self.clock().now()),
+            _ => Some(self.context.clock().now()),
         }
     }
 }

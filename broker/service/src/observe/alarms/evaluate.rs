@@ -18,10 +18,9 @@ use millrace_model::{
 };
 
 use super::changes::Changes;
-use super::targets::Things;
-use super::view;
-use super::view::View;
-use crate::{Principal, Service, ServiceError};
+use super::targets::Targets;
+use super::view::{self, View};
+use crate::{Observe, Principal, ServiceError};
 
 /// How often the node looks whether a period has ended.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -38,19 +37,19 @@ const DIAGNOSIS_MAX: Duration = Duration::from_secs(2);
 /// A silence is forgotten so long after its end, in milliseconds: a day.
 const SILENCE_KEPT_MS: u64 = 86_400_000;
 
-impl Service {
+impl Observe<'_> {
     /// Looks at the alarms of all accounts while this node leads the catalog. Never ends.
     pub async fn follow_alarms(self) {
         // The version of each alarm, and the end of the period, that was looked at last.
         let mut done = BTreeMap::<Name, (Revision, u64)>::new();
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
-            if !self.leads(GroupId::CATALOG) {
+            if !self.context.leads(GroupId::CATALOG) {
                 done.clear();
-                self.flow().alarms_fire([0; 3]);
+                self.state.metrics.alarms_fire([0; 3]);
                 continue;
             }
-            let catalog = self.ledger().catalog();
+            let catalog = self.context.log().catalog();
             done.retain(|name, _| catalog.alarms.contains_key(name));
             let shares = self.alarm_shares();
             for alarm in catalog.alarms.values() {
@@ -60,18 +59,23 @@ impl Service {
                 }
             }
             self.forget_silences(&catalog).await;
-            self.flow().alarms_fire(count(&self.ledger().catalog()));
+            self.state
+                .metrics
+                .alarms_fire(count(&self.context.log().catalog()));
         }
     }
 
     /// Looks at an alarm if a period has ended since it was done last.
     async fn look_if_due(
-        &self,
+        self,
         (alarm, most): (&Arc<Alarm>, usize),
         catalog: &Arc<Catalog>,
         done: &mut BTreeMap<Name, (Revision, u64)>,
     ) {
-        let end = last_period(alarm.settings.config.period_seconds, self.clock().now());
+        let end = last_period(
+            alarm.settings.config.period_seconds,
+            self.context.clock().now(),
+        );
         let mark = (alarm.settings.version, end);
         if done.get(&alarm.name) == Some(&mark) {
             return;
@@ -90,23 +94,24 @@ impl Service {
     /// Notes what an alarm says of the period that ends at `end`; false if this node does not know
     /// enough of it yet, and may soon.
     async fn look_at_alarm(
-        &self,
+        self,
         (alarm, most): (&Arc<Alarm>, usize),
         catalog: &Arc<Catalog>,
         end: u64,
     ) -> Result<bool, ServiceError> {
         let is_on_queues = alarm.settings.config.object() == Some(Object::Queue);
         let account = alarm.name.account().unwrap_or_default();
-        let (service, alarm, catalog) = (self.clone(), Arc::clone(alarm), Arc::clone(catalog));
+        let (owned, alarm, catalog) = (self.owned(), Arc::clone(alarm), Arc::clone(catalog));
         // Many queues take a moment.
-        let looking =
-            tokio::task::spawn_blocking(move || service.said_by((&alarm, most), &catalog, end));
+        let looking = tokio::task::spawn_blocking(move || {
+            owned.part().said_by((&alarm, most), &catalog, end)
+        });
         let Some(mut note) = looking
             .await
             .map_err(|_| ServiceError::bug("an alarm failed"))?
         else {
             // What is not known long after the end of a period will never be.
-            return Ok(self.clock().now().0 / 1_000 > end + LATE_MAX);
+            return Ok(self.context.clock().now().0 / 1_000 > end + LATE_MAX);
         };
         if note.news.is_empty() {
             return Ok(true);
@@ -116,22 +121,23 @@ impl Service {
         }
         let proposal = Proposal::bare(Command::Catalog(CatalogCommand::NoteAlarm(note)));
         let read = |outcome| matches!(outcome, Outcome::AlarmNoted(_)).then_some(());
-        let noted = self.commit_any(GroupId::CATALOG, proposal, read);
+        let noted = self.context.commit_any(GroupId::CATALOG, proposal, read);
         // A refusal means that the note was based on a stale state: the alarm is evaluated again.
         Ok(noted.await?.is_ok())
     }
 
     /// Adds a diagnosis to the queues for which an alarm begins to fire, if one comes in time.
-    async fn diagnose_all(&self, account: Account, note: &mut Note) {
-        let service = match account.is_default() {
-            true => self.clone(),
-            false => self.within(account),
+    async fn diagnose_all(self, account: Account, note: &mut Note) {
+        let context = match account.is_default() {
+            true => self.context.clone(),
+            false => self.context.within(account),
         };
+        let observe = self.with(&context);
         let told = note.news.iter_mut();
         let told = told.filter(|news| news.kind == NewsKind::Firing && !news.silenced);
         let queues = told.flat_map(|news| &mut news.objects);
         let asked = queues.take(limit::ALARM_DIAGNOSES_MAX).map(|seen| async {
-            let diagnosis = service.diagnose_alone(&seen.name);
+            let diagnosis = observe.diagnose_alone(&seen.name);
             let findings = tokio::time::timeout(DIAGNOSIS_MAX, diagnosis).await;
             // A queue that is gone, or says nothing in time, fires all the same.
             let first = findings
@@ -144,7 +150,7 @@ impl Service {
     }
 
     /// The verdict of an alarm on the period that ends at `end`, if this node knows it.
-    fn said_by(&self, (alarm, most): (&Alarm, usize), catalog: &Catalog, end: u64) -> Option<Note> {
+    fn said_by(self, (alarm, most): (&Alarm, usize), catalog: &Catalog, end: u64) -> Option<Note> {
         let config = &alarm.settings.config;
         let at = Timestamp(end * 1_000);
         let standing = catalog.standing.get(&alarm.name);
@@ -156,7 +162,7 @@ impl Service {
             if !view.knows(end) {
                 return None;
             }
-            let things = Things::of(alarm.name.account().unwrap_or_default(), catalog);
+            let things = Targets::of(alarm.name.account().unwrap_or_default(), catalog);
             for object in view::watched(self, (config, most), &things) {
                 let fired = before.remove(&object.name);
                 let verdict = view.verdict(&object, end, fired.is_some());
@@ -181,15 +187,15 @@ impl Service {
     }
 
     /// Deletes silences that ended long ago.
-    async fn forget_silences(&self, catalog: &Catalog) {
-        let now = self.clock().now();
+    async fn forget_silences(self, catalog: &Catalog) {
+        let now = self.context.clock().now();
         let silences = catalog.silences.values();
         for silence in silences.filter(|it| it.settings.config.to.plus_ms(SILENCE_KEPT_MS) < now) {
             let command = CatalogCommand::DeleteSilence {
                 name: silence.name.clone(),
                 expect: Expect::Version(silence.settings.version),
             };
-            if let Err(denied) = self.delete(Principal::BROKER, command).await {
+            if let Err(denied) = self.auth().delete(Principal::BROKER, command).await {
                 tracing::debug!(silence = %silence.name, code = denied.code(), "not forgotten yet");
             }
         }

@@ -14,7 +14,7 @@ use super::version;
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::messaging::event::key_of;
-use crate::{Options, Precondition, Principal, Put, Service, ServiceError, Span};
+use crate::{Observe, Options, Precondition, Principal, Put, ServiceError, Span};
 
 /// How long a trial waits until the notifier has answered.
 const TRIAL_MAX: Duration = Duration::from_secs(25);
@@ -26,19 +26,20 @@ const ONCE_MS: u64 = 3_600_000;
 /// How often a trial checks whether the notifier has answered.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-impl Service {
+impl Observe<'_> {
     /// Lists notifiers by name, one more than [`Span::limit`] if there is one.
     ///
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
     pub async fn notifiers(
-        &self,
+        self,
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<Arc<Notifier>>, ServiceError> {
-        self.authorize(principal, Action::List, Resource::Notifier(span.prefix))
+        self.auth()
+            .authorize(principal, Action::List, Resource::Notifier(span.prefix))
             .await?;
-        Ok(span.of(&self.fresh().await?.notifiers))
+        Ok(span.of(&self.context.fresh().await?.notifiers))
     }
 
     /// Shows a notifier.
@@ -46,13 +47,14 @@ impl Service {
     /// # Errors
     /// `forbidden`, `notifier_not_found`, `invalid_name`, or what keeps the node from telling.
     pub async fn notifier(
-        &self,
+        self,
         principal: Principal,
         name: &str,
     ) -> Result<Arc<Notifier>, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Notifier(name))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Notifier(name))
             .await?;
-        let found = self.fresh().await?.notifiers.get(name).cloned();
+        let found = self.context.fresh().await?.notifiers.get(name).cloned();
         found.ok_or_else(|| lookup::missing("notifier", name, Refusal::NotifierNotFound))
     }
 
@@ -62,18 +64,19 @@ impl Service {
     /// `forbidden`, what is wrong with the configuration, `queue_not_found`, `topic_not_found`,
     /// `precondition_failed`, `limit_reached`, or what keeps the catalog from being changed.
     pub async fn put_notifier(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         config: NotifierConfig,
         precondition: &Precondition,
     ) -> Result<Put<Notifier>, ServiceError> {
-        self.authorize(principal, Action::Put, Resource::Notifier(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Put, Resource::Notifier(name.as_str()))
             .await?;
         if let Some(to) = config.inside() {
-            self.authorize_for(principal, to.as_ref()).await?;
+            self.auth().authorize_for(principal, to.as_ref()).await?;
         }
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let before = catalog.notifiers.get(&name);
         let before = before.map(|before| &before.settings.config);
         ServiceError::check(config.clone().with_secrets_of(before).problems())?;
@@ -82,7 +85,7 @@ impl Service {
             name,
             config,
         };
-        self.put(principal, command).await
+        self.auth().put(principal, command).await
     }
 
     /// Deletes a notifier that no alarm names.
@@ -91,15 +94,17 @@ impl Service {
     /// `forbidden`, `notifier_not_found`, `in_use`, `precondition_failed`, or what keeps the
     /// catalog from being changed.
     pub async fn delete_notifier(
-        &self,
+        self,
         principal: Principal,
         name: Name,
         precondition: &Precondition,
     ) -> Result<(), ServiceError> {
-        self.authorize(principal, Action::Delete, Resource::Notifier(name.as_str()))
+        self.auth()
+            .authorize(principal, Action::Delete, Resource::Notifier(name.as_str()))
             .await?;
-        let expect = precondition.expect(version(&self.fresh().await?.notifiers, &name))?;
-        self.delete(principal, CatalogCommand::DeleteNotifier { name, expect })
+        let expect = precondition.expect(version(&self.context.fresh().await?.notifiers, &name))?;
+        self.auth()
+            .delete(principal, CatalogCommand::DeleteNotifier { name, expect })
             .await
     }
 
@@ -110,11 +115,12 @@ impl Service {
     /// `forbidden`, `notifier_not_found`, `invalid_name`, or what keeps the catalog from being
     /// changed.
     pub async fn test_notifier(
-        &self,
+        self,
         principal: Principal,
         name: &str,
     ) -> Result<Option<String>, ServiceError> {
-        self.authorize(principal, Action::Check, Resource::Notifier(name))
+        self.auth()
+            .authorize(principal, Action::Check, Resource::Notifier(name))
             .await?;
         let missing = || lookup::missing("notifier", name, Refusal::NotifierNotFound);
         let name = Name::new(name).map_err(|_| missing())?;
@@ -122,7 +128,7 @@ impl Service {
         let number = number.await?;
         let ended = async {
             loop {
-                let catalog = self.ledger().catalog();
+                let catalog = self.context.log().catalog();
                 let record = catalog.alarm_log.get(&number);
                 let telling = record.and_then(|record| record.telling.first());
                 if let Some(ended) = telling.filter(|telling| !telling.waits()) {
@@ -139,8 +145,8 @@ impl Service {
     /// What notifiers have still to be told, the oldest first, if this node has to tell them: it
     /// leads the catalog. Cheap while there is nothing.
     #[must_use]
-    pub fn untold(&self) -> Vec<(Name, Arc<Record>)> {
-        let catalog = self.ledger().catalog();
+    pub fn untold(self) -> Vec<(Name, Arc<Record>)> {
+        let catalog = self.context.log().catalog();
         let records = catalog.alarm_log.values().filter(|record| record.waits());
         let untold = records.flat_map(|record| {
             let waiting = record.telling.iter().filter(|telling| telling.waits());
@@ -148,7 +154,7 @@ impl Service {
             waiting.map(of).collect::<Vec<_>>()
         });
         let untold: Vec<_> = untold.collect();
-        match untold.is_empty() || self.leads(GroupId::CATALOG) {
+        match untold.is_empty() || self.context.leads(GroupId::CATALOG) {
             true => untold,
             false => Vec::new(),
         }
@@ -157,8 +163,8 @@ impl Service {
     /// Whether this node reaches no majority of the nodes: then the number of the last entry of the
     /// catalog that it knows. Nodes that lost the majority together have the same.
     #[must_use]
-    pub fn without_majority(&self) -> Option<u64> {
-        let status = self.ledger().status();
+    pub fn without_majority(self) -> Option<u64> {
+        let status = self.context.log().status();
         let group = status.groups.iter().find(|it| it.id == GroupId::CATALOG);
         let lost = group.filter(|it| it.leader.is_none() && !status.is_removed);
         lost.map(|group| group.applied)
@@ -166,8 +172,8 @@ impl Service {
 
     /// The notifiers that hear of an emergency, as this node knows them.
     #[must_use]
-    pub fn emergency_notifiers(&self) -> Vec<Name> {
-        let catalog = self.ledger().catalog();
+    pub fn emergency_notifiers(self) -> Vec<Name> {
+        let catalog = self.context.log().catalog();
         let all = catalog.notifiers.values();
         let all = all.filter(|notifier| notifier.settings.config.emergency);
         all.map(|notifier| notifier.name.clone()).collect()
@@ -176,15 +182,15 @@ impl Service {
     /// The notifiers whose heartbeat is due, each with the number of the beat. Empty unless this
     /// node leads the catalog. `before` is the time of the previous call.
     #[must_use]
-    pub fn heartbeats(&self, before: Timestamp, now: Timestamp) -> Vec<(Name, u64)> {
-        let catalog = self.ledger().catalog();
+    pub fn heartbeats(self, before: Timestamp, now: Timestamp) -> Vec<(Name, u64)> {
+        let catalog = self.context.log().catalog();
         let due = catalog.notifiers.values().filter_map(|notifier| {
             let every = notifier.settings.config.heartbeat_seconds? * 1_000;
             let beat = now.0 / every;
             (beat > before.0 / every).then(|| (notifier.name.clone(), beat))
         });
         let due: Vec<_> = due.collect();
-        match due.is_empty() || self.leads(GroupId::CATALOG) {
+        match due.is_empty() || self.context.leads(GroupId::CATALOG) {
             true => due,
             false => Vec::new(),
         }
@@ -192,21 +198,21 @@ impl Service {
 
     /// The notifier of this name, as this node knows it.
     #[must_use]
-    pub fn known_notifier(&self, name: &Name) -> Option<Arc<Notifier>> {
-        self.ledger().catalog().notifiers.get(name).cloned()
+    pub fn known_notifier(self, name: &Name) -> Option<Arc<Notifier>> {
+        self.context.log().catalog().notifiers.get(name).cloned()
     }
 
     /// Publishes a notification to a topic or queue, which takes an event of this id once.
     ///
     /// # Errors
     /// Why the event is not accepted.
-    pub async fn announce_alarm(&self, to: &Destination, event: Event) -> Result<(), ServiceError> {
+    pub async fn announce_alarm(self, to: &Destination, event: Event) -> Result<(), ServiceError> {
         let options = Options {
             deduplication: Some(key_of("alarm", event.id.as_bytes())),
             window_ms: Some(ONCE_MS),
             ..Options::default()
         };
-        self.announce(to, event, options).await
+        self.jobs().announce(to, event, options).await
     }
 
     /// Notes that a notifier was told of a record, or why it is told no more.
@@ -214,7 +220,7 @@ impl Service {
     /// # Errors
     /// What keeps the catalog from being changed: then the notifier is told again.
     pub async fn end_telling(
-        &self,
+        self,
         record: u64,
         notifier: &Name,
         failure: Option<String>,
@@ -227,12 +233,15 @@ impl Service {
         self.note_telling(command).await.map(|_| ())
     }
 
-    async fn note_telling(&self, command: CatalogCommand) -> Result<u64, ServiceError> {
+    async fn note_telling(self, command: CatalogCommand) -> Result<u64, ServiceError> {
         let proposal = Proposal::bare(Command::Catalog(command));
         let read = |outcome| match outcome {
             Outcome::AlarmNoted(number) => Some(number),
             _ => None,
         };
-        Ok(self.commit_any(GroupId::CATALOG, proposal, read).await??)
+        Ok(self
+            .context
+            .commit_any(GroupId::CATALOG, proposal, read)
+            .await??)
     }
 }

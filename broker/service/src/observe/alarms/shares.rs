@@ -1,11 +1,13 @@
 //! How much alarms look at, so that many rules on many objects take a bounded time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, PoisonError};
 
 use millrace_model::catalog::Alarm;
 use millrace_model::{Account, Catalog, Name, Revision, limit};
 
 use super::targets::count;
+use crate::Observe;
 
 /// How many objects each alarm may look at. An alarm is charged for all things of its kind, because
 /// it has to go through them. Alarms are served in name order, and later ones get what is left.
@@ -97,6 +99,19 @@ impl Shares {
     pub(super) fn is_partial(&self, account: Account) -> bool {
         let account = Some(account).filter(|account| !account.is_default());
         self.cut.contains(&account)
+    }
+}
+
+impl Observe<'_> {
+    /// How much each alarm may look at.
+    pub(crate) fn alarm_shares(self) -> Arc<Shares> {
+        let whole = self.context.full_catalog();
+        let known = self.state.alarm_shares.lock();
+        let mut known = known.unwrap_or_else(PoisonError::into_inner);
+        if known.0 != Some(whole.revision) {
+            *known = (Some(whole.revision), Arc::new(Shares::new(&whole)));
+        }
+        Arc::clone(&known.1)
     }
 }
 

@@ -9,12 +9,11 @@ use millrace_model::{Catalog, Refusal};
 
 use super::evaluate::last_period;
 use super::rule::Verdict;
-use super::targets::Things;
-use super::view;
-use super::view::View;
+use super::targets::Targets;
+use super::view::{self, View};
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::{Principal, Service, ServiceError};
+use crate::{Observe, Principal, ServiceError};
 
 /// How an alarm stands for an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +45,7 @@ pub struct AlarmView {
 
 /// Which states are wanted.
 #[derive(Clone, Copy, Debug)]
-pub struct StatesWanted<'w> {
+pub struct AlarmStatesQuery<'w> {
     /// Only those of this alarm.
     pub alarm: Option<&'w str>,
     /// Only these; all but [`AlarmState::Ok`] if nothing is said.
@@ -100,19 +99,21 @@ impl Page<'_> {
     }
 }
 
-impl Service {
+impl Observe<'_> {
     /// Tells how alarms stand for the objects that `principal` may see.
     ///
     /// # Errors
     /// `forbidden`, `alarm_not_found`, `invalid_name`, or what keeps the node from telling.
     pub async fn alarm_states(
-        &self,
+        self,
         principal: Principal,
-        wanted: StatesWanted<'_>,
+        wanted: AlarmStatesQuery<'_>,
     ) -> Result<AlarmStates, ServiceError> {
         let resource = Resource::Alarm(wanted.alarm.unwrap_or("*"));
-        self.authorize(principal, Action::Get, resource).await?;
-        let own = self.fresh().await?;
+        self.auth()
+            .authorize(principal, Action::Get, resource)
+            .await?;
+        let own = self.context.fresh().await?;
         let mut alarms: Vec<_> = match wanted.alarm {
             Some(name) => {
                 let found = own.alarms.get(name).cloned();
@@ -125,17 +126,22 @@ impl Service {
         alarms.retain(|alarm| alarm.name.as_str() >= first);
         let (first, object) = (first.to_owned(), object.to_owned());
         let (state, limit) = (wanted.state, wanted.limit + 1);
-        let _turn = self.alarm_checks().acquire().await;
-        let service = self.overseen_by(principal);
+        let _turn = self.state.alarm_checks.acquire().await;
+        let owned = self.overseen_by(principal);
         // Many queues take a moment.
         let looking = tokio::task::spawn_blocking(move || {
-            let account = service.account();
-            let (shares, catalog) = (service.alarm_shares(), service.ledger().catalog());
+            let observe = owned.part();
+            let account = observe.context.account();
+            let (shares, catalog) = (observe.alarm_shares(), observe.context.log().catalog());
             let states = alarms.iter().flat_map(|alarm| {
                 let is_first = alarm.name.as_str() == first;
                 let config = &alarm.settings.config;
-                let sees_all = service.may_get(principal, view::of(config));
-                let sees = |name: &str| service.may_get(principal, view::called(config, name));
+                let sees_all = observe.auth().may_get(principal, view::of(config));
+                let sees = |name: &str| {
+                    observe
+                        .auth()
+                        .may_get(principal, view::called(config, name))
+                };
                 let mut page = Page {
                     state,
                     after: if is_first { &object } else { "" },
@@ -144,7 +150,7 @@ impl Service {
                     found: BTreeMap::new(),
                 };
                 let most = shares.of(&alarm.name.full(account));
-                service.add_states((alarm, most), &catalog, &mut page);
+                observe.add_states((alarm, most), &catalog, &mut page);
                 page.found.into_values()
             });
             AlarmStates {
@@ -158,7 +164,7 @@ impl Service {
 
     /// Adds the states of an alarm to a page.
     fn add_states(
-        &self,
+        self,
         (alarm, most): (&Arc<Alarm>, usize),
         catalog: &Catalog,
         page: &mut Page<'_>,
@@ -177,8 +183,8 @@ impl Service {
     }
 
     /// Adds the objects for which an alarm fires.
-    fn add_firing(&self, alarm: &Arc<Alarm>, catalog: &Catalog, page: &mut Page<'_>) {
-        let now = self.clock().now();
+    fn add_firing(self, alarm: &Arc<Alarm>, catalog: &Catalog, page: &mut Page<'_>) {
+        let now = self.context.clock().now();
         let standing = catalog.standing.get(&alarm.name);
         let firing = standing.into_iter().flat_map(|standing| &standing.firing);
         let states = firing.map(|(object, fired)| AlarmView {
@@ -196,17 +202,17 @@ impl Service {
 
     /// Adds the objects for which an alarm does not fire.
     fn add_quiet(
-        &self,
+        self,
         (alarm, most): (&Arc<Alarm>, usize),
         catalog: &Catalog,
         page: &mut Page<'_>,
     ) {
         let config = &alarm.settings.config;
-        let end = last_period(config.period_seconds, self.clock().now());
+        let end = last_period(config.period_seconds, self.context.clock().now());
         let view = View::at(self, config, end);
         let standing = catalog.standing.get(&alarm.name);
         let fires = |name: &str| standing.is_some_and(|it| it.firing.contains_key(name));
-        let things = Things::seen(catalog, self.account());
+        let things = Targets::seen(catalog, self.context.account());
         let objects = view::watched(self, (config, most), &things);
         let states = objects.filter(|it| !fires(&it.name)).map(|object| {
             let (state, value) = match view.verdict(&object, end, false) {
@@ -233,15 +239,17 @@ impl Service {
     /// # Errors
     /// `forbidden`, or what keeps the node from telling.
     pub async fn alarm_log(
-        &self,
+        self,
         principal: Principal,
         alarm: Option<&str>,
         before: Option<u64>,
         limit: usize,
     ) -> Result<Vec<Arc<Record>>, ServiceError> {
         let resource = Resource::Alarm(alarm.unwrap_or("*"));
-        self.authorize(principal, Action::Get, resource).await?;
-        let catalog = self.fresh().await?;
+        self.auth()
+            .authorize(principal, Action::Get, resource)
+            .await?;
+        let catalog = self.context.fresh().await?;
         let records = catalog.alarm_log.range(..before.unwrap_or(u64::MAX));
         let records = records.rev().map(|(_, record)| record);
         let records = records.filter(|it| alarm.is_none_or(|alarm| it.alarm.as_str() == alarm));
@@ -250,14 +258,14 @@ impl Service {
     }
 
     /// A record without the objects that `principal` may not see.
-    fn shown(&self, principal: Principal, record: &Arc<Record>) -> Arc<Record> {
+    fn shown(self, principal: Principal, record: &Arc<Record>) -> Arc<Record> {
         let rule = &record.rule;
-        if self.may_get(principal, view::of(rule)) {
+        if self.auth().may_get(principal, view::of(rule)) {
             return Arc::clone(record);
         }
         let mut shown = Record::clone(record);
         let (news, all) = (&mut shown.news, record.news.objects.len());
-        let is_seen = |name: &str| self.may_get(principal, view::called(rule, name));
+        let is_seen = |name: &str| self.auth().may_get(principal, view::called(rule, name));
         news.objects.retain(|seen| is_seen(&seen.name));
         news.more += (all - news.objects.len()) as u64;
         Arc::new(shown)

@@ -10,14 +10,14 @@ use millrace_model::{Account, Catalog, Name};
 
 /// The things that the alarms of an account can watch, by the names that the account gives them.
 /// Those of the default account can watch the things of all accounts.
-pub(super) struct Things<'t> {
+pub(super) struct Targets<'t> {
     catalog: &'t Catalog,
     account: Account,
     /// What the names of these things begin with in the catalog.
     first: String,
 }
 
-impl<'t> Things<'t> {
+impl<'t> Targets<'t> {
     /// The things of a catalog, as an account sees it.
     pub(super) fn seen(catalog: &'t Catalog, account: Account) -> Self {
         Self {

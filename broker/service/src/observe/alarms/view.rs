@@ -6,10 +6,9 @@ use millrace_model::metric::{Figures, Metric, Object as Kind};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{Account, with_figures};
 
-use super::rule;
-use super::rule::{Line, Verdict};
-use super::targets::Things;
-use crate::Service;
+use super::rule::{self, Line, Verdict};
+use super::targets::Targets;
+use crate::Observe;
 use crate::auth::access::Resource;
 
 /// An object that an alarm watches.
@@ -50,9 +49,9 @@ fn topics_of(names: &str) -> &str {
 /// What an alarm watches, by name, among the first `most` things of its kind. One after the other:
 /// there may be a million.
 pub(super) fn watched<'w>(
-    service: &'w Service,
+    observe: Observe<'w>,
     (config, most): (&'w AlarmConfig, usize),
-    things: &'w Things<'w>,
+    things: &'w Targets<'w>,
 ) -> Box<dyn Iterator<Item = Object> + 'w> {
     let objects = match config.object() {
         Some(Kind::Queue) => {
@@ -67,11 +66,11 @@ pub(super) fn watched<'w>(
         Some(Kind::Subscription) => those(config, things.subscriptions().take(most)),
         Some(Kind::Plugin) => those(config, things.plugins().take(most)),
         Some(Kind::Group) => {
-            let groups = service.groups();
+            let groups = observe.groups();
             those(config, groups.map(|id| (id.to_string(), Thing::Group(id))))
         }
         Some(Kind::Node) => {
-            let nodes = service.nodes().into_iter();
+            let nodes = observe.nodes().into_iter();
             those(config, nodes.map(|id| (id.to_string(), Thing::Node(id))))
         }
         None => return Box::new(std::iter::empty()),
@@ -103,7 +102,7 @@ fn those<'w, N: AsRef<str> + 'w>(
 
 /// The past as an alarm sees it.
 pub(super) struct View<'v> {
-    service: &'v Service,
+    observe: Observe<'v>,
     config: &'v AlarmConfig,
     range: Range,
     /// When this node knew anything: whatever has no figures then had not begun.
@@ -113,7 +112,7 @@ pub(super) struct View<'v> {
 impl<'v> View<'v> {
     /// What can be seen between two times, in seconds since 1970.
     pub(super) fn new(
-        service: &'v Service,
+        observe: Observe<'v>,
         config: &'v AlarmConfig,
         (from, until): (u64, u64),
     ) -> Self {
@@ -127,7 +126,7 @@ impl<'v> View<'v> {
             SAMPLE_SECONDS
         };
         let range = Range { from, until, step };
-        let past = service.watch().glance(Thing::Queues, range);
+        let past = observe.state.watch.glance(Thing::Queues, range);
         let values = past.points.iter();
         let known = Line {
             from: past.from,
@@ -135,7 +134,7 @@ impl<'v> View<'v> {
             values: values.map(|it| it.as_ref().map(|_| 0.0)).collect(),
         };
         Self {
-            service,
+            observe,
             config,
             range,
             known,
@@ -143,9 +142,9 @@ impl<'v> View<'v> {
     }
 
     /// What can be seen at the end of a period.
-    pub(super) fn at(service: &'v Service, config: &'v AlarmConfig, end: u64) -> Self {
+    pub(super) fn at(observe: Observe<'v>, config: &'v AlarmConfig, end: u64) -> Self {
         let span = config.period_seconds * (config.consecutive + 1);
-        Self::new(service, config, (end.saturating_sub(span), end))
+        Self::new(observe, config, (end.saturating_sub(span), end))
     }
 
     /// Whether this node knows what was at a time.
@@ -170,7 +169,7 @@ impl<'v> View<'v> {
     /// The series of an object; `None` if the object does not exist.
     pub(super) fn line(&self, object: &Object) -> Option<Line> {
         let thing = object.thing?;
-        let past = self.service.watch().glance(thing, self.range);
+        let past = self.observe.state.watch.glance(thing, self.range);
         let (_, name) = self.config.series();
         let kind = thing.object();
         Some(with_figures!(kind, F => self.values::<F>(kind, F::series(name), &past)))

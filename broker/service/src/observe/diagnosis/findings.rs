@@ -5,7 +5,7 @@ use millrace_model::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::queue::{Overflow, QueueCounters};
 use millrace_model::{Account, Name, limit};
 
-use super::throughput::{Flow, number};
+use super::throughput::{Throughput, number};
 
 /// After messages have waited this many seconds, the queue counts as having no consumer.
 const WAITED_MIN: u64 = 45;
@@ -44,7 +44,7 @@ pub(super) struct Facts<'q> {
     pub(super) jumped: Vec<String>,
     /// The topics that refuse what the queue refuses, as far as the caller may see them.
     pub(super) refusing: Vec<String>,
-    pub(super) flow: Flow,
+    pub(super) flow: Throughput,
 }
 
 /// The finding of a queue whose group cannot be asked.

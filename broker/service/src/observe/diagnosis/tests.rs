@@ -7,7 +7,7 @@ use millrace_model::queue::{DeadLetter, Overflow, QueueConfig, QueueCounters};
 use millrace_model::{Name, Revision, Timestamp, Versioned};
 
 use super::findings::Facts;
-use super::throughput::{Flow, Point};
+use super::throughput::{Point, Throughput};
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
@@ -46,7 +46,7 @@ fn facts(queue: &Queue, ready: u64, age: u64, step: Point) -> Facts<'_> {
         letters_of: Vec::new(),
         jumped: Vec::new(),
         refusing: Vec::new(),
-        flow: Flow::steps([step; 60]),
+        flow: Throughput::steps([step; 60]),
     }
 }
 

@@ -33,9 +33,9 @@ pub(super) struct Point {
 
 /// The totals of the last hour, in order.
 #[derive(Debug, Default)]
-pub(super) struct Flow(Vec<Point>);
+pub(super) struct Throughput(Vec<Point>);
 
-impl Flow {
+impl Throughput {
     pub(super) fn read(watch: &dyn Watch, thing: Thing, now: u64) -> Self {
         let range = Range {
             from: now.saturating_sub(SPAN),
@@ -140,7 +140,7 @@ pub(super) fn number(count: u64) -> f64 {
 }
 
 #[cfg(test)]
-impl Flow {
+impl Throughput {
     /// A queue whose totals grew by these each ten seconds.
     pub(super) fn steps(steps: impl IntoIterator<Item = Point>) -> Self {
         let mut sum = Point {

@@ -14,10 +14,9 @@ use millrace_model::router::{BacktestRequest, Compared, Rejection};
 use millrace_model::{Catalog, Event, Refusal, Timestamp, limit};
 use tokio::time::Instant;
 
-use super::comparison;
-use super::comparison::Spent;
+use super::comparison::{self, Spent};
 use super::{LOOK_EVERY, Versions, plugin_of};
-use crate::{Service, ServiceError};
+use crate::{Rollout, ServiceError};
 
 /// Bytes of events that a backtest has in memory at one time: a page, and what is around its
 /// events.
@@ -54,7 +53,7 @@ struct Found {
     next: u64,
 }
 
-impl Service {
+impl Rollout<'_> {
     /// Compares all events of a backtest, until it is cancelled or the node stops.
     pub(super) async fn run_backtest(self, task: BacktestTask, run: Run) {
         let compared = tokio::select! {
@@ -62,31 +61,31 @@ impl Service {
             compared = ServiceError::caught(self.compare_all(&task, &run)) => compared,
             // A page may take long, and others wait for their turn.
             () = self.cancelled(&task) => return,
-            () = self.stopped() => return,
+            () = self.context.stopped() => return,
         };
         let obstacle = compared.err().map(|denied| Obstacle {
             code: denied.code().to_owned(),
             detail: denied.to_string(),
             plugin: plugin_of(&run.versions[1]),
         });
-        let tasks = self.own_backtests();
-        tasks.end(task.id, self.clock().now(), obstacle);
+        let tasks = &*self.state.backtests;
+        tasks.end(task.id, self.context.clock().now(), obstacle);
     }
 
     /// Ready soon after somebody has cancelled a backtest.
-    async fn cancelled(&self, task: &BacktestTask) {
+    async fn cancelled(self, task: &BacktestTask) {
         let own = BacktestsWanted {
             subscription: task.subscription,
             id: Some(task.id),
             cancelled_at: None,
         };
-        let tasks = self.own_backtests();
+        let tasks = &*self.state.backtests;
         while tasks.query(&own).iter().any(BacktestTask::is_running) {
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
-    async fn compare_all(&self, task: &BacktestTask, run: &Run) -> Result<(), ServiceError> {
+    async fn compare_all(self, task: &BacktestTask, run: &Run) -> Result<(), ServiceError> {
         let mut found = Found {
             report: task.report.clone(),
             next: task.report.from_sequence,
@@ -94,7 +93,7 @@ impl Service {
         };
         let mut attempt = 0;
         while found.next <= task.report.to_sequence {
-            let turn = self.backtests_turn().acquire().await;
+            let turn = self.state.backtest_turn.acquire().await;
             let began = Instant::now();
             match self.compare_next(run, found.clone()).await {
                 Ok(more) => (found, attempt) = (more, 0),
@@ -107,7 +106,7 @@ impl Service {
                 Err(denied) => return Err(denied),
             }
             let processed = found.next - task.report.from_sequence;
-            let tasks = self.own_backtests();
+            let tasks = &*self.state.backtests;
             if !tasks.note(task.id, processed, &found.report) {
                 return Ok(());
             }
@@ -119,13 +118,16 @@ impl Service {
     }
 
     /// Compares the next events, as many as a page has.
-    async fn compare_next(&self, run: &Run, mut found: Found) -> Result<Found, ServiceError> {
+    async fn compare_next(self, run: &Run, mut found: Found) -> Result<Found, ServiceError> {
         self.check_backtested(run)?;
         let (next, last) = (found.next, found.report.to_sequence);
         let left = u32::try_from(last - next + 1).unwrap_or(u32::MAX);
         let most = left.min(limit::PAGE_ITEMS_MAX);
         let wanted = EventsWanted::From(next);
-        let mut page = self.read_kept(&run.route.topic, wanted, most).await?;
+        let mut page = self
+            .messaging()
+            .read_retained(&run.route.topic, wanted, most)
+            .await?;
         page.items.retain(|(event, _)| event.sequence <= last);
         let passed = page.items.last().map(|(event, _)| event.sequence);
         found.next = passed.unwrap_or(last) + 1;
@@ -154,8 +156,8 @@ impl Service {
     }
 
     /// A backtest ends with its subscription.
-    fn check_backtested(&self, run: &Run) -> Result<(), ServiceError> {
-        let catalog = self.ledger().catalog();
+    fn check_backtested(self, run: &Run) -> Result<(), ServiceError> {
+        let catalog = self.context.log().catalog();
         let (topic, own) = (&run.route.topic, &run.versions[0]);
         let route = catalog.topics.get(&topic.name);
         let route = route.filter(|route| route.topic.id == topic.id);
@@ -169,7 +171,7 @@ impl Service {
 
     /// Runs both versions on stored events: one answer for each event.
     async fn rehearse(
-        &self,
+        self,
         run: &Run,
         (events, accepted_at): (Arc<[Event]>, Timestamp),
     ) -> Result<Vec<Compared>, ServiceError> {
@@ -181,7 +183,7 @@ impl Service {
             events,
             accepted_at,
         };
-        let compared = self.router().backtest(request).await?;
+        let compared = self.context.router().backtest(request).await?;
         if compared.len() != count {
             return Err(ServiceError::bug("there is not one answer for each event"));
         }

@@ -13,7 +13,7 @@ use millrace_model::deployment::{Cause, OldState};
 use millrace_model::score::{Figures, SECONDS_MAX, Score};
 use millrace_model::{Catalog, GroupId, Name, SubscriptionConfig, Timestamp};
 
-use crate::{Principal, Put, Service, ServiceError};
+use crate::{Principal, Put, Rollout, ServiceError};
 
 /// How often scores are judged.
 const JUDGE_EVERY: Duration = Duration::from_secs(1);
@@ -23,25 +23,25 @@ type Open = (Name, Arc<Subscription>);
 
 /// What is to become of a deployment, and why.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Sentence {
+pub(crate) enum GuardDecision {
     /// The version takes over.
     Promote(String),
     /// The version is rolled back.
     RollBack(String),
 }
 
-impl Service {
+impl Rollout<'_> {
     /// Ends deployments as their guards say while this node leads the catalog. Never ends.
     pub async fn follow_deployments(self) {
         let (mut open, mut seen) = (Vec::new(), None);
         loop {
-            let catalog = self.ledger().catalog();
+            let catalog = self.context.log().catalog();
             if seen != Some(catalog.revision) {
                 open = all_open(&catalog);
                 seen = Some(catalog.revision);
             }
             drop(catalog);
-            if !open.is_empty() && self.leads(GroupId::CATALOG) {
+            if !open.is_empty() && self.context.leads(GroupId::CATALOG) {
                 for one in &open {
                     self.judge(one).await;
                 }
@@ -50,11 +50,11 @@ impl Service {
         }
     }
 
-    async fn judge(&self, (topic, subscription): &Open) {
-        let Some(score) = self.score(subscription).await else {
+    async fn judge(self, (topic, subscription): &Open) {
+        let Some(score) = self.catalog().score(subscription).await else {
             return;
         };
-        let Some(sentence) = sentence(subscription, &score, self.clock().now()) else {
+        let Some(sentence) = sentence(subscription, &score, self.context.clock().now()) else {
             return;
         };
         let ended = self.end_deployment((topic, subscription), sentence, Some(score.figures()));
@@ -70,19 +70,19 @@ impl Service {
     /// `precondition_failed` when the subscription has changed, or what keeps the catalog from
     /// being changed.
     pub(crate) async fn end_deployment(
-        &self,
+        self,
         (topic, subscription): (&Name, &Subscription),
-        sentence: Sentence,
+        sentence: GuardDecision,
         score: Option<Figures>,
     ) -> Result<(), ServiceError> {
         let command = carry_out(topic, subscription, &sentence, score);
-        let _: Put<Subscription> = self.put(Principal::BROKER, command).await?;
+        let _: Put<Subscription> = self.auth().put(Principal::BROKER, command).await?;
         let name = &subscription.name;
         match sentence {
-            Sentence::RollBack(reason) => {
+            GuardDecision::RollBack(reason) => {
                 tracing::warn!(%topic, subscription = %name, reason, "a deployment was rolled back");
             }
-            Sentence::Promote(reason) => {
+            GuardDecision::Promote(reason) => {
                 tracing::info!(%topic, subscription = %name, reason, "a deployment was promoted");
             }
         }
@@ -105,10 +105,10 @@ fn all_open(catalog: &Catalog) -> Vec<Open> {
 }
 
 /// What the guard says now.
-fn sentence(subscription: &Subscription, score: &Score, now: Timestamp) -> Option<Sentence> {
+fn sentence(subscription: &Subscription, score: &Score, now: Timestamp) -> Option<GuardDecision> {
     let guard = &subscription.settings.config.canary.as_ref()?.guard;
     if let Some(reason) = guard.broken_by(score) {
-        return Some(Sentence::RollBack(reason));
+        return Some(GuardDecision::RollBack(reason));
     }
     let seconds = now.0.saturating_sub(subscription.deployments.last()?.at.0) / 1_000;
     if let Some(most) = guard.seconds
@@ -117,25 +117,25 @@ fn sentence(subscription: &Subscription, score: &Score, now: Timestamp) -> Optio
     {
         let events = score.events;
         let reason = format!("the guard held for {most} seconds and {events} events");
-        return Some(Sentence::Promote(reason));
+        return Some(GuardDecision::Promote(reason));
     }
     (seconds >= SECONDS_MAX.into())
-        .then(|| Sentence::RollBack("nobody has promoted it for a week".to_owned()))
+        .then(|| GuardDecision::RollBack("nobody has promoted it for a week".to_owned()))
 }
 
 /// The command that ends a deployment.
 fn carry_out(
     topic: &Name,
     present: &Subscription,
-    sentence: &Sentence,
+    sentence: &GuardDecision,
     score: Option<Figures>,
 ) -> CatalogCommand {
     let mut config: SubscriptionConfig = present.settings.config.clone();
     let mut old_state = OldState::Keep;
     let canary = config.canary.take();
     let reason = match sentence {
-        Sentence::RollBack(reason) => reason,
-        Sentence::Promote(reason) => {
+        GuardDecision::RollBack(reason) => reason,
+        GuardDecision::Promote(reason) => {
             if canary.as_ref().is_some_and(|canary| canary.migrates) {
                 old_state = OldState::Migrate;
             }
@@ -201,8 +201,8 @@ mod tests {
         score.to.failed = failed;
         let now = Timestamp(seconds * 1_000);
         sentence(&subscription(guard), &score, now).map(|sentence| match sentence {
-            Sentence::Promote(_) => 'p',
-            Sentence::RollBack(_) => 'r',
+            GuardDecision::Promote(_) => 'p',
+            GuardDecision::RollBack(_) => 'r',
         })
     }
 

@@ -13,10 +13,10 @@ use millrace_model::trail::Actor;
 use millrace_model::{Answer, Query, Revision, Timestamp};
 use tokio::time::Instant;
 
-use super::Which;
+use super::DeploymentRef;
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::{Principal, Service, ServiceError};
+use crate::{Principal, Rollout, ServiceError};
 
 /// How often the score of a deployment is looked at for whoever follows it.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ const TOLD_EVERY: Duration = Duration::from_secs(15);
 
 /// A deployment with what became of it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Deployed {
+pub struct DeploymentStatus {
     /// The deployment.
     pub deployment: Deployment,
     /// The plugin from before.
@@ -34,7 +34,7 @@ pub struct Deployed {
     /// What became of it.
     pub state: State,
     /// How it ended, if it did.
-    pub ended: Option<Ended>,
+    pub ended: Option<DeploymentEnd>,
     /// The first event that it held for; `None` when the topic does not keep that event any more,
     /// or the subscription runs from events.
     pub from_sequence: Option<u64>,
@@ -46,7 +46,7 @@ pub struct Deployed {
 
 /// The end of a deployment.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Ended {
+pub struct DeploymentEnd {
     /// When.
     pub at: Timestamp,
     /// Who ended it; `None` for the broker.
@@ -55,16 +55,16 @@ pub struct Ended {
     pub reason: Option<String>,
 }
 
-impl Service {
+impl Rollout<'_> {
     /// The deployments of a subscription that are remembered, newest first.
     ///
     /// # Errors
-    /// As [`Service::subscription`].
+    /// As [`crate::CatalogApi::subscription`].
     pub async fn deployments(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
-    ) -> Result<Vec<Deployed>, ServiceError> {
+    ) -> Result<Vec<DeploymentStatus>, ServiceError> {
         let (topic, subscription) = self.deployed(principal, (topic, name)).await?;
         let places = (0..subscription.deployments.len()).rev();
         let all = places.map(|place| self.tell_deployment(&topic, &subscription, place));
@@ -74,13 +74,13 @@ impl Service {
     /// One deployment of a subscription.
     ///
     /// # Errors
-    /// As [`Service::subscription`], and `deployment_not_found`.
+    /// As [`crate::CatalogApi::subscription`], and `deployment_not_found`.
     pub async fn deployment(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
-        which: Which,
-    ) -> Result<Deployed, ServiceError> {
+        which: DeploymentRef,
+    ) -> Result<DeploymentStatus, ServiceError> {
         let (topic, subscription) = self.deployed(principal, (topic, name)).await?;
         let place = place(&subscription.deployments, which)?;
         Ok(self.tell_deployment(&topic, &subscription, place).await)
@@ -90,20 +90,20 @@ impl Service {
     /// node stops.
     ///
     /// # Errors
-    /// As [`Service::deployment`].
+    /// As [`Self::deployment`].
     pub async fn deployment_after(
-        &self,
+        self,
         principal: Principal,
         names: (&str, &str),
-        known: &Deployed,
-    ) -> Result<Option<Deployed>, ServiceError> {
+        known: &DeploymentStatus,
+    ) -> Result<Option<DeploymentStatus>, ServiceError> {
         let until = Instant::now() + TOLD_EVERY;
         loop {
             tokio::select! {
                 () = tokio::time::sleep(LOOK_EVERY) => {}
-                () = self.stopped() => return Ok(None),
+                () = self.context.stopped() => return Ok(None),
             }
-            let which = Which::Number(known.deployment.number);
+            let which = DeploymentRef::Number(known.deployment.number);
             let now = self.deployment(principal, names, which).await?;
             if now != *known || Instant::now() >= until {
                 return Ok(Some(now));
@@ -112,29 +112,34 @@ impl Service {
     }
 
     async fn deployed(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
     ) -> Result<(Arc<Topic>, Arc<Subscription>), ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         let subscription = lookup::subscription(route, name)?;
         Ok((Arc::clone(&route.topic), Arc::clone(subscription)))
     }
 
     async fn tell_deployment(
-        &self,
+        self,
         topic: &Topic,
         subscription: &Subscription,
         place: usize,
-    ) -> Deployed {
+    ) -> DeploymentStatus {
         let all = &subscription.deployments;
         let deployment = all[place].clone();
         let (state, end) = Deployment::fate(all, place);
         let score = match state {
-            State::Running => self.score(subscription).await.map(|score| score.figures()),
+            State::Running => self
+                .catalog()
+                .score(subscription)
+                .await
+                .map(|score| score.figures()),
             _ => deployment.score,
         };
         // A subscription that runs from events changes its plugin at its own position, and can go
@@ -148,13 +153,13 @@ impl Service {
             true => self.first_event(topic, deployment.revision).await,
             false => None,
         };
-        Deployed {
+        DeploymentStatus {
             before: match &deployment.canary {
                 Some(_) => deployment.plugin.clone(),
                 None => place.checked_sub(1).and_then(|it| all[it].plugin.clone()),
             },
             state,
-            ended: end.map(|end| Ended {
+            ended: end.map(|end| DeploymentEnd {
                 at: end.at,
                 by: end.by.clone(),
                 reason: end.reason.clone(),
@@ -168,16 +173,18 @@ impl Service {
 
     /// The first event that was accepted when the topic's group had adopted this revision, or the
     /// next one; `None` when that is not known any more, or the group does not answer.
-    async fn first_event(&self, topic: &Topic, revision: Revision) -> Option<u64> {
+    async fn first_event(self, topic: &Topic, revision: Revision) -> Option<u64> {
         let question = Query::Events {
             topic: topic.id,
             wanted: EventsWanted::Following(revision),
             limit: 1,
         };
-        let found = self.ask(topic.group, question, |answer| match answer {
-            Answer::Events(page) => Some(page),
-            _ => None,
-        });
+        let found = self
+            .context
+            .query(topic.group, question, |answer| match answer {
+                Answer::Events(page) => Some(page),
+                _ => None,
+            });
         let page = found.await.ok()?.ok()?;
         let first = page.events.first().map(|event| event.sequence);
         let sequence = first.unwrap_or(page.last + 1);
@@ -187,13 +194,13 @@ impl Service {
 }
 
 /// The place of a deployment in the history.
-pub(super) fn place(all: &[Deployment], which: Which) -> Result<usize, ServiceError> {
+pub(super) fn place(all: &[Deployment], which: DeploymentRef) -> Result<usize, ServiceError> {
     let (found, detail) = match which {
-        Which::Latest => (
+        DeploymentRef::Latest => (
             all.len().checked_sub(1),
             "the subscription never had a plugin".to_owned(),
         ),
-        Which::Number(number) => (
+        DeploymentRef::Number(number) => (
             all.iter().position(|one| one.number == number),
             format!("deployment {number} is not remembered"),
         ),

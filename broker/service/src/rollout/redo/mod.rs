@@ -15,7 +15,7 @@ use millrace_model::{Answer, Catalog, Name, Proposal, Query, Refusal};
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::context::idempotency::Execution;
-use crate::{IdempotencyKey, Principal, Service, ServiceError};
+use crate::{IdempotencyKey, Principal, Rollout, ServiceError};
 
 /// What is asked of a redo.
 #[derive(Clone, Debug)]
@@ -32,14 +32,14 @@ pub struct RedoOrder {
 
 /// A redo, with the names that people know.
 #[derive(Clone, Debug)]
-pub struct Redone {
+pub struct RedoStatus {
     /// The redo.
     pub task: RedoTask,
     /// Messages by queue. One that was deleted, or is of another account, has no name.
     pub queues: Vec<(Option<Name>, Corrected)>,
 }
 
-impl Service {
+impl Rollout<'_> {
     /// Begins to put right what a subscription made of events that its topic keeps.
     ///
     /// # Errors
@@ -48,51 +48,63 @@ impl Service {
     /// `event_not_kept` when the topic does not keep the first event, `out_of_range`,
     /// `redo_running`, `account_full`, or what keeps the topic's group from answering.
     pub async fn start_redo(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
         order: RedoOrder,
         key: Option<IdempotencyKey>,
-    ) -> Result<Redone, ServiceError> {
+    ) -> Result<RedoStatus, ServiceError> {
         let resource = Resource::Subscription(topic, name);
-        self.authorize(principal, Action::Redrive, resource).await?;
-        self.authorize(principal, Action::Peek, Resource::Topic(topic))
+        self.auth()
+            .authorize(principal, Action::Redrive, resource)
+            .await?;
+        self.auth()
+            .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
         if let Some(with) = &order.with {
             // What it says is delivered, as after a deployment.
-            self.authorize(principal, Action::Put, resource).await?;
+            self.auth()
+                .authorize(principal, Action::Put, resource)
+                .await?;
             let plugin = Resource::Plugin(with.name.as_str());
-            self.authorize(principal, Action::Use, plugin).await?;
+            self.auth()
+                .authorize(principal, Action::Use, plugin)
+                .await?;
         }
         ServiceError::check(order.from.problem("/from").into_iter().collect())?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         let found = lookup::subscription(route, name)?;
         if order.with.is_some() {
-            self.authorize_destinations(principal, topic, &found.settings.config)
+            self.catalog()
+                .authorize_destinations(principal, topic, &found.settings.config)
                 .await?;
         }
         if !order.is_dry {
-            self.check_redo_effects(principal, found)?;
-            self.check_stored()?;
+            self.catalog().check_redo_effects(principal, found)?;
+            self.messaging().check_storage()?;
         }
         let plugin = self.redo_plugin(principal, &catalog, (route, found), order.with);
         let plugin = plugin.await.map_err(in_with)?;
         let (from, to) = self.redo_range(route, order.from, order.to).await?;
-        self.note(principal, Action::Redrive, resource).await?;
+        self.auth()
+            .audit(principal, Action::Redrive, resource)
+            .await?;
         let start = StartRedo {
             subscription: found.id,
             topic: route.topic.id,
             plugin: PluginBinding {
-                name: plugin.name.full(self.account()),
+                name: plugin.name.full(self.context.account()),
                 ..plugin
             },
             is_dry: order.is_dry,
             from,
             to,
         };
-        let target = self.topic_target(&route.topic, key);
-        let started = self.commit_keyed(target, &[], Proposal::bare(start));
+        let target = self.context.topic_target(&route.topic, key);
+        let started = self
+            .context
+            .commit_keyed(target, &[], Proposal::bare(start));
         match started.await?? {
             Execution::First(task) => Ok(self.redone(&catalog, *task)),
             Execution::Repeat(_) => self.last_redo(Principal::BROKER, (topic, name)).await,
@@ -105,20 +117,23 @@ impl Service {
     /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `redo_not_found`, or what keeps
     /// the topic's group from answering.
     pub async fn last_redo(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
-    ) -> Result<Redone, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Subscription(topic, name))
+    ) -> Result<RedoStatus, ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let catalog = self.fresh().await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         let found = lookup::subscription(route, name)?;
         let question = Query::Redos(Some(found.id));
-        let last = self.ask(route.topic.group, question, |answer| match answer {
-            Answer::Redos(redos) => Some(redos),
-            _ => None,
-        });
+        let last = self
+            .context
+            .query(route.topic.group, question, |answer| match answer {
+                Answer::Redos(redos) => Some(redos),
+                _ => None,
+            });
         let (_, last) = last.await??.pop().ok_or(Refusal::RedoNotFound)?;
         Ok(self.redone(&catalog, last))
     }
@@ -126,29 +141,33 @@ impl Service {
     /// Cancels the redo of a subscription. What it has put right stays so.
     ///
     /// # Errors
-    /// As [`Service::last_redo`].
+    /// As [`Self::last_redo`].
     pub async fn stop_redo(
-        &self,
+        self,
         principal: Principal,
         (topic, name): (&str, &str),
-    ) -> Result<Redone, ServiceError> {
+    ) -> Result<RedoStatus, ServiceError> {
         let resource = Resource::Subscription(topic, name);
-        self.authorize(principal, Action::Redrive, resource).await?;
-        self.note(principal, Action::Redrive, resource).await?;
-        let catalog = self.fresh().await?;
+        self.auth()
+            .authorize(principal, Action::Redrive, resource)
+            .await?;
+        self.auth()
+            .audit(principal, Action::Redrive, resource)
+            .await?;
+        let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         let stop = StopRedo {
             subscription: lookup::subscription(route, name)?.id,
             id: None,
             failure: None,
         };
-        let stopped = self.commit(route.topic.group, Proposal::bare(stop));
+        let stopped = self.context.commit(route.topic.group, Proposal::bare(stop));
         Ok(self.redone(&catalog, *stopped.await??))
     }
 
     /// The plugin that decides in a redo. One that was not asked for is that of the subscription.
     async fn redo_plugin(
-        &self,
+        self,
         principal: Principal,
         catalog: &Catalog,
         (route, found): (&TopicRoute, &Subscription),
@@ -163,7 +182,8 @@ impl Service {
             let detail = "the subscription has no plugin: say which one is to decide";
             ServiceError::problem("/plugin", "missing_field", detail)
         })?;
-        self.check_plugin(catalog, &plugin, Some(&config.to))
+        self.catalog()
+            .check_plugin(catalog, &plugin, Some(&config.to))
             .await?;
         let version = catalog.plugin(&plugin.name, &plugin.version);
         if version.is_some_and(|own| own.description.world == World::Stateful) {
@@ -174,20 +194,21 @@ impl Service {
         // An impure plugin would send new messages in every redo. The subscription's own plugin is
         // checked too: it may have been deployed before there were events to test it on.
         let topic = route.topic.name.as_str();
-        self.check_purity(principal, topic, Some(&config.to), &plugin)
+        self.catalog()
+            .check_purity(principal, topic, Some(&config.to), &plugin)
             .await?;
         Ok(plugin)
     }
 
     /// The first and the last event of a redo. All of them must be there when it begins.
     async fn redo_range(
-        &self,
+        self,
         route: &TopicRoute,
         from: Start,
         to: Option<u64>,
     ) -> Result<(u64, u64), ServiceError> {
-        let (first, last) = self.kept_range(&route.topic).await?;
-        let (from, _) = self.beginning(route, from).await?;
+        let (first, last) = self.messaging().retained_range(&route.topic).await?;
+        let (from, _) = self.messaging().beginning(route, from).await?;
         if !(first..=last).contains(&from) {
             let name = &route.topic.name;
             let detail = match first <= last {
@@ -202,13 +223,13 @@ impl Service {
     }
 
     /// A redo as the account knows it.
-    fn redone(&self, catalog: &Catalog, mut task: RedoTask) -> Redone {
-        task.plugin.name = task.plugin.name.short(self.account());
+    fn redone(self, catalog: &Catalog, mut task: RedoTask) -> RedoStatus {
+        task.plugin.name = task.plugin.name.short(self.context.account());
         let queues = task.found.queues.iter().map(|(id, corrected)| {
             let queue = catalog.queue(*id);
             (queue.map(|queue| queue.name.clone()), *corrected)
         });
-        Redone {
+        RedoStatus {
             queues: queues.collect(),
             task,
         }

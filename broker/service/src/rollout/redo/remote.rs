@@ -14,7 +14,7 @@ use millrace_model::{GroupId, PayloadRef, Proposal, QueueId, Refusal, Timestamp,
 
 use crate::limits::memory::answer_bytes;
 use crate::messaging::peek::PeekRequest;
-use crate::{Service, ServiceError};
+use crate::{Rollout, ServiceError};
 
 /// How long a message may be under way to its group, in milliseconds: the order of a queue can
 /// differ from the order of times by this much.
@@ -88,11 +88,11 @@ impl Recalled {
     }
 }
 
-impl Service {
+impl Rollout<'_> {
     /// Takes messages back that wait, or only counts them. All others were consumed, or are under
     /// way yet.
     pub(super) async fn recall_away(
-        &self,
+        self,
         catalog: &Catalog,
         astray: Vec<Astray>,
         is_dry: bool,
@@ -120,7 +120,7 @@ impl Service {
 
     /// The same for one queue. Returns the number of messages.
     async fn recall(
-        &self,
+        self,
         queue: &str,
         wrong: Vec<Astray>,
         is_dry: bool,
@@ -130,12 +130,15 @@ impl Service {
             return Ok(found.len() as u64);
         }
         let taken = found.into_iter().map(|sequence| {
-            self.located(queue, move |_, queue| async move {
+            self.context.locate(queue, move |_, queue| async move {
                 let purge = Purge {
                     queue: queue.id,
                     sequence: Some(sequence),
                 };
-                let purged = self.commit(queue.group, Proposal::bare(purge)).await?;
+                let purged = self
+                    .context
+                    .commit(queue.group, Proposal::bare(purge))
+                    .await?;
                 Ok(match purged {
                     // A consumer was faster.
                     Err(Refusal::MessageLeased(_)) => Ok(0),
@@ -151,11 +154,7 @@ impl Service {
     }
 
     /// The sequences of those messages that wait.
-    async fn find_waiting(
-        &self,
-        queue: &str,
-        wrong: Vec<Astray>,
-    ) -> Result<Vec<u64>, ServiceError> {
+    async fn find_waiting(self, queue: &str, wrong: Vec<Astray>) -> Result<Vec<u64>, ServiceError> {
         let (known, mut wrong): (Vec<_>, Vec<_>) =
             wrong.into_iter().partition(|it| it.sequence > 0);
         let mut found = Vec::new();
@@ -173,7 +172,7 @@ impl Service {
 
     /// Looks for messages among those that came between two times.
     async fn find_in(
-        &self,
+        self,
         queue: &str,
         (first, last): (u64, u64),
         (wrong, found): (&mut Vec<Astray>, &mut Vec<u64>),
@@ -202,7 +201,7 @@ impl Service {
 
     /// Reads messages, and moves those that are wanted from one list to the other.
     async fn compare(
-        &self,
+        self,
         group: GroupId,
         entries: &[&Peeked],
         wrong: &mut Vec<Astray>,
@@ -210,8 +209,8 @@ impl Service {
     ) -> Result<(), ServiceError> {
         let places: Vec<PayloadRef> = entries.iter().map(|entry| entry.payload).collect();
         let bytes = answer_bytes(places.iter().copied());
-        let _charge = self.answers().take(bytes).await?;
-        let texts = self.ledger().payloads(group, places).await?;
+        let _charge = self.context.responses().take(bytes).await?;
+        let texts = self.context.log().payloads(group, places).await?;
         for (entry, text) in entries.iter().zip(texts) {
             let form = Edited::form(&text);
             if let Some(at) = wrong.iter().position(|one| one.form == form) {
@@ -224,7 +223,7 @@ impl Service {
 
     /// A sequence in front of all waiting messages that came at a time or later, but for those that
     /// were under way.
-    async fn before(&self, queue: &str, at: u64) -> Result<u64, ServiceError> {
+    async fn before(self, queue: &str, at: u64) -> Result<u64, ServiceError> {
         let (mut low, mut high) = (0, SEQUENCE_MAX);
         while low + 1 < high {
             let middle = low + (high - low) / 2;
@@ -239,7 +238,7 @@ impl Service {
 
     /// The next messages that wait.
     async fn waiting(
-        &self,
+        self,
         queue: &str,
         after: u64,
         limit: u32,
@@ -249,7 +248,7 @@ impl Service {
             after: Some(after),
             limit,
         };
-        self.entries(queue, request).await
+        self.messaging().entries(queue, request).await
     }
 }
 

@@ -28,7 +28,7 @@ use crate::limits::memory::{answer_bytes, cut};
 use crate::messaging::cross_group;
 use crate::messaging::replan::{delay_until, readable, replanned, stays};
 use crate::rollout::backtest::with_plugin;
-use crate::{Service, ServiceError};
+use crate::{Rollout, ServiceError};
 
 /// How often the node looks for redos.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -81,14 +81,15 @@ struct Step {
     obstacle: Option<Obstacle>,
 }
 
-impl Service {
+impl Rollout<'_> {
     /// Runs the redos of the topics whose group this node leads. Never ends.
     pub async fn follow_redos(self) {
-        let service = self.everywhere().apart(READ_BYTES);
+        let context = self.context.unscoped().isolated(READ_BYTES);
+        let rollout = self.with(&context);
         let mut recalled = AllRecalled::new();
         loop {
             let began = Instant::now();
-            let has_moved = service.step_redos(&mut recalled).await;
+            let has_moved = rollout.step_redos(&mut recalled).await;
             let rest = match has_moved {
                 true => began.elapsed() * REST,
                 false => LOOK_EVERY,
@@ -98,14 +99,14 @@ impl Service {
     }
 
     /// Advances each redo by one step. Returns whether any made progress.
-    async fn step_redos(&self, recalled: &mut AllRecalled) -> bool {
+    async fn step_redos(self, recalled: &mut AllRecalled) -> bool {
         let mut before = std::mem::take(recalled);
-        let scope = self.push_scope();
-        let mut groups = self.ledger().data_groups();
+        let scope = self.context.leadership();
+        let mut groups = self.context.log().data_groups();
         groups.retain(|group| scope.leads(*group));
         let mut has_moved = false;
         for group in groups {
-            let running = self.ledger().look(group, Query::Redos(None)).await;
+            let running = self.context.log().look(group, Query::Redos(None)).await;
             let Ok(Answer::Redos(running)) = running else {
                 continue;
             };
@@ -128,7 +129,7 @@ impl Service {
     /// Advances a redo by one step. A redo that hits a bug is ended: it would hit the bug each
     /// time, and hold up all others. So is a redo that would reach into another account.
     async fn step_or_fail(
-        &self,
+        self,
         group: GroupId,
         redo: (SubscriptionId, &RedoTask),
         recalled: &mut Recalled,
@@ -144,13 +145,13 @@ impl Service {
 
     /// Advances a redo by one step. Returns whether it made progress.
     async fn step_redo(
-        &self,
+        self,
         group: GroupId,
         (id, task): (SubscriptionId, &RedoTask),
         recalled: &mut Recalled,
     ) -> Result<bool, ServiceError> {
         recalled.forget(task.next);
-        let catalog = self.ledger().catalog();
+        let catalog = self.context.log().catalog();
         let mut routes = catalog.topics.values();
         let route = routes.find(|route| route.topic.id == task.topic);
         let found = route.and_then(|route| {
@@ -180,7 +181,7 @@ impl Service {
         let away = self.recall_away(&catalog, astray, task.is_dry).await?;
         let (settled, away) = (step.settled.clone(), recalled.with(away));
         let redo = step.finish(here, away.clone());
-        let committed = self.commit(group, redo).await;
+        let committed = self.context.commit(group, redo).await;
         if !task.is_dry {
             let is_stale = matches!(committed, Ok(Err(Refusal::StalePlan(_))));
             recalled.note(settled, away, is_stale);
@@ -195,7 +196,7 @@ impl Service {
 
     /// Ends a redo that cannot go on.
     async fn fail_redo(
-        &self,
+        self,
         group: GroupId,
         (subscription, task): (SubscriptionId, &RedoTask),
         failure: Obstacle,
@@ -205,12 +206,12 @@ impl Service {
             id: Some(task.id),
             failure: Some(failure),
         };
-        self.commit(group, Proposal::bare(stop)).await??;
+        self.context.commit(group, Proposal::bare(stop)).await??;
         Ok(())
     }
 
     /// Plans the next events of a redo, as many as one step may have.
-    async fn plan_redo(&self, here: Here<'_>) -> Result<Step, ServiceError> {
+    async fn plan_redo(self, here: Here<'_>) -> Result<Step, ServiceError> {
         let task = here.task;
         let mut step = Step {
             next: task.next,
@@ -222,7 +223,9 @@ impl Service {
             settled: Vec::new(),
             obstacle: None,
         };
-        let is_full = self.storage_obstacle(&here.route.topic.name, true);
+        let is_full = self
+            .messaging()
+            .storage_obstacle(&here.route.topic.name, true);
         if let Some(obstacle) = is_full.filter(|_| !task.is_dry) {
             step.obstacle = Some(obstacle);
             return Ok(step);
@@ -241,7 +244,7 @@ impl Service {
     }
 
     /// Plans some of the next events.
-    async fn plan_page(&self, here: Here<'_>, step: &mut Step) -> Result<(), ServiceError> {
+    async fn plan_page(self, here: Here<'_>, step: &mut Step) -> Result<(), ServiceError> {
         let Here { route, task, .. } = here;
         let left = u32::try_from(task.to + 1 - step.next).unwrap_or(u32::MAX);
         let wanted = MadeWanted {
@@ -251,10 +254,12 @@ impl Service {
             limit: left.min(EVENTS_MAX),
         };
         let group = route.topic.group;
-        let made = self.ask(group, Query::Made(wanted), |answer| match answer {
-            Answer::Made(made) => Some(made),
-            _ => None,
-        });
+        let made = self
+            .context
+            .query(group, Query::Made(wanted), |answer| match answer {
+                Answer::Made(made) => Some(made),
+                _ => None,
+            });
         let MadeEvents { mut events, next } = made.await??;
         // The page reaches past the end of the redo if the topic has dropped its first events.
         events.retain(|(event, _)| event.sequence <= task.to);
@@ -264,8 +269,8 @@ impl Service {
         }
         let places: Vec<PayloadRef> = events.iter().map(|(event, _)| event.payload).collect();
         let bytes = answer_bytes(places.iter().copied());
-        let _charge = self.answers().take(bytes).await?;
-        let texts = self.ledger().payloads(group, places).await?;
+        let _charge = self.context.responses().take(bytes).await?;
+        let texts = self.context.log().payloads(group, places).await?;
         let taken: Vec<Taken> = events.into_iter().zip(texts).collect();
         let at = |((event, _), _): &Taken| event.accepted_at;
         for together in taken.chunk_by(|one, other| at(one) == at(other)) {
@@ -280,7 +285,7 @@ impl Service {
 
     /// Plans events that were accepted at one time. Returns the first event that did not fit.
     async fn plan_at_once(
-        &self,
+        self,
         here: Here<'_>,
         taken: &[Taken],
         step: &mut Step,
@@ -295,8 +300,11 @@ impl Service {
         let scope = Scope::Redrive(Arc::clone(here.subscription));
         let accepted = (Arc::clone(&events), accepted_at.unwrap_or_default());
         let place = (here.catalog, here.route);
-        let plans = self.plan_anew(place, scope, accepted, None).await?;
-        let now = self.clock().now();
+        let plans = self
+            .messaging()
+            .plan_anew(place, scope, accepted, None)
+            .await?;
+        let now = self.context.clock().now();
         let planned = sequences.into_iter().zip(plans).zip(&*events);
         for (at, ((sequence, mut plan), event)) in planned.enumerate() {
             step.since = step.since.max(plan.since);

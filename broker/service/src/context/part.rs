@@ -1,0 +1,66 @@
+//! The common form of the parts of the service.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::Context;
+
+/// One part of the service, such as [`Messaging`](crate::Messaging), bound to a [`Context`].
+///
+/// `S` holds the part's own state and the states of the lower parts that it calls, so its fields
+/// list all that the part can reach. A `Part` is two references, and is passed by value.
+pub struct Part<'a, S> {
+    pub(crate) context: &'a Context,
+    pub(crate) state: &'a Arc<S>,
+}
+
+impl<'a, S> Part<'a, S> {
+    pub(crate) fn new(context: &'a Context, state: &'a Arc<S>) -> Self {
+        Self { context, state }
+    }
+
+    /// This part in another context, such as that of another account.
+    pub(crate) fn with(self, context: &'a Context) -> Self {
+        Self { context, ..self }
+    }
+
+    /// An owned copy, for a task or stream that outlives the call.
+    pub(crate) fn owned(self) -> OwnedPart<S> {
+        OwnedPart {
+            context: self.context.clone(),
+            state: Arc::clone(self.state),
+        }
+    }
+}
+
+impl<S> Clone for Part<'_, S> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<S> Copy for Part<'_, S> {}
+
+impl<S> fmt::Debug for Part<'_, S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Part").field(self.context).finish()
+    }
+}
+
+/// A [`Part`] that owns its context and state.
+pub(crate) struct OwnedPart<S> {
+    context: Context,
+    state: Arc<S>,
+}
+
+impl<S> OwnedPart<S> {
+    pub(crate) fn part(&self) -> Part<'_, S> {
+        Part::new(&self.context, &self.state)
+    }
+}
+
+impl<S> Clone for OwnedPart<S> {
+    fn clone(&self) -> Self {
+        self.part().owned()
+    }
+}

@@ -1,0 +1,58 @@
+//! Hides from the results of a publish what the publisher may not `get`.
+
+use millrace_model::Refusal;
+use millrace_model::catalog::Topic;
+use millrace_model::router::Rejection;
+
+use crate::auth::access::Resource;
+use crate::auth::redact::HIDDEN;
+use crate::{Messaging, Principal, Published, ServiceError};
+
+impl Messaging<'_> {
+    /// Removes from the results of a publish the subscriptions that the publisher may not `get`.
+    /// Errors name no queue or subscription to a publisher of another account who may not either.
+    #[must_use]
+    pub fn redact_published(
+        self,
+        principal: Principal,
+        topic: &Topic,
+        mut published: Published,
+    ) -> Published {
+        if !principal.who.is_user() {
+            return published;
+        }
+        for event in published.results_mut() {
+            event.explained.retain(|it| {
+                let topic = it.topic.as_deref().unwrap_or(topic.name.as_str());
+                self.auth()
+                    .may_get(principal, Resource::Subscription(topic, &it.name))
+            });
+            if let Err(denied) = &mut event.result {
+                self.redact_refusal(principal, topic, denied);
+            }
+        }
+        published
+    }
+
+    /// Within one account the names stay: a publisher must be able to report what blocks it.
+    fn redact_refusal(self, principal: Principal, topic: &Topic, denied: &mut ServiceError) {
+        if self.auth().home(principal) == self.context.account() {
+            return;
+        }
+        match denied {
+            ServiceError::Refused(Refusal::QueueFull(queue)) => {
+                let name = self.context.account().short(queue).into_owned();
+                if !self.auth().may_get(principal, Resource::Queue(&name)) {
+                    HIDDEN.clone_into(queue);
+                }
+            }
+            ServiceError::Rejected(Rejection::ByPlugin { subscription, .. }) => {
+                let all = Resource::Subscription(topic.name.as_str(), "*");
+                if !self.auth().may_get(principal, all) {
+                    HIDDEN.clone_into(subscription);
+                }
+            }
+            _ => {}
+        }
+    }
+}
