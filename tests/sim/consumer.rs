@@ -5,7 +5,7 @@ use std::future::pending;
 use millrace_model::Refusal;
 use millrace_model::ports::Message;
 use millrace_model::receipt::Receipt;
-use millrace_service::{ReceiveRequest, Received, ServiceError, Settling};
+use millrace_service::{ReceiveRequest, Received, ServiceError, SettleAction};
 use millrace_tests::Fact;
 
 use crate::client::{CLIENT, Client, below, pause, percent};
@@ -44,7 +44,10 @@ impl Client {
             visibility_seconds: Some(1 + u32::try_from(below(4)).unwrap()),
         };
         let asked_at = self.scene.history.tick();
-        let received = self.service.receive(&CLIENT, queue, request, pending);
+        let received = self
+            .service
+            .messaging()
+            .receive(&CLIENT, queue, request, pending);
         match received.await {
             Ok(Received { messages, .. }) => {
                 self.note_received(queue, &messages, asked_at).await;
@@ -116,7 +119,7 @@ impl Client {
         if queue == THREE {
             self.scene.acking(&receipts);
         }
-        self.settle(queue, receipts, Settling::ACK).await
+        self.settle(queue, receipts, SettleAction::ACK).await
     }
 
     /// Those that were settled.
@@ -124,10 +127,15 @@ impl Client {
         &self,
         queue: &str,
         mut receipts: Vec<Receipt>,
-        settling: Settling,
+        settling: SettleAction,
     ) -> Vec<Receipt> {
         let asked = receipts.iter().copied().map(Some).collect();
-        let Ok(settled) = self.service.settle(CLIENT, queue, asked, settling).await else {
+        let Ok(settled) = self
+            .service
+            .messaging()
+            .settle(CLIENT, queue, asked, settling)
+            .await
+        else {
             return Vec::new();
         };
         let failed: Vec<u32> = settled.failed.iter().map(|(place, _)| *place).collect();
@@ -152,9 +160,9 @@ impl Client {
 
     async fn nack(&self, queue: &str, receipts: Vec<Receipt>) {
         let settling = match below(4) {
-            0 if queue == FOUR => Settling::Reject(None),
-            1 => Settling::Nack(None),
-            _ => Settling::Nack(Some(below(3))),
+            0 if queue == FOUR => SettleAction::Reject(None),
+            1 => SettleAction::Nack(None),
+            _ => SettleAction::Nack(Some(below(3))),
         };
         self.settle(queue, receipts, settling).await;
     }
@@ -163,7 +171,7 @@ impl Client {
         self.settle(
             queue,
             receipts,
-            Settling::Extend {
+            SettleAction::Extend {
                 seconds: 2,
                 is_late: false,
             },

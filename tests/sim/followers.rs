@@ -136,7 +136,7 @@ impl Client {
     /// Has a subscription go through some of the events again that it has handled.
     async fn replay(&self, follower: &str) {
         let place = (PAST, follower);
-        let Ok((cursor, _)) = self.service.cursor(CLIENT, place).await else {
+        let Ok((cursor, _)) = self.service.jobs().cursor(CLIENT, place).await else {
             return;
         };
         let done = cursor.replay.map_or(cursor.next, |replay| replay.then) - 1;
@@ -155,7 +155,7 @@ impl Client {
         };
         // If this node dies now, nobody knows.
         self.scene.followed(follower).doubts += 1;
-        let ordered = self.service.replay(CLIENT, place, order, None).await;
+        let ordered = self.service.jobs().replay(CLIENT, place, order, None).await;
         let ordered = ordered.map(|(cursor, _)| cursor);
         self.scene.tell(format!(
             "node {}: {follower} is to go back: {order:?}: {ordered:?}",
@@ -196,7 +196,7 @@ impl Client {
     /// How many events a subscription has still to come to; how it stands when there are none.
     pub(crate) async fn behind(&self, follower: &str) -> Option<u64> {
         let place = (PAST, follower);
-        let (cursor, last) = self.service.cursor(CLIENT, place).await.ok()?;
+        let (cursor, last) = self.service.jobs().cursor(CLIENT, place).await.ok()?;
         let lag = cursor.lag(last);
         if lag == 0 {
             let wanted = Wanted::Prefix {
@@ -204,7 +204,12 @@ impl Client {
                 after: None,
                 limit: 100,
             };
-            let state = self.service.state(CLIENT, place, wanted).await.ok()?;
+            let state = self
+                .service
+                .jobs()
+                .state(CLIENT, place, wanted)
+                .await
+                .ok()?;
             let entries = state.entries.into_iter();
             let counts = entries.filter_map(|(key, value)| {
                 let count = std::str::from_utf8(&value.bytes).ok()?.parse().ok()?;

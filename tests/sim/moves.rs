@@ -2,7 +2,7 @@
 
 use millrace_model::catalog::Catalog;
 use millrace_model::{GroupId, Refusal, SubscriptionId};
-use millrace_service::{ParkedList, ParkedRedrive, ParkedWanted, RedriveRequest, ServiceError};
+use millrace_service::{ParkedList, ParkedRedrive, ParkedSelection, RedriveRequest, ServiceError};
 
 use crate::client::{CLIENT, Client, below, name, pause};
 use crate::places::{AGAIN, DEAD, SUBSCRIPTION, TOPIC};
@@ -37,9 +37,10 @@ impl Client {
             topic: TOPIC,
             subscription: SUBSCRIPTION,
         };
-        let all = ParkedWanted::default();
+        let all = ParkedSelection::default();
         let done = self
             .service
+            .messaging()
             .redrive_parked(CLIENT, list, &all, REDRIVEN_MAX, None);
         match done.await {
             Ok(ParkedRedrive { redriven: 0, .. }) => {}
@@ -60,7 +61,12 @@ impl Client {
             to: Some(name(AGAIN)),
             max: 1 + u32::try_from(below(10)).unwrap(),
         };
-        match self.service.redrive(CLIENT, DEAD, &request, None).await {
+        match self
+            .service
+            .messaging()
+            .redrive(CLIENT, DEAD, &request, None)
+            .await
+        {
             Ok(0) | Err(ServiceError::Unavailable(_)) => {}
             Err(ServiceError::Refused(Refusal::StalePlan(_) | Refusal::QueueMoving(_))) => {}
             Ok(count) => {

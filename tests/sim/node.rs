@@ -111,10 +111,22 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         tokio::task::spawn_local(client().end_schedules()),
         tokio::task::spawn_local(client().change_followers()),
         tokio::task::spawn_local(client().correct_events()),
-        tokio::task::spawn_local(service.clone().follow_rights()),
-        tokio::task::spawn_local(service.clone().follow_schedules()),
-        tokio::task::spawn_local(service.clone().follow_events()),
-        tokio::task::spawn_local(service.clone().follow_redos()),
+        tokio::task::spawn_local({
+            let service = service.clone();
+            async move { service.auth().follow_rights().await }
+        }),
+        tokio::task::spawn_local({
+            let service = service.clone();
+            async move { service.jobs().follow_schedules().await }
+        }),
+        tokio::task::spawn_local({
+            let service = service.clone();
+            async move { service.jobs().follow_events().await }
+        }),
+        tokio::task::spawn_local({
+            let service = service.clone();
+            async move { service.rollout().follow_redos().await }
+        }),
     ];
     let pusher = Pusher::new(
         &service,
@@ -134,7 +146,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         }
     }
     tasks.iter().for_each(tokio::task::JoinHandle::abort);
-    service.stop();
+    service.context().stop();
     cluster.drain();
     cluster.hand_over().await;
     if pushing.await.is_err() {

@@ -164,11 +164,16 @@ impl Client {
         let (Some(topic), _) = to else {
             return self.send(to.1, event, options).await;
         };
-        let topic = self.service.topic_for_events(CLIENT, topic).await?;
-        let (events, mut permit) = (vec![incoming(event)], Permit::default());
-        let published = self
+        let topic = self
             .service
-            .publish(&topic, events, options, false, &mut permit);
+            .messaging()
+            .topic_for_events(CLIENT, topic)
+            .await?;
+        let (events, mut permit) = (vec![incoming(event)], Permit::default());
+        let published =
+            self.service
+                .messaging()
+                .publish(&topic, events, options, false, &mut permit);
         only(&published.await?)
     }
 
@@ -178,8 +183,15 @@ impl Client {
         event: Bytes,
         options: Options,
     ) -> Result<Accepted, ServiceError> {
-        let queue = self.service.queue_for_events(CLIENT, queue).await?;
-        let sent = self.service.send(&queue, vec![incoming(event)], options);
+        let queue = self
+            .service
+            .messaging()
+            .queue_for_events(CLIENT, queue)
+            .await?;
+        let sent = self
+            .service
+            .messaging()
+            .send(&queue, vec![incoming(event)], options);
         only(&sent.await?)
     }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millrace_model::query::KeptEvent;
 use millrace_model::{Answer, Query, ReplicatedLog as _};
-use millrace_service::{ServiceError, Wanted};
+use millrace_service::{EventSelection, ServiceError};
 
 use crate::client::{CLIENT, Client, name, pause};
 use crate::places::TOPIC;
@@ -19,9 +19,10 @@ impl Client {
             if self.catalog().is_none() {
                 continue;
             }
-            let read = self
-                .service
-                .topic_events(CLIENT, TOPIC, Wanted::From(0), 50);
+            let read =
+                self.service
+                    .messaging()
+                    .topic_events(CLIENT, TOPIC, EventSelection::From(0), 50);
             match read.await {
                 Ok(listed) => {
                     let events = listed.items.iter().map(|(event, _)| event.sequence);

@@ -11,7 +11,7 @@ use millrace_model::subscription::PluginBinding;
 use millrace_model::{
     Command, Decision, Event, GroupId, Plan, PlanRequest, Proposal, Refusal, ReplicatedLog as _,
 };
-use millrace_service::{ServiceError, Wanted};
+use millrace_service::{EventSelection, ServiceError};
 use millrace_tests::{Fact, History, Outcome};
 
 use crate::client::{CLIENT, Client, name, pause, percent};
@@ -120,9 +120,10 @@ impl Client {
 
     /// The first event and the last that the topic keeps, if it keeps any.
     async fn kept_in_past(&self) -> Option<Option<(u64, u64)>> {
-        let kept = self
-            .service
-            .topic_events(CLIENT, PAST, Wanted::From(0), 100);
+        let kept =
+            self.service
+                .messaging()
+                .topic_events(CLIENT, PAST, EventSelection::From(0), 100);
         let kept = kept.await.ok()?.items;
         let (first, last) = (kept.first(), kept.last());
         let ends = first.zip(last);
@@ -134,7 +135,11 @@ impl Client {
         let Some((_, last)) = self.kept_in_past().await? else {
             return Some(0);
         };
-        let redo = self.service.last_redo(CLIENT, (PAST, CORRECTED)).await;
+        let redo = self
+            .service
+            .rollout()
+            .last_redo(CLIENT, (PAST, CORRECTED))
+            .await;
         let task = match redo {
             Ok(redo) => redo.task,
             Err(ServiceError::Refused(Refusal::RedoNotFound)) => return Some(1),

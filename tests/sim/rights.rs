@@ -74,12 +74,17 @@ impl Client {
         if !has_token {
             let any = Precondition::default();
             let config = UserConfig::default();
-            service.put_user(CLIENT, name(USER), config, &any).await?;
-            let key = service.add_key(CLIENT, name(USER), KeyConfig::default());
+            service
+                .auth()
+                .put_user(CLIENT, name(USER), config, &any)
+                .await?;
+            let key = service
+                .auth()
+                .add_key(CLIENT, name(USER), KeyConfig::default());
             let token = key.await?.secret;
             changing.rights().token = Some(token);
         }
-        let present = service.user(CLIENT, USER).await?;
+        let present = service.auth().user(CLIENT, USER).await?;
         // A change that arrives late comes to nothing: another one was made since.
         let unchanged = Precondition {
             matches: vec![Tag::Version(present.settings.version)],
@@ -90,7 +95,9 @@ impl Client {
             policies: gives.then(|| name("operator")).into_iter().collect(),
             ..UserConfig::default()
         };
-        let put = service.put_user(CLIENT, name(USER), config, &unchanged);
+        let put = service
+            .auth()
+            .put_user(CLIENT, name(USER), config, &unchanged);
         put.await?;
         let mut rights = changing.rights();
         rights.shut_out = (!gives).then_some(rights.begun);
@@ -123,7 +130,7 @@ impl Client {
     async fn peek_as_user(&self) -> bool {
         let token = self.scene.rights.borrow().token.clone();
         let who = match token {
-            Some(token) => self.service.authenticate(token.as_bytes()).await,
+            Some(token) => self.service.auth().authenticate(token.as_bytes()).await,
             None => return false,
         };
         let Ok(who) = who else {
@@ -139,6 +146,10 @@ impl Client {
             limit: 1,
         };
         let principal = Principal::new(who, None);
-        self.service.peek(principal, FOUR, request).await.is_ok()
+        self.service
+            .messaging()
+            .peek(principal, FOUR, request)
+            .await
+            .is_ok()
     }
 }

@@ -23,7 +23,10 @@ impl Client {
             None => self.prepare(id).await?,
         };
         self.with(id, |event| event.transaction = Some(sequence));
-        let committed = self.service.commit_transaction(CLIENT, PENDING, sequence);
+        let committed = self
+            .service
+            .messaging()
+            .commit_transaction(CLIENT, PENDING, sequence);
         let committed = committed.await.map(|_| ());
         let outcome = committed.as_ref().map_err(ServiceError::code);
         self.scene.tell(format!(
@@ -47,9 +50,10 @@ impl Client {
             let to = Destination::Queue(name(queue));
             (to, Incoming::new(event.clone()))
         });
-        let prepared = self
-            .service
-            .prepare_transaction(CLIENT, PENDING, messages.into(), None);
+        let prepared =
+            self.service
+                .messaging()
+                .prepare_transaction(CLIENT, PENDING, messages.into(), None);
         // Of one whose answer is lost nobody knows: it is never committed.
         Ok(prepared.await?.sequence)
     }
@@ -67,7 +71,10 @@ impl Client {
                 wait_seconds: Some(0),
                 visibility_seconds: Some(1),
             };
-            let received = self.service.receive(&CLIENT, PENDING, request, pending);
+            let received = self
+                .service
+                .messaging()
+                .receive(&CLIENT, PENDING, request, pending);
             let Ok(received) = received.await else {
                 continue;
             };
@@ -79,6 +86,7 @@ impl Client {
                 // Its producer may have committed it in this moment.
                 let rolled_back = self
                     .service
+                    .messaging()
                     .roll_back_transaction(CLIENT, PENDING, sequence);
                 let _ = rolled_back.await;
             }

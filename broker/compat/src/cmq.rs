@@ -200,7 +200,7 @@ pub(crate) async fn answer(
         Ok(principal) => {
             drop(body);
             let call = Call {
-                settings: settings.within(visit.service().account()),
+                settings: settings.within(visit.service().context().account()),
                 visit,
                 principal: principal.via(action.name),
                 api,

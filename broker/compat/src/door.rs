@@ -184,7 +184,7 @@ async fn answer(settings: Arc<Settings>, mut visit: AdapterRequest) -> AdapterRe
             let asked = Place::new(&settings, &visit);
             visit.forget_head();
             let call = Call {
-                settings: settings.within(visit.service().account()),
+                settings: settings.within(visit.service().context().account()),
                 visit,
                 asked,
                 principal: principal.via(action.name),

@@ -110,7 +110,9 @@ async fn run(
     }
     let (topic, subscription) = (asked.topic, asked.subscription);
     let service = visit.service();
-    let queue = service.queue_of_subscription(principal, topic, subscription);
+    let queue = service
+        .catalog()
+        .queue_of_subscription(principal, topic, subscription);
     let queue = queue.await?;
     match asked.action {
         "event-grid:receive" => consume::receive(visit, principal, &queue).await,
@@ -125,13 +127,20 @@ async fn publish(
     topic: &str,
 ) -> Result<Bytes, ServiceError> {
     let service = visit.service().clone();
-    let topic = service.topic_for_events(principal, topic).await?;
+    let topic = service
+        .messaging()
+        .topic_for_events(principal, topic)
+        .await?;
     let place = format!("{TOPICS}{}", topic.name);
     let (events, options) = visit.events(&place).await?;
     // Held until the events are stored.
-    let mut permit = service.admit()?;
-    let published = service.publish(&topic, events, options, false, &mut permit);
-    let published = service.redact_published(principal, &topic, published.await?);
+    let mut permit = service.context().admit()?;
+    let published = service
+        .messaging()
+        .publish(&topic, events, options, false, &mut permit);
+    let published = service
+        .messaging()
+        .redact_published(principal, &topic, published.await?);
     let mut results = published.events().map(|(_, event)| &event.result);
     match results.find_map(|result| result.as_ref().err()) {
         Some(denied) => Err(denied.clone()),

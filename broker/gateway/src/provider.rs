@@ -140,8 +140,8 @@ impl Providers {
             certificate: None,
         };
         let token = (digest::of(token), login.ends_at);
-        let now = service.clock().now();
-        Ok(used.logins.add(token, service.log_in(login), now))
+        let now = service.context().clock().now();
+        Ok(used.logins.add(token, service.auth().log_in(login), now))
     }
 
     /// When the keys of each provider were fetched last, in seconds since 1970.

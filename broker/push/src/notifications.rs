@@ -132,7 +132,7 @@ impl NotificationSender {
     /// Tells until the service stops. What is under way then is told again by the next leader.
     pub async fn run(mut self) {
         loop {
-            for (notifier, record) in self.service.untold() {
+            for (notifier, record) in self.service.observe().untold() {
                 self.begin((notifier, trial(&record)));
             }
             for alert in self.alone.alerts(&self.service) {
@@ -140,7 +140,7 @@ impl NotificationSender {
             }
             while self.alerting.try_join_next().is_some() {}
             tokio::select! {
-                () = self.service.stopped() => return,
+                () = self.service.context().stopped() => return,
                 () = tokio::time::sleep(LOOK_EVERY) => {}
                 Some(ended) = self.tasks.join_next() => match ended {
                     Ok(task) => drop(self.running.remove(&task)),
@@ -198,7 +198,7 @@ impl Shared {
     async fn tell_all(&self, (notifier, of): &Task) {
         let (mut pause, mut progress) = (PAUSE_MIN, Progress::default());
         let pending = || {
-            let untold = self.service.untold().into_iter();
+            let untold = self.service.observe().untold().into_iter();
             let own = untold.filter(|(name, record)| name == notifier && trial(record) == *of);
             own.map(|(_, record)| record).collect::<Vec<_>>()
         };
@@ -236,7 +236,7 @@ impl Shared {
             if !progress.ended.contains_key(&record.number)
                 && let Err(failed) = self.tell(notifier, record, progress).await
             {
-                let age = self.service.clock().now().since(record.at);
+                let age = self.service.context().clock().now().since(record.at);
                 let is_late = trial(record).is_some() || age > limit::ALARM_TOLD_MS_MAX;
                 if !failed.is_final && !is_late {
                     self.count("failed");
@@ -258,7 +258,10 @@ impl Shared {
                 failure
             });
             let failure = failure.clone();
-            let ended = self.service.end_telling(record.number, notifier, failure);
+            let ended = self
+                .service
+                .observe()
+                .end_telling(record.number, notifier, failure);
             is_done &= ended.await.is_ok();
         }
         is_done
@@ -268,7 +271,7 @@ impl Shared {
     async fn alert(&self, notifier: &Name, record: &Record) {
         let (mut pause, mut progress) = (PAUSE_MIN, Progress::default());
         while let Err(failure) = self.tell(notifier, record, &mut progress).await {
-            let age = self.service.clock().now().since(record.at);
+            let age = self.service.context().clock().now().since(record.at);
             let reason = failure.reason;
             tracing::warn!(%notifier, reason, "cannot send heartbeat or emergency notification");
             if failure.is_final || age > ALERT_MS_MAX {
@@ -292,7 +295,7 @@ impl Shared {
         record: &Record,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
-        let known = self.service.known_notifier(notifier);
+        let known = self.service.observe().known_notifier(notifier);
         let known = known.ok_or_else(|| Failure::last("the notifier was deleted"))?;
         match known.settings.config.target() {
             Some(Target::Webhook(webhook)) => self.post_event(webhook, record, progress).await,
@@ -306,7 +309,7 @@ impl Shared {
     async fn announce(&self, to: &Destination, record: &Record) -> Result<(), Failure> {
         let event = Event::from_json(form::event(record).to_string().into());
         let event = event.map_err(|_| Failure::last("the notification is not a valid event"))?;
-        let announced = self.service.announce_alarm(to, event).await;
+        let announced = self.service.observe().announce_alarm(to, event).await;
         announced.map_err(|denied| Failure {
             reason: denied.to_string(),
             is_final: false,
@@ -323,7 +326,7 @@ impl Shared {
         record: &Record,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
-        let sealing = self.service.sealing_keys();
+        let sealing = self.service.auth().sealing_keys();
         let secrets = webhook.secrets.iter().flatten();
         let keys = secrets.map(|secret: &Secret| {
             let key = secret.key();
@@ -346,7 +349,7 @@ impl Shared {
         let url = match slack.url.as_ref().ok_or_else(no_url)?.text() {
             Ok(url) => url.to_owned(),
             Err(sealed) => {
-                let url = unsealed(&self.service.sealing_keys(), &sealed)?;
+                let url = unsealed(&self.service.auth().sealing_keys(), &sealed)?;
                 String::from_utf8(url).map_err(|_| no_url())?
             }
         };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use millrace_model::catalog::Queue;
 use millrace_model::report::FailingPushes;
 use millrace_model::{GroupId, QueueId, Revision, limit};
-use millrace_service::{PushScope, Service};
+use millrace_service::{Leadership, Service};
 use prometheus_client::registry::Registry;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -57,7 +57,7 @@ impl Pusher {
         registry: &mut Registry,
     ) -> Self {
         Self {
-            service: service.apart(limit::PUSH_BYTES_IN_FLIGHT_MAX + RESERVED_BYTES),
+            service: service.isolated(limit::PUSH_BYTES_IN_FLIGHT_MAX + RESERVED_BYTES),
             outgoing,
             metrics: Arc::new(Metrics::new(failing, registry)),
             shared: None,
@@ -68,15 +68,15 @@ impl Pusher {
 
     /// Pushes until the service stops.
     pub async fn run(mut self) {
-        let mut followed: Option<PushScope> = None;
+        let mut followed: Option<Leadership> = None;
         loop {
-            let scope = self.service.push_scope();
+            let scope = self.service.context().leadership();
             if followed.as_ref() != Some(&scope) {
-                self.follow(self.service.pushing(&scope));
+                self.follow(self.service.catalog().pushing(&scope));
                 followed = Some(scope);
             }
             tokio::select! {
-                () = self.service.stopped() => break,
+                () = self.service.context().stopped() => break,
                 () = tokio::time::sleep(LOOK_EVERY) => {}
                 Some(Err(panic)) = self.tasks.join_next() => {
                     tracing::error!(%panic, "a push has failed, and all begin anew");

@@ -105,7 +105,7 @@ impl Pushed {
             while let Some((received, places)) = pushed.next(&places, &done).await {
                 // At format 1 a request that misses the start of a pause is better than an attempt
                 // that is counted without one.
-                let must_post = !pushed.shared.service.has_uncounted_return();
+                let must_post = !pushed.shared.service.messaging().has_uncounted_return();
                 if pushed.may_post() || (must_post && pushed.is_in_force()) {
                     let count = u32::try_from(received.messages.len()).unwrap_or(u32::MAX);
                     pushed.post_all(received, places, &done);
@@ -133,7 +133,9 @@ impl Pushed {
     async fn find_keys(&self) {
         let mut is_told = false;
         loop {
-            if let Some(keys) = Credentials::open(&self.push, &self.shared.service.sealing_keys()) {
+            if let Some(keys) =
+                Credentials::open(&self.push, &self.shared.service.auth().sealing_keys())
+            {
                 self.keys.get_or_init(|| keys);
                 return;
             }
@@ -187,7 +189,11 @@ impl Pushed {
 
     /// Whether the queue still has this `push`. The task is stopped only some time after a change.
     fn is_in_force(&self) -> bool {
-        let known = self.shared.service.known_queue(self.queue.name.as_str());
+        let known = self
+            .shared
+            .service
+            .context()
+            .known_queue(self.queue.name.as_str());
         known.is_some_and(|it| {
             it.id == self.queue.id && it.settings.config.push.as_deref() == Some(&self.push)
         })
@@ -212,7 +218,7 @@ impl Pushed {
         // Should the return fail, the skipped messages lose an attempt: never their only one.
         let mut may_look_ahead = !self.is_last(1);
         loop {
-            let can_skip = self.shared.service.has_uncounted_return();
+            let can_skip = self.shared.service.messaging().has_uncounted_return();
             self.health.rested(!can_skip).await;
             let allowed = {
                 let pace = self.pace.lock().await;
@@ -310,7 +316,9 @@ impl Pushed {
             visibility_seconds: Some(posts * self.push.timeout_seconds + SETTLE_SECONDS),
         };
         let service = &self.shared.service;
-        let received = service.receive_to_push(&self.queue, request, pick.after());
+        let received = service
+            .messaging()
+            .receive_to_push(&self.queue, request, pick.after());
         received.await
     }
 
@@ -324,7 +332,8 @@ impl Pushed {
         let queue = self.queue.name.as_str();
         let account = self.queue.name.account().unwrap_or_default();
         let service = &self.shared.service;
-        let is_stamped = |text: &str, stamp: &str| service.is_stamped(&account.full(text), stamp);
+        let is_stamped =
+            |text: &str, stamp: &str| service.auth().is_stamped(&account.full(text), stamp);
         for parcel in parcels(received.messages, &self.push, queue, &is_stamped) {
             let place = places.split(1);
             let (pushed, charge, done) = (Arc::clone(self), Arc::clone(&charge), done.clone());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use millrace_model::{Receipt, limit};
-use millrace_service::{Principal, Service, Settling};
+use millrace_service::{Principal, Service, SettleAction};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -20,7 +20,7 @@ const AT_ONCE: usize = limit::RECEIVE_MESSAGES_MAX as usize;
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) receipt: Receipt,
-    pub(crate) settling: Settling,
+    pub(crate) settling: SettleAction,
 }
 
 /// Settles messages of a queue until the channel closes. Messages that arrive while a command is
@@ -35,8 +35,8 @@ pub(crate) async fn run(service: Service, queue: String, mut done: mpsc::Receive
 }
 
 /// Groups the receipts by how they are settled.
-fn grouped(batch: impl Iterator<Item = Done>) -> Vec<(Settling, Vec<Receipt>)> {
-    let mut groups: Vec<(Settling, Vec<Receipt>)> = Vec::new();
+fn grouped(batch: impl Iterator<Item = Done>) -> Vec<(SettleAction, Vec<Receipt>)> {
+    let mut groups: Vec<(SettleAction, Vec<Receipt>)> = Vec::new();
     for Done { receipt, settling } in batch {
         match groups.iter_mut().find(|(how, _)| *how == settling) {
             Some((_, receipts)) => receipts.push(receipt),
@@ -47,11 +47,14 @@ fn grouped(batch: impl Iterator<Item = Done>) -> Vec<(Settling, Vec<Receipt>)> {
 }
 
 /// Settles messages, with retries. A message that cannot be settled comes back when its lease ends.
-async fn settle(service: &Service, queue: &str, receipts: Vec<Receipt>, how: Settling) {
+async fn settle(service: &Service, queue: &str, receipts: Vec<Receipt>, how: SettleAction) {
     let until = Instant::now() + SETTLE_MAX;
     let receipts: Vec<_> = receipts.into_iter().map(Some).collect();
     loop {
-        let settled = service.settle(Principal::BROKER, queue, receipts.clone(), how.clone());
+        let settled =
+            service
+                .messaging()
+                .settle(Principal::BROKER, queue, receipts.clone(), how.clone());
         let Err(denied) = settled.await else {
             return;
         };

@@ -68,6 +68,7 @@ impl Guarded<'_> {
     pub(crate) async fn read(&self, text: &str) -> Result<ResourcePolicyConfig, Fault> {
         let service = self.call.service();
         service
+            .auth()
             .may_put_policy(self.call.principal, &self.owner)
             .await?;
         if text.trim().is_empty() {
@@ -96,7 +97,7 @@ impl Guarded<'_> {
         if let Some(problem) = config.problems(&self.owner).first() {
             return Err(wrong(&problem.detail));
         }
-        self.call.service().check_policy_format(&config)?;
+        self.call.service().auth().check_policy_format(&config)?;
         Ok(config)
     }
 
@@ -105,11 +106,15 @@ impl Guarded<'_> {
         let (service, principal) = (self.call.service(), self.call.principal);
         let (owner, any) = (self.owner.clone(), Precondition::default());
         if config != ResourcePolicyConfig::default() {
-            let put = service.put_resource_policy(principal, owner, config, &any);
+            let put = service
+                .auth()
+                .put_resource_policy(principal, owner, config, &any);
             put.await?;
             return Ok(());
         }
-        let deleted = service.delete_resource_policy(principal, owner, &any);
+        let deleted = service
+            .auth()
+            .delete_resource_policy(principal, owner, &any);
         match deleted.await {
             Err(denied) if denied.code() != "policy_not_found" => Err(denied.into()),
             _ => Ok(()),
@@ -166,7 +171,7 @@ impl Guarded<'_> {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let present = match service.resource_policy(principal, &self.owner).await {
+            let present = match service.auth().resource_policy(principal, &self.owner).await {
                 Ok(policy) => Some(policy),
                 Err(denied) if denied.code() == "policy_not_found" => None,
                 Err(denied) => return Err(denied.into()),
@@ -180,12 +185,16 @@ impl Guarded<'_> {
             let unchanged = unchanged(present.as_deref());
             let owner = self.owner.clone();
             let changed = if statements.is_empty() {
-                let deleted = service.delete_resource_policy(principal, owner, &unchanged);
+                let deleted = service
+                    .auth()
+                    .delete_resource_policy(principal, owner, &unchanged);
                 deleted.await
             } else {
                 document["Statement"] = statements.into();
                 let config = self.convert(document.to_string())?;
-                let put = service.put_resource_policy(principal, owner, config, &unchanged);
+                let put = service
+                    .auth()
+                    .put_resource_policy(principal, owner, config, &unchanged);
                 put.await.map(drop)
             };
             match changed {

@@ -105,7 +105,7 @@ impl Call {
     /// The name of the user who asks.
     pub(super) fn user(&self) -> Option<Name> {
         match self.principal.who {
-            Who::Key(_) => Some(self.service().me(self.principal).user?.name.clone()),
+            Who::Key(_) => Some(self.service().auth().me(self.principal).user?.name.clone()),
             _ => None,
         }
     }

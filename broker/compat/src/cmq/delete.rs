@@ -3,7 +3,7 @@
 
 use millrace_model::problem::excerpt;
 use millrace_model::{Receipt, Refusal};
-use millrace_service::{ServiceError, Settling};
+use millrace_service::{ServiceError, SettleAction};
 
 use super::call::{Call, Output};
 use super::fault::{Failed, Fault, Kind};
@@ -46,7 +46,9 @@ async fn settled(call: &Call, handles: &[&str]) -> Result<Vec<(u32, Refusal)>, F
     let queue = call.parameters.required("queueName")?;
     let receipts = handles.iter().map(|handle| handle.parse::<Receipt>().ok());
     let (service, receipts) = (call.service(), receipts.collect());
-    let settled = service.settle(call.principal, queue, receipts, Settling::ACK);
+    let settled = service
+        .messaging()
+        .settle(call.principal, queue, receipts, SettleAction::ACK);
     Ok(settled.await?.failed)
 }
 

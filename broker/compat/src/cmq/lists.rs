@@ -81,7 +81,7 @@ impl<T> Page<T> {
 
 /// The page of queues that a request asks for, without those behind HTTP endpoints.
 pub(super) async fn queue_page(call: &Call) -> Result<Page<Arc<Queue>>, Fault> {
-    let mut all = call.service().queues(call.principal, ALL).await?;
+    let mut all = call.service().catalog().queues(call.principal, ALL).await?;
     all.retain(|queue| !endpoint::is_one(&queue.settings.config));
     if let Some(key) = call.parameters.text("tagKey") {
         all.retain(|queue| queue.settings.config.labels.get(key).is_some());
@@ -93,7 +93,7 @@ pub(super) async fn queue_page(call: &Call) -> Result<Page<Arc<Queue>>, Fault> {
 
 /// The page of topics that a request asks for.
 pub(super) async fn topic_page(call: &Call) -> Result<Page<Arc<TopicRoute>>, Fault> {
-    let mut all = call.service().topics(call.principal, ALL).await?;
+    let mut all = call.service().catalog().topics(call.principal, ALL).await?;
     if let Some(key) = call.parameters.text("tagKey") {
         all.retain(|route| route.topic.settings.config.labels.get(key).is_some());
     }
@@ -105,7 +105,10 @@ pub(super) async fn topic_page(call: &Call) -> Result<Page<Arc<TopicRoute>>, Fau
 /// The page of subscriptions that a request asks for.
 pub(super) async fn subscription_page(call: &Call) -> Result<Page<Arc<Subscription>>, Fault> {
     let topic = call.parameters.required("topicName")?;
-    let all = call.service().subscriptions(call.principal, topic, ALL);
+    let all = call
+        .service()
+        .catalog()
+        .subscriptions(call.principal, topic, ALL);
     let kind = ("subscriptionName", SUBSCRIPTIONS_MAX);
     let all = all.await?.into_iter().map(|(_, subscription)| subscription);
     Page::of(call, kind, all.collect(), |it| it.name.as_str())

@@ -89,10 +89,10 @@ pub(super) fn incoming(
     }
     let service = call.service();
     // Clients keep ids as numbers, some of them in 64 bits with a sign.
-    let id = (service.entropy().number() >> 1).to_string();
-    let now = service.clock().now();
+    let id = (service.context().entropy().number() >> 1).to_string();
+    let now = service.context().clock().now();
     let (source, body) = (place.to_owned(), body.to_owned());
-    let mut event = message::event(service.format(), id, source, now, body);
+    let mut event = message::event(service.context().format(), id, source, now, body);
     let user = call.user().map(|name| ("authid", name.to_string()));
     let marks = marks.iter().cloned().chain(user);
     event.extensions = marks

@@ -24,7 +24,10 @@ pub(super) async fn publish_batch(call: &Call) -> Result<Output, Fault> {
 /// Publishes messages, and gives their ids.
 async fn published(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
     let (name, service) = (call.parameters.required("topicName")?, call.service());
-    let topic = service.topic_for_events(call.principal, name).await?;
+    let topic = service
+        .messaging()
+        .topic_for_events(call.principal, name)
+        .await?;
     let marks = marks(call, &topic)?;
     let place = format!("/topics/{name}");
     let place = (place.as_str(), topic.settings.config.event_bytes_max());
@@ -34,9 +37,14 @@ async fn published(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault>
     let events = events.collect::<Result<Vec<_>, _>>()?;
     let events = events.into_iter().map(Ok).collect();
     // Held until the messages are stored.
-    let mut permit = service.admit()?;
-    let published = service.publish(&topic, events, Options::default(), false, &mut permit);
-    let published = service.redact_published(call.principal, &topic, published.await?);
+    let mut permit = service.context().admit()?;
+    let published =
+        service
+            .messaging()
+            .publish(&topic, events, Options::default(), false, &mut permit);
+    let published = service
+        .messaging()
+        .redact_published(call.principal, &topic, published.await?);
     let ids = ids(published.events())?;
     let is_kept = |event: &EventResult| {
         let deliveries = event.result.as_ref().map_or(0, |it| it.deliveries);
@@ -45,7 +53,7 @@ async fn published(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault>
     if published.events().any(|(_, event)| is_kept(event)) {
         return Ok(ids);
     }
-    let (kind, advice) = match service.has_subscriptions(&topic) {
+    let (kind, advice) = match service.catalog().has_subscriptions(&topic) {
         false => (&Kind::NO_SUBSCRIPTION, ""),
         true => (
             &Kind::NO_MATCH,

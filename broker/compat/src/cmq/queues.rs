@@ -23,7 +23,9 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         matches_none: vec![Tag::Like],
     };
     let service = call.service();
-    let put = service.put_queue(call.principal, name, config, &new);
+    let put = service
+        .catalog()
+        .put_queue(call.principal, name, config, &new);
     match put.await {
         Ok(put) => Ok(Output::of(&json!({ "queueId": queue_id(&put.thing) }))),
         Err(denied) if denied.code() == "precondition_failed" => {
@@ -37,7 +39,11 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
 /// `GetQueueAttributes`.
 pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let name = call.parameters.required("queueName")?;
-    let counted = call.service().counted_queue(call.principal, name).await?;
+    let counted = call
+        .service()
+        .catalog()
+        .counted_queue(call.principal, name)
+        .await?;
     let mut shown = attributes::of(call, &counted.queue, &counted.counters);
     // The SDKs for Python and PHP read it under this name.
     shown["rewindmsgNum"] = counted.counters.rewindable.into();
@@ -76,7 +82,7 @@ async fn unbind_once(call: &Call) -> Result<Output, Fault> {
 
 async fn queue(call: &Call, parameter: &str) -> Result<Arc<Queue>, Fault> {
     let name = call.parameters.required(parameter)?;
-    Ok(call.service().queue(call.principal, name).await?)
+    Ok(call.service().catalog().queue(call.principal, name).await?)
 }
 
 /// Changes a queue that nobody has changed since it was read.
@@ -84,6 +90,7 @@ async fn put(call: &Call, queue: &Queue, config: QueueConfig) -> Result<Output, 
     let (service, name) = (call.service(), queue.name.clone());
     let unchanged = unchanged(queue.settings.version);
     service
+        .catalog()
         .put_queue(call.principal, name, config, &unchanged)
         .await?;
     Ok(Output::nothing())
@@ -97,7 +104,7 @@ pub(super) async fn rewind(call: &Call) -> Result<Output, Fault> {
     let since = given.number::<u64>("startConsumeTime", 0, u64::MAX)?;
     let (since, now) = (
         since.unwrap_or_default(),
-        seconds(call.service().clock().now()),
+        seconds(call.service().context().clock().now()),
     );
     let kept = queue.settings.config.rewind_seconds;
     let oldest = now.saturating_sub(kept);
@@ -107,14 +114,17 @@ pub(super) async fn rewind(call: &Call) -> Result<Output, Fault> {
     }
     let to = RewindTo::Time(Timestamp(since.saturating_mul(1_000)));
     let (service, name) = (call.service(), queue.name.as_str());
-    service.rewind(call.principal, name, to).await?;
+    service.messaging().rewind(call.principal, name, to).await?;
     Ok(Output::nothing())
 }
 
 /// `ClearQueue`.
 pub(super) async fn clear(call: &Call) -> Result<Output, Fault> {
     let name = call.parameters.required("queueName")?;
-    call.service().purge(call.principal, name).await?;
+    call.service()
+        .messaging()
+        .purge(call.principal, name)
+        .await?;
     Ok(Output::nothing())
 }
 
@@ -124,6 +134,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let name = queue_name(call)?;
     let any = Precondition::default();
     match service
+        .catalog()
         .delete_queue(principal, name.clone(), false, &any)
         .await
     {
@@ -132,6 +143,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
         Err(denied) => return Err(denied.into()),
     }
     let sources = service
+        .catalog()
         .dead_letter_sources(principal, name.as_str())
         .await?;
     if let Some(source) = sources.first() {
@@ -139,7 +151,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
             format!("it is the dead-letter queue of {source}: call UnbindDeadLetter first");
         return Err(Fault::new(&Kind::BOUND, advice));
     }
-    service.delete_used_queue(principal, name).await?;
+    service.catalog().delete_used_queue(principal, name).await?;
     Ok(Output::nothing())
 }
 

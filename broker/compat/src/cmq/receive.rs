@@ -66,6 +66,7 @@ async fn received(call: &Call, max: u32) -> Result<(Vec<Message>, Received), Fau
     let left = || call.visit.left(begun);
     let received = call
         .service()
+        .messaging()
         .receive(&call.principal, queue, request, left);
     let mut received = received.await?;
     if received.messages.is_empty() {

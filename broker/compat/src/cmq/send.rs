@@ -41,7 +41,10 @@ pub(super) fn told_all(ids: &[String]) -> Output {
 async fn sent(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
     let (given, service) = (&call.parameters, call.service());
     let name = given.required("queueName")?;
-    let queue = service.queue_for_events(call.principal, name).await?;
+    let queue = service
+        .messaging()
+        .queue_for_events(call.principal, name)
+        .await?;
     let delay = given.number::<u64>("delaySeconds", 0, DELAY_SECONDS_MAX);
     let delay = delay.map_err(|fault| fault.with_kind(&Kind::DELAY))?;
     let place = format!("/queues/{name}");
@@ -55,9 +58,9 @@ async fn sent(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
         ..Options::default()
     };
     // Held until the messages are stored.
-    let _permit = service.admit()?;
+    let _permit = service.context().admit()?;
     let events = events.into_iter().map(Ok).collect();
-    let published = service.send(&queue, events, options).await?;
+    let published = service.messaging().send(&queue, events, options).await?;
     ids(published.events())
 }
 

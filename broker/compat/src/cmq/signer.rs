@@ -50,7 +50,7 @@ async fn new_signer(
     let (head, service) = (&visit.head, visit.service());
     let authorization = read.map_err(denied)?;
     check_time(service, text(&head.headers, "x-tc-timestamp"))?;
-    let signer = service.signer(authorization.key).await?;
+    let signer = service.auth().signer(authorization.key).await?;
     let names = ["content-type", "host", "x-tc-action", "x-tc-timestamp"];
     let mut headers = names.map(|name| (name, text(&head.headers, name)));
     // The SDK for Node.js sends the port, and signs the host without it.
@@ -81,7 +81,7 @@ async fn old_signer(
         return Err(Fault::new(&Kind::SECRET_ID, advice));
     }
     check_time(service, parameters.text("Timestamp").unwrap_or_default())?;
-    let signer = service.signer(key).await?;
+    let signer = service.auth().signer(key).await?;
     verify_any(visit.hosts(), |host| {
         let request = qcloud::Request {
             method: head.method.as_str(),
@@ -111,7 +111,7 @@ fn verify_any<'a>(
 }
 
 fn check_time(service: &Service, signed_at: &str) -> Result<(), ServiceError> {
-    let now = service.clock().now().0 / 1_000;
+    let now = service.context().clock().now().0 / 1_000;
     let signed_at = signed_at.parse::<u64>().ok();
     if signed_at.is_some_and(|it| now.abs_diff(it) <= CLOCK_OFF_SECONDS_MAX) {
         return Ok(());

@@ -73,7 +73,9 @@ async fn put_new(
     config: SubscriptionConfig,
 ) -> Result<Arc<Subscription>, Fault> {
     let (service, topic, absent) = (call.service(), topic.name.clone(), absent());
-    let put = service.put_subscription(call.principal, topic, name, config, &absent);
+    let put = service
+        .catalog()
+        .put_subscription(call.principal, topic, name, config, &absent);
     put.await
         .map(|put| put.thing)
         .map_err(|denied| match denied.code() {
@@ -102,7 +104,9 @@ async fn create_endpoint(
     let mut behind = QueueConfig::default();
     endpoint::set(&mut behind, url, content, strategy)?;
     let (service, principal, absent) = (call.service(), call.principal, absent());
-    let put = service.put_queue(principal, queue.clone(), behind, &absent);
+    let put = service
+        .catalog()
+        .put_queue(principal, queue.clone(), behind, &absent);
     put.await.map_err(|denied| match denied.code() {
         "precondition_failed" => exists(),
         _ => denied.into(),
@@ -110,7 +114,9 @@ async fn create_endpoint(
     let created = put_new(call, topic, name, config(&queue, filter.as_ref(), None)).await;
     if created.is_err() {
         let any = Precondition::default();
-        let deleted = service.delete_queue(principal, queue, false, &any);
+        let deleted = service
+            .catalog()
+            .delete_queue(principal, queue, false, &any);
         // The client is told why there is no subscription, whatever comes of the deletion.
         drop(deleted.await);
     }
@@ -132,7 +138,10 @@ async fn subscription(call: &Call) -> Result<Arc<Subscription>, Fault> {
         given.required("topicName")?,
         given.required("subscriptionName")?,
     );
-    let subscription = call.service().subscription(call.principal, topic, name);
+    let subscription = call
+        .service()
+        .catalog()
+        .subscription(call.principal, topic, name);
     Ok(subscription.await?)
 }
 
@@ -148,6 +157,7 @@ pub(super) async fn of(call: &Call, subscription: &Subscription) -> Result<Value
     if let Some(queue) = endpoint::behind(call, subscription) {
         let counted = call
             .service()
+            .catalog()
             .counted_queue(call.principal, queue.name.as_str());
         waiting = counted.await?.counters.entries();
         content = endpoint::content(&queue.settings.config).unwrap_or(content);
@@ -215,6 +225,7 @@ async fn change_endpoint(call: &Call, queue: &millrace_model::catalog::Queue) ->
     let (service, name) = (call.service(), queue.name.clone());
     let unchanged = unchanged(queue.settings.version);
     service
+        .catalog()
         .put_queue(call.principal, name, config, &unchanged)
         .await?;
     Ok(())
@@ -243,6 +254,7 @@ async fn put(
     let unchanged = unchanged(subscription.settings.version);
     let service = call.service();
     service
+        .catalog()
         .put_subscription(call.principal, topic, name, config, &unchanged)
         .await?;
     Ok(Output::nothing())
@@ -255,6 +267,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     if let Some(queue) = endpoint::behind(call, &subscription) {
         // The subscription goes with the queue, as do all others that lead only there.
         service
+            .catalog()
             .delete_used_queue(principal, queue.name.clone())
             .await?;
         return Ok(Output::nothing());
@@ -263,7 +276,10 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let topic =
         topic.map_err(|error| ServiceError::problem("topic", "invalid_name", error.to_string()))?;
     let any = Precondition::default();
-    let deleted = service.delete_subscription(principal, topic, subscription.name.clone(), &any);
+    let deleted =
+        service
+            .catalog()
+            .delete_subscription(principal, topic, subscription.name.clone(), &any);
     deleted.await?;
     Ok(Output::nothing())
 }

@@ -54,7 +54,9 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         labels.insert(label(FILTER_TYPE), "2".to_owned());
     }
     let (service, absent) = (call.service(), absent());
-    let put = service.put_topic(call.principal, name, config, &absent);
+    let put = service
+        .catalog()
+        .put_topic(call.principal, name, config, &absent);
     match put.await {
         Ok(put) => Ok(Output::of(&json!({ "topicId": topic_id(&put.thing) }))),
         Err(denied) => Err(match denied.code() {
@@ -81,7 +83,7 @@ fn set(call: &Call, config: &mut TopicConfig) -> Result<(), Fault> {
 /// The topic that a request names.
 pub(super) async fn topic(call: &Call) -> Result<Arc<Topic>, Fault> {
     let name = call.parameters.required("topicName")?;
-    Ok(call.service().topic(call.principal, name).await?)
+    Ok(call.service().catalog().topic(call.principal, name).await?)
 }
 
 /// `SetTopicAttributes`.
@@ -96,6 +98,7 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
     let (service, name) = (call.service(), topic.name.clone());
     let unchanged = unchanged(topic.settings.version);
     service
+        .catalog()
         .put_topic(call.principal, name, config, &unchanged)
         .await?;
     Ok(Output::nothing())
@@ -138,6 +141,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let any = Precondition::default();
     let deleted = call
         .service()
+        .catalog()
         .delete_topic(call.principal, name, false, &any);
     match deleted.await {
         Ok(()) => Ok(Output::nothing()),

@@ -6,7 +6,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use millrace_gateway::AdapterRequest;
 use millrace_model::{Name, Receipt, Refusal, limit};
-use millrace_service::{Principal, ReceiveRequest, ServiceError, Settling};
+use millrace_service::{Principal, ReceiveRequest, ServiceError, SettleAction};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -65,7 +65,9 @@ pub(super) async fn receive(
     let begun = Instant::now();
     let left = || visit.left(begun);
     let service = visit.service();
-    let received = service.receive(&principal, queue.as_str(), request, left);
+    let received = service
+        .messaging()
+        .receive(&principal, queue.as_str(), request, left);
     let received = received.await?;
     let mut text = Vec::with_capacity(received.bytes);
     text.extend_from_slice(b"{\"value\":[");
@@ -103,16 +105,16 @@ pub(super) async fn settle(
     })?;
     let service = visit.service();
     let settling = match action {
-        "event-grid:acknowledge" => Settling::ACK,
-        "event-grid:reject" => Settling::Reject(None),
+        "event-grid:acknowledge" => SettleAction::ACK,
+        "event-grid:reject" => SettleAction::Reject(None),
         "event-grid:release" => {
             let delay = number(visit, "releaseDelayInSeconds", 0, DELAY_SECONDS_MAX)?;
-            Settling::Nack(Some(delay.unwrap_or(0).into()))
+            SettleAction::Nack(Some(delay.unwrap_or(0).into()))
         }
         _ => {
-            let known = service.known_queue(queue.as_str());
+            let known = service.context().known_queue(queue.as_str());
             let config = known.map(|queue| queue.settings.config.clone());
-            Settling::Extend {
+            SettleAction::Extend {
                 seconds: config.unwrap_or_default().visibility_seconds,
                 is_late: false,
             }
@@ -122,7 +124,10 @@ pub(super) async fn settle(
         .iter()
         .map(|token| token.parse::<Receipt>().ok());
     let (queue, receipts) = (queue.as_str(), receipts.collect());
-    let settled = service.settle(principal, queue, receipts, settling).await?;
+    let settled = service
+        .messaging()
+        .settle(principal, queue, receipts, settling)
+        .await?;
     Ok(told(lock_tokens, settled.failed))
 }
 

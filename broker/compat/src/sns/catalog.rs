@@ -35,7 +35,10 @@ pub(super) async fn subscriptions(
         after: "",
         limit: u32::MAX - 1,
     };
-    let found = call.service().subscriptions(Principal::BROKER, topic, all);
+    let found = call
+        .service()
+        .catalog()
+        .subscriptions(Principal::BROKER, topic, all);
     Ok(found.await?.into_iter().map(|(_, found)| found).collect())
 }
 
@@ -49,11 +52,14 @@ pub(super) async fn edit_topic(
     let mut attempt = 0;
     loop {
         attempt += 1;
-        let topic = service.topic(call.principal, name).await?;
+        let topic = service.catalog().topic(call.principal, name).await?;
         let mut config = topic.settings.config.clone();
         change(&mut config)?;
         let unchanged = unchanged(topic.settings.version);
-        let put = service.put_topic(call.principal, topic.name.clone(), config, &unchanged);
+        let put =
+            service
+                .catalog()
+                .put_topic(call.principal, topic.name.clone(), config, &unchanged);
         match put.await {
             Ok(_) => return Ok(()),
             Err(error) if error.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}

@@ -78,6 +78,7 @@ async fn end(call: &Call, principal: Principal, names: &(Name, Name)) -> Result<
     let any = Precondition::default();
     let deleted = call
         .service()
+        .catalog()
         .delete_subscription(principal, topic, name, &any);
     if let Err(fault) = deleted.await.map_err(subscriptions::gone)
         && !is_gone(&fault)
@@ -92,7 +93,7 @@ async fn end(call: &Call, principal: Principal, names: &(Name, Name)) -> Result<
 async fn by_link(call: &Call, names: &(Name, Name), token: &str) -> Result<(), Fault> {
     let (topic, name) = names;
     let text = unsubscribe_text(topic.as_str(), name.as_str());
-    if !call.service().is_stamped(&text, token) {
+    if !call.service().auth().is_stamped(&text, token) {
         return Err(fault::parameter("Token"));
     }
     let principal = call.principal.with_broker_rights();

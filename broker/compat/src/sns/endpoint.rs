@@ -57,9 +57,13 @@ pub(super) fn has_own_queue(call: &Call, topic: &Topic, subscription: &Subscript
 /// The certificate of the endpoint with this id.
 pub(super) async fn certificate_pem(service: &Service, id: Uuid) -> Option<String> {
     let name = format!("{QUEUE}{id}");
-    let queue = service.queue(Principal::BROKER, &name).await.ok()?;
+    let queue = service
+        .catalog()
+        .queue(Principal::BROKER, &name)
+        .await
+        .ok()?;
     let key = queue.settings.config.push.as_ref()?.signing_key.as_ref()?;
-    let sealing = service.sealing_keys();
+    let sealing = service.auth().sealing_keys();
     let key = sealing.iter().find_map(|own| open(own, &key.bytes()))?;
     Notary::new(&key)?.certificate()
 }
@@ -67,7 +71,7 @@ pub(super) async fn certificate_pem(service: &Service, id: Uuid) -> Option<Strin
 /// A new key that signs the notifications of an endpoint. `None` without shared secrets; `token`
 /// fails then too, so no question is sent.
 async fn new_key(service: &Service) -> Option<SigningKey> {
-    let sealing = *service.sealing_keys().first()?;
+    let sealing = *service.auth().sealing_keys().first()?;
     let key = tokio::task::spawn_blocking(Notary::new_key).await;
     Some(SigningKey::sealed(&seal(&sealing, &key.ok()?.ok()?)))
 }
@@ -97,6 +101,7 @@ pub(super) async fn create(
     let (own, absent) = (queue_name(name)?, absent());
     let put = call
         .service()
+        .catalog()
         .put_queue(call.principal, own, queue, &absent);
     match put.await {
         Ok(_) => Ok(()),
@@ -123,7 +128,7 @@ pub(super) async fn change(
 /// topic covers that, except where changing a queue is explicitly denied.
 pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), Fault> {
     let service = call.service();
-    let topic = service.topic(Principal::BROKER, topic).await?;
+    let topic = service.catalog().topic(Principal::BROKER, topic).await?;
     let all = catalog::subscriptions(call, topic.name.as_str()).await?;
     for subscription in all {
         if !has_own_queue(call, &topic, &subscription) {
@@ -132,6 +137,7 @@ pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), F
         let own = queue_name(&subscription.name)?;
         let resource = Resource::Queue(own.as_str());
         if service
+            .auth()
             .check_not_denied(call.principal, Action::Put, resource)
             .is_err()
         {
@@ -178,7 +184,7 @@ async fn edit(
     let mut attempt = 0;
     loop {
         attempt += 1;
-        let (present, unchanged) = match service.known_queue(own.as_str()) {
+        let (present, unchanged) = match service.context().known_queue(own.as_str()) {
             Some(queue) => (
                 queue.settings.config.clone(),
                 unchanged(queue.settings.version),
@@ -190,7 +196,9 @@ async fn edit(
         if config == present {
             return Ok(());
         }
-        let put = service.put_queue(principal, own.clone(), config, &unchanged);
+        let put = service
+            .catalog()
+            .put_queue(principal, own.clone(), config, &unchanged);
         match put.await {
             Ok(_) => return Ok(()),
             Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
@@ -238,7 +246,7 @@ fn set_delivery(policy: &delivery::Policy, queue: &mut QueueConfig) {
 /// have deleted the subscription.
 pub(super) async fn remove(call: &Call, topic: &Name, subscription: &Name) -> Result<(), Fault> {
     let own = [QUEUE, subscription.as_str()].concat();
-    match call.service().known_queue(&own) {
+    match call.service().context().known_queue(&own) {
         Some(queue) => remove_queue(call, topic, &queue).await,
         None => Ok(()),
     }
@@ -251,7 +259,12 @@ pub(super) async fn remove_all(call: &Call, topic: &Name) -> Result<(), Fault> {
         after: "",
         limit: u32::MAX - 1,
     };
-    for queue in call.service().queues(Principal::BROKER, all).await? {
+    for queue in call
+        .service()
+        .catalog()
+        .queues(Principal::BROKER, all)
+        .await?
+    {
         remove_queue(call, topic, &queue).await?;
     }
     Ok(())
@@ -264,12 +277,16 @@ async fn remove_queue(call: &Call, topic: &Name, queue: &Queue) -> Result<(), Fa
     }
     // The right to end the subscription covers its queue, unless that is explicitly denied.
     let (service, resource) = (call.service(), Resource::Queue(queue.name.as_str()));
-    let denial = service.check_not_denied(call.principal, Action::Delete, resource);
+    let denial = service
+        .auth()
+        .check_not_denied(call.principal, Action::Delete, resource);
     if denial.is_err() {
         return Ok(());
     }
     let principal = call.principal.with_broker_rights();
-    let deleted = service.delete_used_queue(principal, queue.name.clone());
+    let deleted = service
+        .catalog()
+        .delete_used_queue(principal, queue.name.clone());
     match deleted.await {
         Err(denied) if denied.code() != "queue_not_found" => Err(denied.into()),
         _ => Ok(()),
@@ -287,7 +304,7 @@ fn is_of(queue: &Queue, topic: &Name) -> bool {
 
 /// Deletes the subscriptions of a topic that nobody confirmed in time.
 pub(super) async fn remove_unconfirmed(call: &Call, topic: &Topic) -> Result<(), Fault> {
-    let now = call.service().clock().now();
+    let now = call.service().context().clock().now();
     for subscription in catalog::subscriptions(call, topic.name.as_str()).await? {
         let settings = &subscription.settings;
         let until = settings.updated_at.plus_ms(CONFIRM_MS);
@@ -310,9 +327,12 @@ pub(super) async fn ask(
     let event = event(call, (topic, name), (question, &token));
     let own = queue_name(name)?;
     let queue: Arc<Queue> = service
+        .messaging()
         .queue_for_events(Principal::BROKER, own.as_str())
         .await?;
-    let sent = service.send(&queue, vec![Ok(Incoming::new(event))], Options::default());
+    let sent = service
+        .messaging()
+        .send(&queue, vec![Ok(Incoming::new(event))], Options::default());
     for (_, result) in sent.await?.events() {
         if let Err(denied) = &result.result {
             return Err(denied.clone().into());
@@ -327,8 +347,8 @@ fn event(
     (question, token): (Question, &str),
 ) -> Event {
     let service = call.service();
-    let now = service.clock().now();
-    let id = service.entropy().uuid(now).to_string();
+    let now = service.context().clock().now();
+    let id = service.context().entropy().uuid(now).to_string();
     let topic_name = topic.name.as_str();
     let arn = call.topic_arn(topic_name);
     let base = &call.asked.base_url;
@@ -376,8 +396,10 @@ fn event(
 /// A token that names the subscription to confirm and its own expiry time.
 fn token(call: &Call, topic: &str, name: &Name) -> Result<String, Fault> {
     let service = call.service();
-    let until = service.clock().now().plus_ms(CONFIRM_MS);
-    let stamp = &service.stamp(&ConfirmToken::text(topic, name.as_str(), until))?;
+    let until = service.context().clock().now().plus_ms(CONFIRM_MS);
+    let stamp = &service
+        .auth()
+        .stamp(&ConfirmToken::text(topic, name.as_str(), until))?;
     let id = &name.as_str().replace('-', "");
     Ok(ConfirmToken { id, until, stamp }.to_string())
 }
@@ -393,8 +415,10 @@ pub(super) fn confirmed(call: &Call, topic: &str, token: &str) -> Result<Name, F
     let id = Uuid::parse_str(id).map_err(|_| wrong())?;
     let name = Name::new(&id.to_string()).map_err(|_| wrong())?;
     let service = call.service();
-    let is_good = until >= service.clock().now()
-        && service.is_stamped(&ConfirmToken::text(topic, name.as_str(), until), stamp);
+    let is_good = until >= service.context().clock().now()
+        && service
+            .auth()
+            .is_stamped(&ConfirmToken::text(topic, name.as_str(), until), stamp);
     match is_good {
         true => Ok(name),
         false => Err(wrong()),

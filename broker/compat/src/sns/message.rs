@@ -135,8 +135,8 @@ impl Message {
     /// when its group or deduplication id does not suit the topic.
     pub(super) fn event(self, call: &Call, topic: &Topic) -> Result<Event, Fault> {
         let service = call.service();
-        let now = service.clock().now();
-        let id = service.entropy().uuid(now).to_string();
+        let now = service.context().clock().now();
+        let id = service.context().entropy().uuid(now).to_string();
         let config = &topic.settings.config;
         let structure = self.message_structure.as_deref();
         let structured = structure.map(|it| texts(&self.message, it)).transpose()?;
@@ -147,11 +147,11 @@ impl Message {
         let known = self.message_deduplication_id;
         let known = known.or_else(|| is_fifo.then(content));
         let sender = match call.principal.who {
-            Who::Key(_) => service.me(call.principal).user,
+            Who::Key(_) => service.auth().me(call.principal).user,
             _ => None,
         };
         let source = ["/topics/", topic.name.as_str()].concat();
-        let mut event = message::event(service.format(), id, source, now, text);
+        let mut event = message::event(service.context().format(), id, source, now, text);
         event.subject = self.subject;
         for (name, value) in [
             (TEXTS, texts),
@@ -166,7 +166,11 @@ impl Message {
                 event.extensions.push(extension);
             }
         }
-        message::put(service.format(), &mut event, self.message_attributes);
+        message::put(
+            service.context().format(),
+            &mut event,
+            self.message_attributes,
+        );
         Ok(event)
     }
 }

@@ -84,7 +84,10 @@ pub(super) async fn publish(call: &Call) -> Result<Output, Fault> {
 
 async fn topic(call: &Call, arn: Option<&str>) -> Result<Arc<Topic>, Fault> {
     let name = call.topic_of("TopicArn", arn)?;
-    let topic = call.service().topic_for_events(call.principal, name);
+    let topic = call
+        .service()
+        .messaging()
+        .topic_for_events(call.principal, name);
     Ok(topic.await?)
 }
 
@@ -163,9 +166,13 @@ async fn send(
         ..Options::default()
     };
     // Held until the events are stored.
-    let mut permit = service.admit()?;
-    let done = service.publish(topic, events.collect(), options, false, &mut permit);
-    let done = service.redact_published(call.principal, topic, done.await?);
+    let mut permit = service.context().admit()?;
+    let done = service
+        .messaging()
+        .publish(topic, events.collect(), options, false, &mut permit);
+    let done = service
+        .messaging()
+        .redact_published(call.principal, topic, done.await?);
     let mut results = Vec::new();
     for ((_, result), own) in done.events().zip(own) {
         results.push(told(call, topic, result, own).await);
@@ -196,6 +203,7 @@ async fn told(
     let name = topic.name.as_str();
     let first = call
         .service()
+        .messaging()
         .topic_event(Principal::BROKER, name, accepted.sequence);
     let first = first.await.ok();
     let stored = first.and_then(|first| Some(first.items.into_iter().next()?.1));

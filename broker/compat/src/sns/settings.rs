@@ -74,6 +74,7 @@ fn notification(call: &Call, topic: &Topic, name: &Name, protocol: &str) -> Noti
     // Where the nodes share no secret, only a signed request ends the subscription.
     let stamp = call
         .service()
+        .auth()
         .stamp(&unsubscribe_text(topic_name, name.as_str()));
     let link = match stamp {
         Ok(stamp) => format!("{link}&Token={stamp}"),

@@ -48,7 +48,11 @@ pub(super) async fn subscribe(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let wants_arn = optional_flag("ReturnSubscriptionArn", &request.return_subscription_arn)?;
     let topic = call.topic_of("TopicArn", request.topic_arn.as_deref())?;
-    let topic = call.service().topic(call.principal, topic).await?;
+    let topic = call
+        .service()
+        .catalog()
+        .topic(call.principal, topic)
+        .await?;
     let protocol = request.protocol.as_str();
     let subscription = match protocol {
         QUEUES => subscribe_queue(call, &topic, &request).await?,
@@ -114,9 +118,10 @@ async fn known_queue(
 ) -> Result<Option<Arc<Queue>>, Fault> {
     let (service, to) = (call.service(), DestinationRef::Queue(queue));
     service
+        .auth()
         .authorize_delivery(call.principal, topic.name.as_str(), to)
         .await?;
-    Ok(service.known_queue(queue.as_str()))
+    Ok(service.context().known_queue(queue.as_str()))
 }
 
 fn queue_config(
@@ -142,20 +147,23 @@ async fn subscribe_abroad(
 ) -> Result<Arc<Subscription>, Fault> {
     let name = catalog::subscription_name(topic, QUEUES, &request.endpoint)?;
     let (own, service) = (topic.name.clone(), call.service());
-    let present = service.subscription(call.principal, own.as_str(), name.as_str());
+    let present = service
+        .catalog()
+        .subscription(call.principal, own.as_str(), name.as_str());
     if present
         .await
         .is_ok_and(|it| it.settings.config.is_pending())
     {
         let any = Precondition::default();
         service
+            .catalog()
             .delete_subscription(call.principal, own, name.clone(), &any)
             .await?;
     }
     // AWS clients may know the default account by another number. Its native number then names no
     // other account.
     if let Ok(full) = Name::new(&format!("{account}:{queue}"))
-        && full.account() != Some(service.account())
+        && full.account() != Some(service.context().account())
     {
         let config = queue_config(call, (topic, &name), request, full)?;
         match put(call, (topic, &name), config, request).await {
@@ -189,11 +197,12 @@ async fn subscribe_endpoint(
     let resource = Resource::Subscription(topic.name.as_str(), name.as_str());
     // Authorize first: the next step deletes expired subscriptions that others have made.
     call.service()
+        .auth()
         .authorize(call.principal, Action::Put, resource)
         .await?;
     endpoint::remove_unconfirmed(call, topic).await?;
     let own = endpoint::queue_name(&name)?;
-    if given.is_masked() && call.service().known_queue(own.as_str()).is_none() {
+    if given.is_masked() && call.service().context().known_queue(own.as_str()).is_none() {
         let what = "Endpoint Reason: the password is masked: provide the actual password";
         return Err(fault::parameter(what));
     }
@@ -222,12 +231,17 @@ async fn put(
 ) -> Result<Arc<Subscription>, Fault> {
     let service = call.service();
     let (own, new) = ((topic.name.clone(), name.clone()), absent());
-    let put = service.put_subscription(call.principal, own.0, own.1, config, &new);
+    let put = service
+        .catalog()
+        .put_subscription(call.principal, own.0, own.1, config, &new);
     match put.await {
         Ok(put) => Ok(put.thing),
         Err(denied) if denied.code() == "precondition_failed" => {
             let (own, name_text) = (topic.name.as_str(), name.as_str());
-            let present = service.subscription(call.principal, own, name_text).await?;
+            let present = service
+                .catalog()
+                .subscription(call.principal, own, name_text)
+                .await?;
             let mut config = present.settings.config.clone();
             let attributes = (By::Create, &request.attributes);
             settings::set(call, (topic, name), &mut config, attributes)?;

@@ -54,10 +54,12 @@ pub(super) async fn find(
     name: &Name,
 ) -> Result<(Arc<Topic>, Arc<Subscription>), Fault> {
     let service = call.service();
-    let subscription = service.subscription(principal, topic.as_str(), name.as_str());
+    let subscription = service
+        .catalog()
+        .subscription(principal, topic.as_str(), name.as_str());
     let subscription = subscription.await.map_err(gone)?;
     // The settings of its topic hold for the subscription.
-    let topic = service.topic(Principal::BROKER, topic.as_str());
+    let topic = service.catalog().topic(Principal::BROKER, topic.as_str());
     Ok((topic.await.map_err(gone)?, subscription))
 }
 
@@ -93,7 +95,10 @@ pub(super) async fn edit(
         change(&found, &mut config)?;
         let unchanged = unchanged(subscription.settings.version);
         let (own, service) = (topic.clone(), call.service());
-        let put = service.put_subscription(principal, own, name.clone(), config, &unchanged);
+        let put =
+            service
+                .catalog()
+                .put_subscription(principal, own, name.clone(), config, &unchanged);
         match put.await {
             Ok(put) => return Ok((found, put.thing)),
             Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
@@ -129,7 +134,10 @@ async fn of_topic(
         after,
         limit: u32::try_from(list::PAGE).unwrap_or(u32::MAX),
     };
-    let found = call.service().subscriptions(call.principal, topic, span);
+    let found = call
+        .service()
+        .catalog()
+        .subscriptions(call.principal, topic, span);
     let found = found.await?.into_iter();
     Ok(found.map(|(_, it)| (topic.to_owned(), it)).collect())
 }
@@ -169,7 +177,11 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         after: topic,
         limit: u32::MAX - 1,
     };
-    let topics = call.service().topics(call.principal, span).await?;
+    let topics = call
+        .service()
+        .catalog()
+        .topics(call.principal, span)
+        .await?;
     let topics = topics
         .iter()
         .filter(|route| !route.subscriptions.is_empty());

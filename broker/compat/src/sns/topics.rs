@@ -65,7 +65,9 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         None => None,
     };
     let (service, new) = (call.service(), absent());
-    let put = service.put_topic(call.principal, name.clone(), config, &new);
+    let put = service
+        .catalog()
+        .put_topic(call.principal, name.clone(), config, &new);
     match put.await {
         Ok(_) => {
             if let Some(policy) = policy {
@@ -73,7 +75,10 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
             }
         }
         Err(denied) if denied.code() == "precondition_failed" => {
-            let present = service.topic(call.principal, name.as_str()).await?;
+            let present = service
+                .catalog()
+                .topic(call.principal, name.as_str())
+                .await?;
             check_same(call, &present, is_fifo, &request)?;
         }
         Err(denied) => return Err(denied.into()),
@@ -121,7 +126,7 @@ fn check_same(call: &Call, topic: &Topic, is_fifo: bool, request: &Request) -> R
 pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
-    let topic = call.service().topic(call.principal, name).await?;
+    let topic = call.service().catalog().topic(call.principal, name).await?;
     let subscriptions = catalog::subscriptions(call, name).await?;
     let shown = attributes::of(call, &topic, &subscriptions);
     Ok(Output::of(&json!({ "Attributes": shown })))
@@ -161,7 +166,11 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         after: &after,
         limit: u32::try_from(list::PAGE).unwrap_or(u32::MAX),
     };
-    let topics = call.service().topics(call.principal, span).await?;
+    let topics = call
+        .service()
+        .catalog()
+        .topics(call.principal, span)
+        .await?;
     let shown = topics.iter().take(list::PAGE).map(|route| {
         let arn = call.topic_arn(route.topic.name.as_str());
         json!({ "TopicArn": arn })
@@ -184,6 +193,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let any = Precondition::default();
     let deleted = call
         .service()
+        .catalog()
         .delete_topic(call.principal, name.clone(), true, &any);
     if let Err(denied) = deleted.await
         && denied.code() != "topic_not_found"

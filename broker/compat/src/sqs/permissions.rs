@@ -97,7 +97,10 @@ pub(super) async fn remove(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let guarded = asked(call, &request)?;
     let (service, principal) = (call.service(), call.principal);
-    if let Err(denied) = service.resource_policy(principal, &guarded.owner).await
+    if let Err(denied) = service
+        .auth()
+        .resource_policy(principal, &guarded.owner)
+        .await
         && denied.code() == "policy_not_found"
     {
         return Err(wrong_label(&request.label, "can't find label."));

@@ -137,11 +137,14 @@ pub(super) fn not_allowed(target: &str) -> String {
 /// Whether `queue` was exempt from the policy of `target`, and has left that target since.
 fn is_former_source(call: &Call, queue: &str, target: &Name) -> bool {
     let service = call.service();
-    let is_exempt = service.known_queue(target.as_str()).is_some_and(|target| {
-        let config = &target.settings.config;
-        stored_allow(call, config).is_some() && exempt(config).any(|name| name == queue)
-    });
-    let is_source = service.known_queue(queue).is_some_and(|source| {
+    let is_exempt = service
+        .context()
+        .known_queue(target.as_str())
+        .is_some_and(|target| {
+            let config = &target.settings.config;
+            stored_allow(call, config).is_some() && exempt(config).any(|name| name == queue)
+        });
+    let is_source = service.context().known_queue(queue).is_some_and(|source| {
         let dead_letter = source.settings.config.dead_letter.as_ref();
         dead_letter.is_some_and(|it| it.queue == *target)
     });

@@ -65,11 +65,16 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     strict::create(call, &name).await?;
     let service = call.service();
     let absent = absent();
-    let put = service.put_queue(call.principal, name.clone(), config, &absent);
+    let put = service
+        .catalog()
+        .put_queue(call.principal, name.clone(), config, &absent);
     match put.await {
         Ok(_) => set_policy(call, &name, policy).await?,
         Err(denied) if denied.code() == "precondition_failed" => {
-            let present = service.queue(call.principal, name.as_str()).await?;
+            let present = service
+                .catalog()
+                .queue(call.principal, name.as_str())
+                .await?;
             check_same(call, &present, &request.attributes)?;
         }
         Err(denied) => return Err(config_fault(denied, given, &request.attributes)),
@@ -191,7 +196,7 @@ pub(super) async fn find(call: &Call) -> Result<Output, Fault> {
     if request.owner.is_some_and(|it| it != call.settings.account) {
         return Err(missing_queue());
     }
-    let queue = call.service().queue(call.principal, &name).await;
+    let queue = call.service().catalog().queue(call.principal, &name).await;
     let queue = queue.map_err(unnamed)?;
     Ok(Output::of(
         &json!({ "QueueUrl": call.queue_url(queue.name.as_str()) }),
@@ -210,7 +215,11 @@ fn unnamed(denied: ServiceError) -> Fault {
 pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
-    let counted = call.service().counted_queue(call.principal, name).await;
+    let counted = call
+        .service()
+        .catalog()
+        .counted_queue(call.principal, name)
+        .await;
     let counted = counted.map_err(unnamed)?;
     attributes::check_names(&request.attribute_names)?;
     let config = &counted.queue.settings.config;
@@ -262,11 +271,18 @@ pub(super) async fn edit(
     let mut attempt = 0;
     loop {
         attempt += 1;
-        let queue = service.queue(call.principal, name).await.map_err(unnamed)?;
+        let queue = service
+            .catalog()
+            .queue(call.principal, name)
+            .await
+            .map_err(unnamed)?;
         let mut config = queue.settings.config.clone();
         change(&mut config)?;
         let unchanged = unchanged(queue.settings.version);
-        let put = service.put_queue(call.principal, queue.name.clone(), config, &unchanged);
+        let put =
+            service
+                .catalog()
+                .put_queue(call.principal, queue.name.clone(), config, &unchanged);
         match put.await {
             Ok(put) => return Ok(put.thing),
             Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
@@ -286,7 +302,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
                 after: &after,
                 limit: limit_of(None),
             };
-            call.service().queues(call.principal, span).await
+            call.service().catalog().queues(call.principal, span).await
         }
     };
     let max = request.max_results;
@@ -346,8 +362,13 @@ fn page_of(name: &str, urls: Vec<String>, next: Option<String>) -> Value {
 /// The queues whose `RedrivePolicy` names the queue `name`, as far as the caller may see them.
 async fn source_queues(call: &Call, name: &str) -> Result<Vec<Name>, Fault> {
     let service = call.service();
-    let sources = service.dead_letter_sources(call.principal, name).await;
-    Ok(service.visible_queues(call.principal, sources.map_err(unnamed)?))
+    let sources = service
+        .catalog()
+        .dead_letter_sources(call.principal, name)
+        .await;
+    Ok(service
+        .auth()
+        .visible_queues(call.principal, sources.map_err(unnamed)?))
 }
 
 /// `ListDeadLetterSourceQueues`.
@@ -358,7 +379,7 @@ pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
     if call.settings.is_strict {
         check_page(request.max_results)?;
     }
-    if let Some(queue) = call.service().known_queue(name)
+    if let Some(queue) = call.service().context().known_queue(name)
         && policy::targets_itself(call, name, &queue.settings.config)
     {
         sources.push(queue.name.clone());
@@ -388,6 +409,7 @@ pub(super) async fn purge(call: &Call) -> Result<Output, Fault> {
     let name = call.queue_name(request.queue_url.as_deref())?;
     strict::purge(call, name).await?;
     call.service()
+        .messaging()
         .purge(call.principal, name)
         .await
         .map_err(unnamed)?;
@@ -401,6 +423,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let name = call.queue_name(request.queue_url.as_deref())?;
     let name = Name::new(name).map_err(|_| missing_queue())?;
     call.service()
+        .catalog()
         .delete_used_queue(call.principal, name)
         .await?;
     Ok(Output::nothing())

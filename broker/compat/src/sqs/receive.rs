@@ -116,7 +116,7 @@ fn unstamped_id(queue: QueueId, sequence: u64) -> [u8; 16] {
 /// AWS's extended clients cut a handle at its last hyphen, so handles are hex. While nodes that
 /// read only base64url may be members, any of them could get the delete: handles keep that form.
 fn receipt_handle(call: &Call, receipt: Receipt) -> String {
-    if call.service().format().has(Feature::HexReceipts) {
+    if call.service().context().format().has(Feature::HexReceipts) {
         receipt.to_hex()
     } else {
         receipt.to_string()
@@ -132,10 +132,16 @@ pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
     let left = || call.visit.left(begun);
     let (service, who) = (call.service(), &call.principal);
     let received = match &receive.receive_request_attempt_id {
-        None => service.receive(who, queue, request, left).await?,
+        None => {
+            service
+                .messaging()
+                .receive(who, queue, request, left)
+                .await?
+        }
         Some(name) => {
             let attempt = Attempt::new(name)?;
             service
+                .messaging()
                 .receive_again(attempt, who, queue, request, left)
                 .await?
         }
@@ -153,6 +159,7 @@ pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
         is_fifo: false,
     };
     let kind = service
+        .context()
         .known_queue(queue)
         .map(|queue| queue.settings.config.kind);
     let wanted = Wanted {

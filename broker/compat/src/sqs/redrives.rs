@@ -65,6 +65,7 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
     };
     let sources = call
         .service()
+        .catalog()
         .dead_letter_sources(call.principal, queue)
         .await;
     if sources.map_err(resource)?.is_empty() {
@@ -74,6 +75,7 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
     }
     let task = call
         .service()
+        .jobs()
         .start_redrive(call.principal, queue, &order)
         .await;
     let task = task.map_err(resource)?;
@@ -93,6 +95,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     }
     let tasks = call
         .service()
+        .jobs()
         .redrives(call.principal, queue)
         .await
         .map_err(resource)?;
@@ -114,7 +117,11 @@ pub(super) async fn cancel(call: &Call) -> Result<Output, Fault> {
     let queue = name(call, &handle.source_arn)?;
     // An id that is not a number becomes 0, which no task has.
     let id = handle.task_id.parse().unwrap_or(0);
-    let task = call.service().stop_redrive(call.principal, queue, id).await;
+    let task = call
+        .service()
+        .jobs()
+        .stop_redrive(call.principal, queue, id)
+        .await;
     let moved = task.map_err(resource)?.moved;
     Ok(Output::of(
         &json!({ "ApproximateNumberOfMessagesMoved": moved }),
@@ -138,9 +145,10 @@ async fn destination(call: &Call, arn: &str) -> Result<Name, Fault> {
     let (service, resource) = (call.service(), Resource::Queue(name));
     // Whoever may send nothing there does not learn whether there is such a queue.
     service
+        .auth()
         .authorize(call.principal, Action::Send, resource)
         .await?;
-    match service.queue(Principal::BROKER, name).await {
+    match service.catalog().queue(Principal::BROKER, name).await {
         Ok(queue) => Ok(queue.name.clone()),
         Err(denied) => Err(match denied.code() {
             "queue_not_found" | "invalid_name" => missing(),
@@ -205,7 +213,8 @@ fn shown(call: &Call, queue: &str, task: &RedriveTask) -> Value {
     }
     if task.state == RedriveState::Failed {
         let to = task.to.as_ref();
-        let is_there = to.map(|(_, to)| call.service().known_queue(to.as_str()).is_some());
+        let is_there =
+            to.map(|(_, to)| call.service().context().known_queue(to.as_str()).is_some());
         let why = match is_there {
             // The message was sent directly to the dead-letter queue, or its source queue is gone.
             None => "CouldNotDetermineMessageSource",

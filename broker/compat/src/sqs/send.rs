@@ -144,7 +144,7 @@ pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
 /// The name of the sender, if the sender is a user.
 fn sender(call: &Call) -> Option<String> {
     let user = match call.principal.who {
-        Who::Key(_) => call.service().me(call.principal).user,
+        Who::Key(_) => call.service().auth().me(call.principal).user,
         _ => None,
     };
     user.map(|user| user.name.to_string())
@@ -154,6 +154,7 @@ async fn queue(call: &Call, url: Option<&str>) -> Result<std::sync::Arc<Queue>, 
     let name = call.queue_name(url)?;
     Ok(call
         .service()
+        .messaging()
         .queue_for_events(call.principal, name)
         .await?)
 }
@@ -179,9 +180,14 @@ async fn sent(call: &Call, queue: &Queue, all: Vec<Going>) -> Vec<Result<Sent, (
             ..Options::default()
         };
         // Held until the messages are stored.
-        let permit = call.service().admit();
+        let permit = call.service().context().admit();
         let published = match &permit {
-            Ok(_) => call.service().send(queue, events, options).await,
+            Ok(_) => {
+                call.service()
+                    .messaging()
+                    .send(queue, events, options)
+                    .await
+            }
             Err(denied) => Err(denied.clone()),
         };
         match published {
@@ -233,8 +239,8 @@ impl Message {
     fn going(self, call: &Call, queue: &Queue, (sender, digest): (Option<&str>, String)) -> Going {
         let bytes = self.size();
         let service = call.service();
-        let now = service.clock().now();
-        let id = service.entropy().uuid(now).to_string();
+        let now = service.context().clock().now();
+        let id = service.context().entropy().uuid(now).to_string();
         let body = self.message_body.unwrap_or_default();
         let sent = Sent {
             id: self.id,
@@ -245,7 +251,7 @@ impl Message {
             sequence_number: None,
         };
         let source = ["/queues/", queue.name.as_str()].concat();
-        let mut event = message::event(service.format(), id, source, now, body);
+        let mut event = message::event(service.context().format(), id, source, now, body);
         let trace = self.message_system_attributes.get(TRACE);
         let trace = trace.and_then(|trace| trace.string_value.clone());
         let trace = trace.or_else(|| call.asked.trace.clone());
@@ -270,7 +276,11 @@ impl Message {
                     .push((name.to_owned(), Extension::Text(value)));
             }
         }
-        message::put(service.format(), &mut event, self.message_attributes);
+        message::put(
+            service.context().format(),
+            &mut event,
+            self.message_attributes,
+        );
         Going {
             event,
             bytes,

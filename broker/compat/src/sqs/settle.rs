@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use millrace_model::{QueueKind, Receipt, Refusal, limit};
-use millrace_service::{ServiceError, Settling};
+use millrace_service::{ServiceError, SettleAction};
 use serde::Deserialize;
 
 use super::batch::{self, Failed, Id};
@@ -61,9 +61,10 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
     several.check("DeleteMessageBatchRequestEntry")?;
     let queue = call.queue_name(several.queue_url.as_deref())?;
     let receipts = several.entries.iter().map(|entry| entry.receipt().ok());
-    let settling = Settling::Ack { is_late: true };
+    let settling = SettleAction::Ack { is_late: true };
     let service = call.service();
     let settled = service
+        .messaging()
         .settle(call.principal, queue, receipts.collect(), settling)
         .await?;
     let mut failed = settled.failed.into_iter().peekable();
@@ -97,8 +98,10 @@ pub(super) async fn extend_batch(call: &Call) -> Result<Output, Fault> {
         let receipts = entries.iter().map(|(_, entry)| entry.receipt().ok());
         let (service, receipts) = (call.service(), receipts.collect());
         let is_late = true;
-        let settling = Settling::Extend { seconds, is_late };
-        let settled = service.settle(call.principal, queue, receipts, settling);
+        let settling = SettleAction::Extend { seconds, is_late };
+        let settled = service
+            .messaging()
+            .settle(call.principal, queue, receipts, settling);
         for (at, refusal) in settled.await?.failed {
             let (place, entry) = entries[at as usize];
             let fault = match refusal {
@@ -152,8 +155,8 @@ impl Entry {
     /// Deletes the message, or keeps it for so many seconds.
     async fn settle(&self, call: &Call, queue: &str, seconds: Option<u32>) -> Result<(), Fault> {
         let settling = match seconds {
-            None => Settling::Ack { is_late: true },
-            Some(seconds) => Settling::Extend {
+            None => SettleAction::Ack { is_late: true },
+            Some(seconds) => SettleAction::Extend {
                 seconds,
                 is_late: true,
             },
@@ -163,6 +166,7 @@ impl Entry {
         // Called even with an invalid receipt: an unknown queue is reported first.
         let service = call.service();
         let settled = service
+            .messaging()
             .settle(call.principal, queue, receipts, settling)
             .await?;
         receipt?;
@@ -208,7 +212,7 @@ fn not_a_handle(handle: &str) -> String {
 
 /// Whether the queue is a FIFO queue, whose receipts expire with their lease.
 fn is_fifo(call: &Call, queue: &str) -> bool {
-    let queue = call.service().known_queue(queue);
+    let queue = call.service().context().known_queue(queue);
     queue.is_some_and(|queue| queue.settings.config.kind == QueueKind::Fifo)
 }
 

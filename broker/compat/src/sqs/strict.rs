@@ -98,10 +98,14 @@ pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
     let service = call.service();
     let resource = Resource::Queue(name);
     service
+        .auth()
         .authorize(call.principal, Action::Purge, resource)
         .await?;
-    let queue = service.queue(Principal::BROKER, name).await?;
-    let (mut config, now) = (queue.settings.config.clone(), service.clock().now());
+    let queue = service.catalog().queue(Principal::BROKER, name).await?;
+    let (mut config, now) = (
+        queue.settings.config.clone(),
+        service.context().clock().now(),
+    );
     let last = config.labels.get(&label(PURGED_AT));
     let last = last.and_then(|text| text.parse().ok()).map(Timestamp);
     let refused = || {
@@ -115,7 +119,9 @@ pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
     config.labels.0.insert(label(PURGED_AT), now.0.to_string());
     let unchanged = unchanged(queue.settings.version);
     let principal = call.principal.with_broker_rights();
-    let put = service.put_queue(principal, queue.name.clone(), config, &unchanged);
+    let put = service
+        .catalog()
+        .put_queue(principal, queue.name.clone(), config, &unchanged);
     match put.await {
         // Most likely another purge.
         Err(denied) if denied.code() == "precondition_failed" => Err(refused()),
@@ -135,13 +141,17 @@ pub(super) async fn create(call: &Call, name: &Name) -> Result<(), Fault> {
     }
     let resource = Resource::Queue(name.as_str());
     service
+        .auth()
         .authorize(call.principal, Action::Put, resource)
         .await?;
-    if service.known_queue(name.as_str()).is_some() {
+    if service.context().known_queue(name.as_str()).is_some() {
         return Ok(());
     }
-    let changes = service.trail(Principal::BROKER, None, CHANGES).await?;
-    let (thing, now) = (format!("queue/{name}"), service.clock().now());
+    let changes = service
+        .auth()
+        .audit_log(Principal::BROKER, None, CHANGES)
+        .await?;
+    let (thing, now) = (format!("queue/{name}"), service.context().clock().now());
     let mut recent = changes
         .iter()
         .map(|it| &it.record)

@@ -25,7 +25,7 @@ pub(crate) fn log_in(gateway: &GatewayState, stream: &Secured) -> Option<Arc<Log
         ends_at,
         certificate: Some(certificate.id.clone()),
     };
-    let login = Arc::new(gateway.service().log_in(login));
+    let login = Arc::new(gateway.service().auth().log_in(login));
     // The revocation lists may have changed since the TLS handshake began.
     let tls = gateway.config().tls.as_ref();
     let is_revoked = tls.is_some_and(|tls| tls.has_revoked(&certificate.id));

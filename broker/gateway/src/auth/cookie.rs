@@ -49,13 +49,13 @@ pub(crate) fn token(gateway: &GatewayState, head: &Parts) -> Option<Vec<u8>> {
     let session = head.headers.get(SESSION)?.as_bytes();
     let sealed = URL_SAFE_NO_PAD.decode(kept(head)?).ok()?;
     let service = gateway.service();
-    let shared = service.sealing_keys();
+    let shared = service.auth().sealing_keys();
     let text = shared
         .iter()
         .find_map(|shared| open(&key(shared, session), &sealed))?;
     let (ends_at, token) = text.split_first_chunk()?;
     let ends_at = Timestamp(u64::from_be_bytes(*ends_at));
-    (service.clock().now() < ends_at).then(|| token.to_vec())
+    (service.context().clock().now() < ends_at).then(|| token.to_vec())
 }
 
 /// Whether a page sends a request by itself, and not the browser for its reader.

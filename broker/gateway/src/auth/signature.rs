@@ -26,7 +26,7 @@ pub(crate) async fn find_signer(service: &Service, head: &Parts) -> Result<Signe
     let authorization = authorization(head)?;
     let signed_at = authorization.signed_at(date(head)).map_err(denied)?;
     check_time(service, &signed_at)?;
-    service.signer(authorization.key).await
+    service.auth().signer(authorization.key).await
 }
 
 /// Checks that this key has signed a request with this body.
@@ -96,7 +96,7 @@ fn headers(head: &Parts) -> Vec<(&str, &str)> {
 fn check_time(service: &Service, signed_at: &str) -> Result<(), ServiceError> {
     let incomplete = || denied(Wrong::Incomplete("X-Amz-Date is no time"));
     let signed_at = Timestamp::read(signed_at).ok_or_else(incomplete)?;
-    if service.clock().now().0.abs_diff(signed_at.0) <= CLOCK_OFF_MS_MAX {
+    if service.context().clock().now().0.abs_diff(signed_at.0) <= CLOCK_OFF_MS_MAX {
         return Ok(());
     }
     let detail = "the request was signed more than 15 minutes ago, or the clock of the client is \
@@ -129,8 +129,8 @@ impl Call {
         let signer = find_signer(self.service(), &self.head).await?;
         if !is_small(&self.head.headers) {
             self.permit = match takes {
-                Takes::Component => self.service().admit_component()?,
-                _ => self.service().admit()?,
+                Takes::Component => self.service().context().admit_component()?,
+                _ => self.service().context().admit()?,
             };
         }
         let body = self.encoded_body(takes).await;

@@ -75,7 +75,7 @@ pub(crate) fn caller(
     }
     let sent = sent_by(head).or_else(|| cookie::token(gateway, head).map(Cow::Owned));
     if let (None, false, Some(login)) = (&sent, is_open, &client.login) {
-        let who = gateway.service().known_login(login.id());
+        let who = gateway.service().auth().known_login(login.id());
         let unsure = || Caller::Unsure(Proof::Certificate(login.id()));
         return Ok(who.map_or_else(unsure, Caller::Known));
     }
@@ -92,18 +92,18 @@ pub(crate) fn caller(
     }
     if let Some(providers) = &gateway.config().providers {
         let known = providers.known(&token);
-        if let Some(who) = known.and_then(|login| gateway.service().known_login(login)) {
+        if let Some(who) = known.and_then(|login| gateway.service().auth().known_login(login)) {
             return Ok(Caller::Known(who));
         }
         if providers.issued(&token) {
             return Ok(Caller::Unsure(Proof::Token(token.into())));
         }
     }
-    if tokens.is_none() && !Service::is_token(&token) {
+    if tokens.is_none() && !millrace_service::Auth::is_token(&token) {
         // Everybody may do everything here. Other nodes may know the token of an operator.
         return Ok(Caller::Known(Who::Anybody));
     }
-    Ok(match gateway.service().known(&token) {
+    Ok(match gateway.service().auth().known(&token) {
         Some(who) => Caller::Known(who),
         None => Caller::Unsure(Proof::Token(token.into())),
     })

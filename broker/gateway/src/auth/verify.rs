@@ -36,7 +36,7 @@ pub(crate) async fn authenticate(
 ) -> Result<Who, Failure> {
     let asked = match proof {
         Proof::Token(token) => guess(call, token).await,
-        Proof::Certificate(login) => answered(call.service().confirm_login(*login).await),
+        Proof::Certificate(login) => answered(call.service().auth().confirm_login(*login).await),
         Proof::Signature => signer(call, takes).await,
     };
     if let Ok(who) = &asked {
@@ -53,7 +53,7 @@ async fn guess(call: &Call, token: &[u8]) -> Result<Who, Failure> {
     };
     // Whoever has a good token is let in, whatever others do at the same address.
     let guesses =
-        preauth_limits.have_guessed_enough(address) && call.service().owner(token).is_none();
+        preauth_limits.have_guessed_enough(address) && call.service().auth().owner(token).is_none();
     if guesses {
         // Each of those who wait holds the head of a request.
         let _place = preauth_limits.penalty().ok_or_else(too_many)?;
@@ -137,9 +137,9 @@ pub(crate) async fn ask(gateway: &GatewayState, token: &[u8]) -> Result<Who, Fai
     if let Some(providers) = providers.filter(|it| it.issued(token)) {
         let login = providers.log_in(service, token).await;
         let login = login.map_err(challenged)?;
-        return answered(service.confirm_login(login).await);
+        return answered(service.auth().confirm_login(login).await);
     }
-    answered(service.authenticate(token).await)
+    answered(service.auth().authenticate(token).await)
 }
 
 fn answered(who: Result<Who, ServiceError>) -> Result<Who, Failure> {

@@ -258,7 +258,7 @@ pub(crate) async fn encoded(
     let Some(text) = gzip(text).await else {
         return response;
     };
-    let Ok(charge) = service.answers().try_take(text.len()) else {
+    let Ok(charge) = service.context().responses().try_take(text.len()) else {
         return response;
     };
     let headers = response.headers_mut();

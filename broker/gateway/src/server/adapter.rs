@@ -158,8 +158,8 @@ impl AdapterRequest {
         if !is_small(&self.head.headers) {
             let is_known = needs_nobody || self.signer.is_some() || self.who.is_some();
             self.permit = match is_known {
-                true => service.admit()?,
-                false => service.admit_component()?,
+                true => service.context().admit()?,
+                false => service.context().admit_component()?,
             };
         }
         let config = self.gateway.config();
@@ -193,7 +193,7 @@ impl AdapterRequest {
             params: Params::default(),
             unread: self.unread.clone(),
             exchange: Arc::clone(&self.exchange),
-            permit: self.gateway.service().admit()?,
+            permit: self.gateway.service().context().admit()?,
         };
         let decoded = decode::read(&mut call, place).await;
         self.permit = call.permit;
@@ -229,7 +229,9 @@ impl AdapterRequest {
                 let asked = verify::ask(&self.gateway, &token);
                 Box::pin(asked).await.map_err(Failure::into_denied)
             }
-            Ok(Caller::Unsure(Proof::Certificate(login))) => service.confirm_login(login).await,
+            Ok(Caller::Unsure(Proof::Certificate(login))) => {
+                service.auth().confirm_login(login).await
+            }
             Ok(Caller::Unsure(Proof::Signature)) | Err(_) => Err(unsigned()),
         }
     }

@@ -215,7 +215,7 @@ fn handle(
 /// Lets a request in, if its route holds requests back when there are too many.
 fn admit(gateway: &GatewayState, route: &Route) -> Result<Permit, ServiceError> {
     match route.is_held_back {
-        true => gateway.service().admit(),
+        true => gateway.service().context().admit(),
         false => Ok(Permit::default()),
     }
 }
@@ -265,7 +265,12 @@ impl Reply {
         if !is_read || is_charged || bytes <= SMALL_BYTES_MAX {
             return Ok(response);
         }
-        let charge = self.gateway.service().answers().try_take(bytes)?;
+        let charge = self
+            .gateway
+            .service()
+            .context()
+            .responses()
+            .try_take(bytes)?;
         Ok(response.map(|body| match body {
             Body::Whole(text) => Body::Whole(charge.hold(text)),
             stream @ Body::Stream(_) => stream,
@@ -355,7 +360,7 @@ fn request_id(gateway: &GatewayState, headers: &HeaderMap) -> HeaderValue {
     own.filter(sane)
         .and_then(|id| HeaderValue::from_bytes(id.as_bytes()).ok())
         .unwrap_or_else(|| {
-            let id = gateway.service().entropy().request_id();
+            let id = gateway.service().context().entropy().request_id();
             HeaderValue::from_bytes(&id).expect("hex digits")
         })
 }

@@ -58,7 +58,7 @@ async fn run(
     })?;
     shutdown.await;
     acceptor.stop();
-    gateway.state.service().stop();
+    gateway.state.service().context().stop();
     let graceful = Arc::into_inner(graceful).expect("the thread that shared it has ended");
     let finished = tokio::time::timeout(gateway.state.config().stop_max, graceful.shutdown()).await;
     if finished.is_err() {
@@ -169,7 +169,7 @@ impl Protocols {
         let is_http2 = tokio::select! {
             is_http2 = preface::is_http2(&stream) => is_http2?,
             () = tokio::time::sleep(config.idle_max) => return Err(ErrorKind::TimedOut.into()),
-            () = self.gateway.state.service().stopped() => return Err(ErrorKind::ConnectionAborted.into()),
+            () = self.gateway.state.service().context().stopped() => return Err(ErrorKind::ConnectionAborted.into()),
         };
         Ok((Stream::Plain(stream), is_http2))
     }

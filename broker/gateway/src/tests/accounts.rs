@@ -439,7 +439,10 @@ async fn no_account_has_the_number_that_others_call_the_default_one() {
     let (broker, path) = (operator(&door, ""), format!("/v1/accounts/{SHOP}"));
     let service = door.gateway.state.service();
     let [number, other] = [SHOP, "333333333333"].map(|it| it.parse().expect("a number"));
-    service.call_default_account(number).expect("it is free");
+    service
+        .auth()
+        .call_default_account(number)
+        .expect("it is free");
     let refused = broker.put(&path, &json!({})).await.expect(400);
     assert!(
         refused.json()["detail"]
@@ -449,6 +452,7 @@ async fn no_account_has_the_number_that_others_call_the_default_one() {
     let free = "/v1/accounts/333333333333";
     broker.put(free, &json!({})).await.expect(201);
     let taken = service
+        .auth()
         .call_default_account(other)
         .expect_err("it is taken");
     assert_eq!(taken.code(), "invalid_account");

@@ -110,7 +110,8 @@ async fn messages_that_find_no_room_go_back_to_their_queue() {
         .gateway
         .state
         .service()
-        .answers()
+        .context()
+        .responses()
         .try_take(2 * MIB - 1024)
         .expect("room");
     let answer = door

@@ -151,7 +151,10 @@ async fn a_queue_that_nobody_uses_goes_with_its_subscription() {
     let door = Door::new().with_orders().await;
     let queue = json!({"idle_seconds": 60});
     door.put("/v1/queues/work", &queue).await.expect(200);
-    let following = tokio::spawn(door.gateway.state.service().clone().follow_idle_queues());
+    let following = tokio::spawn({
+        let service = door.gateway.state.service().clone();
+        async move { service.jobs().follow_idle_queues().await }
+    });
     pass(&door, 50).await;
     // Whoever asks uses the queue, also if there is nothing in it.
     received(&door, json!({})).await;
@@ -174,7 +177,10 @@ async fn an_idle_queue_that_takes_dead_letters_keeps_its_subscription() {
     door.put("/v1/queues/work", &queue).await.expect(200);
     let other = json!({"dead_letter": {"queue": "work", "max_receives": 3}});
     door.put("/v1/queues/other", &other).await.expect(201);
-    let following = tokio::spawn(door.gateway.state.service().clone().follow_idle_queues());
+    let following = tokio::spawn({
+        let service = door.gateway.state.service().clone();
+        async move { service.jobs().follow_idle_queues().await }
+    });
     pass(&door, 70).await;
     door.get("/v1/queues/work").await.expect(200);
     let path = "/v1/topics/orders/subscriptions";
@@ -190,7 +196,10 @@ async fn an_idle_queue_that_a_notifier_names_keeps_its_subscription() {
     door.put("/v1/queues/work", &queue).await.expect(200);
     let notifier = json!({"queue": "work"});
     door.put("/v1/notifiers/log", &notifier).await.expect(201);
-    let following = tokio::spawn(door.gateway.state.service().clone().follow_idle_queues());
+    let following = tokio::spawn({
+        let service = door.gateway.state.service().clone();
+        async move { service.jobs().follow_idle_queues().await }
+    });
     pass(&door, 70).await;
     door.get("/v1/queues/work").await.expect(200);
     let path = "/v1/topics/orders/subscriptions/all";
@@ -203,7 +212,10 @@ async fn a_queue_that_was_used_before_its_move_is_not_idle() {
     let door = with_groups().await;
     let queue = json!({"idle_seconds": 60});
     door.put("/v1/queues/work", &queue).await.expect(200);
-    let following = tokio::spawn(door.gateway.state.service().clone().follow_idle_queues());
+    let following = tokio::spawn({
+        let service = door.gateway.state.service().clone();
+        async move { service.jobs().follow_idle_queues().await }
+    });
     pass(&door, 50).await;
     received(&door, json!({})).await;
     move_to(&door, "work", 2).await.expect(200);
@@ -222,7 +234,10 @@ async fn a_queue_with_an_endpoint_is_never_idle() {
         let push = json!({"url": "https://example.com/hook", "paused": paused});
         let queue = json!({"idle_seconds": 60, "push": push});
         door.put("/v1/queues/work", &queue).await.expect(200);
-        let following = tokio::spawn(door.gateway.state.service().clone().follow_idle_queues());
+        let following = tokio::spawn({
+            let service = door.gateway.state.service().clone();
+            async move { service.jobs().follow_idle_queues().await }
+        });
         pass(&door, 70).await;
         door.get("/v1/queues/work").await.expect(200);
         following.abort();

@@ -56,7 +56,10 @@ async fn a_late_ack_does_not_prolong_the_silence_of_a_stream() {
         acks: false,
     };
     let service = door.gateway.state.service();
-    let stream = service.stream(Principal::BROKER, "work", request).await;
+    let stream = service
+        .messaging()
+        .stream(Principal::BROKER, "work", request)
+        .await;
     let mut stream = stream.expect("a stream");
     let first = stream.next(std::future::pending).await.expect("no error");
     let receipt = first.expect("a message").messages[0].lease.receipt;
@@ -185,7 +188,7 @@ async fn long_polls_end_when_the_node_stops() {
     let wait = json!({"wait_seconds": 30});
     let poll = door.post("/v1/queues/work/receive", &wait);
     let began = tokio::time::Instant::now();
-    let stop = async { door.gateway.state.service().stop() };
+    let stop = async { door.gateway.state.service().context().stop() };
     let (answer, ()) = tokio::join!(poll, stop);
     assert_eq!(answer.expect(200).json(), json!({"messages": []}));
     assert_eq!(began.elapsed().as_secs(), 0);

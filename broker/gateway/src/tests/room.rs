@@ -57,7 +57,8 @@ async fn messages_of_a_client_that_leaves_before_there_is_room_for_them_go_back(
         .gateway
         .state
         .service()
-        .answers()
+        .context()
+        .responses()
         .try_take(all)
         .expect("room");
     let body = json!({});

@@ -11,6 +11,7 @@ fn node() -> Door {
     door.gateway
         .state
         .service()
+        .auth()
         .share_secrets(["that of all nodes"]);
     door
 }
@@ -85,6 +86,7 @@ async fn a_session_counts_at_all_nodes_for_half_a_day() {
         .gateway
         .state
         .service()
+        .auth()
         .share_secrets(["another one"]);
     assert_eq!(browser.status(&stranger).await, 401);
 }
@@ -145,6 +147,7 @@ async fn what_cannot_become_a_session_is_refused() {
     open.gateway
         .state
         .service()
+        .auth()
         .share_secrets(["that of all nodes"]);
     assert_eq!(begin(&open, &"x".repeat(2_900)).await.status, 201);
     let long = begin(&open, &"x".repeat(2_901)).await;

@@ -25,6 +25,7 @@ impl AccessKey {
         door.gateway
             .state
             .service()
+            .auth()
             .share_secrets(["that of all nodes"]);
         let ann = json!({ "policies": policies });
         let put = door.put("/v1/users/ann", &ann).await;
@@ -40,7 +41,7 @@ impl AccessKey {
     }
 
     async fn ask(&self, door: &Door, method: &str, path: &str, body: &str) -> Answer {
-        let now = door.gateway.state.service().clock().now().0 - self.late * 60_000;
+        let now = door.gateway.state.service().context().clock().now().0 - self.late * 60_000;
         let date = Timestamp(now).to_string()[..19].replace(['-', ':'], "") + "Z";
         let (place, query) = path.split_once('?').unwrap_or((path, ""));
         let signed = [("host", "localhost"), ("x-amz-date", &*date)];
@@ -86,7 +87,11 @@ async fn what_was_signed_cannot_be_changed_nor_used_with_another_secret() {
     key.secret = secret;
     key.ask(&door, "POST", send, EVENT).await.expect(200);
     // The old secrets of the nodes are gone, and with them all keys that follow from them.
-    door.gateway.state.service().share_secrets(["another one"]);
+    door.gateway
+        .state
+        .service()
+        .auth()
+        .share_secrets(["another one"]);
     key.ask(&door, "POST", send, EVENT).await.expect(401);
     assert_eq!(door.receive().await.len(), 3);
 }
@@ -149,7 +154,13 @@ async fn signed_acks_are_taken_whatever_else_the_node_does() {
     });
     let key = AccessKey::make(&door, &["administrator"]).await;
     door.put("/v1/queues/work", &json!({})).await.expect(201);
-    let _busy = door.gateway.state.service().admit().expect("room for one");
+    let _busy = door
+        .gateway
+        .state
+        .service()
+        .context()
+        .admit()
+        .expect("room for one");
     let (send, ack) = ("/v1/queues/work/messages", "/v1/queues/work/ack");
     let refused = key.ask(&door, "POST", send, EVENT).await.expect(429);
     assert_eq!(refused.code(), "overloaded");

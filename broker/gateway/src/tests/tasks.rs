@@ -82,12 +82,20 @@ async fn only_so_many_can_follow_tasks_at_one_time() {
     let service = door.gateway.state.service();
     door.put("/v1/users/ann", &json!({})).await.expect(201);
     let token = token(&door, &["viewer"]).await;
-    let ann = service.authenticate(token.as_bytes()).await.expect("ann");
-    let ann = || service.begin_looking(Principal::new(ann, None));
+    let ann = service
+        .auth()
+        .authenticate(token.as_bytes())
+        .await
+        .expect("ann");
+    let ann = || {
+        service
+            .observe()
+            .open_live_stream(Principal::new(ann, None))
+    };
     // One user leaves room for others.
     let mut looking: Vec<_> = std::iter::from_fn(|| ann().ok()).collect();
     assert_eq!(looking.len(), limit::LIVE_STREAMS_MAX / 2);
-    let others = std::iter::from_fn(|| service.begin_looking(Principal::BROKER).ok());
+    let others = std::iter::from_fn(|| service.observe().open_live_stream(Principal::BROKER).ok());
     looking.extend(others);
     assert_eq!(looking.len(), limit::LIVE_STREAMS_MAX);
     let follow = [("accept", "text/event-stream")];
@@ -111,7 +119,7 @@ async fn a_backtest_that_meets_a_bug_fails_and_makes_room_for_others() {
 async fn a_redo_that_meets_a_bug_fails_and_others_go_on() {
     let door = door().await;
     let service = door.gateway.state.service().clone();
-    let following = tokio::spawn(service.follow_redos());
+    let following = tokio::spawn(async move { service.rollout().follow_redos().await });
     let path = format!("{SUBSCRIPTION}/redo");
     for (order, state) in [("panic", "failed"), ("park", "done")] {
         let asked = json!({"from": {"sequence": 1}, "with": plugin(order)});

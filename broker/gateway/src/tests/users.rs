@@ -89,6 +89,7 @@ pub(super) async fn door() -> Door {
     door.gateway
         .state
         .service()
+        .auth()
         .share_secrets(["that of all nodes"]);
     let things = [
         ("/v1/topics/orders", json!({})),

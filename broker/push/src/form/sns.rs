@@ -131,7 +131,9 @@ const SIGNED: [&str; 8] = [
 pub(crate) fn signature_version(service: &Service, queue: &Name, push: &Push) -> SignatureVersion {
     let arn = push.subscription_arn.as_deref().unwrap_or_default();
     let topic = arn.rsplit(':').nth(1).unwrap_or_default();
-    let topic = service.known_topic(&queue.account().unwrap_or_default().full(topic));
+    let topic = service
+        .catalog()
+        .known_topic(&queue.account().unwrap_or_default().full(topic));
     let labels = topic.as_ref().map(|topic| &topic.settings.config.labels);
     match labels.and_then(|labels| labels.get(Labels::SIGNATURE_VERSION)) {
         Some("1") => SignatureVersion::Sha1,

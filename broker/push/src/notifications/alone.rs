@@ -29,14 +29,14 @@ pub(super) struct Alone {
 impl Alone {
     /// The notifications that became due since the last call.
     pub(super) fn alerts(&mut self, service: &Service) -> Vec<Alert> {
-        let now = service.clock().now();
-        if let Some(record) = self.emergency(service.without_majority(), now) {
+        let now = service.context().clock().now();
+        if let Some(record) = self.emergency(service.observe().without_majority(), now) {
             let record = Arc::new(record);
-            let notifiers = service.emergency_notifiers().into_iter();
+            let notifiers = service.observe().emergency_notifiers().into_iter();
             return notifiers.map(|it| (it, Arc::clone(&record))).collect();
         }
         let before = self.looked_at.replace(now).unwrap_or(now);
-        let beats = service.heartbeats(before, now).into_iter();
+        let beats = service.observe().heartbeats(before, now).into_iter();
         let beats = beats.map(|(notifier, beat)| {
             let news = News::new(NewsKind::Heartbeat, false, Vec::new());
             let record = Record::unlogged(notifier.clone(), beat, now, news);

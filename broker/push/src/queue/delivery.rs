@@ -9,7 +9,7 @@ use http::header::{HeaderMap, HeaderValue};
 use millrace_model::ports::Message;
 use millrace_model::push::PushFormat;
 use millrace_model::{Event, QueueKind, Receipt};
-use millrace_service::{Principal, Settling};
+use millrace_service::{Principal, SettleAction};
 use millrace_trust::webhook;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -64,7 +64,7 @@ impl Pushed {
             tries >= ALONE_FROM_ATTEMPT || (tries > 1 && self.is_last(tries))
         };
         let splits = parcel.messages.len() > 1 && parcel.messages.iter().any(is_suspect);
-        if !splits || !self.shared.service.has_uncounted_return() {
+        if !splits || !self.shared.service.messaging().has_uncounted_return() {
             return (Some(parcel), Vec::new());
         }
         let messages = parcel.messages.into_iter();
@@ -84,7 +84,7 @@ impl Pushed {
         done: &mpsc::Sender<Done>,
     ) {
         let is_repeat = refusal.is_some();
-        let fallback = refusal.filter(|_| !self.shared.service.has_uncounted_return());
+        let fallback = refusal.filter(|_| !self.shared.service.messaging().has_uncounted_return());
         let mut held_keys = BTreeSet::new();
         for (at, message) in messages.into_iter().enumerate() {
             let (receipt, key) = (message.lease.receipt, self.order_key(&message));
@@ -221,7 +221,11 @@ impl Pushed {
                 // The task of a paused queue ends a moment later: nothing may go out until then.
                 self.health.failed(Blame::Endpoint, attempt, Some(GONE_MAX));
                 let service = &self.shared.service;
-                match service.pause_push(Principal::BROKER, &self.queue).await {
+                match service
+                    .catalog()
+                    .pause_push(Principal::BROKER, &self.queue)
+                    .await
+                {
                     Ok(()) => tracing::warn!(%queue, "paused: the endpoint answered 410 Gone"),
                     Err(denied) => tracing::debug!(%queue, code = denied.code(), "cannot pause"),
                 }
@@ -238,7 +242,7 @@ impl Pushed {
     ) {
         let fail = |reason: &String, asked: Option<Duration>| {
             let asked = asked.map_or(0, |asked| asked.as_secs());
-            Settling::Fail {
+            SettleAction::Fail {
                 rest_seconds: self.rest_seconds(receipt.receive_count).max(asked),
                 reason: reason.clone(),
             }
@@ -246,10 +250,10 @@ impl Pushed {
         let settling = match verdict {
             None => {
                 self.rotation().returned(receipt);
-                Settling::Return
+                SettleAction::Return
             }
-            Some(Verdict::Taken) => Settling::Succeed,
-            Some(Verdict::Gone) => Settling::Nack(Some(0)),
+            Some(Verdict::Taken) => SettleAction::Succeed,
+            Some(Verdict::Gone) => SettleAction::Nack(Some(0)),
             Some(Verdict::Silent(reason)) => fail(reason, None),
             Some(Verdict::Refused {
                 reason,
@@ -265,7 +269,9 @@ impl Pushed {
     fn rest_seconds(&self, tries: u32) -> u64 {
         let rests = &self.queue.settings.config.retry_seconds;
         let own = rests.get(tries as usize - 1).or(rests.last()).copied();
-        own.unwrap_or_else(|| backoff_seconds(tries, self.shared.service.entropy().number()))
+        own.unwrap_or_else(|| {
+            backoff_seconds(tries, self.shared.service.context().entropy().number())
+        })
     }
 }
 

@@ -66,7 +66,9 @@ impl Certificates {
                 let tls = Arc::clone(&clients);
                 let read = |read| {
                     told("clients", read);
-                    service.end_logins(|certificate| tls.has_revoked(certificate));
+                    service
+                        .auth()
+                        .end_logins(|certificate| tls.has_revoked(certificate));
                 };
                 clients.follow(read).await;
             }

@@ -84,7 +84,7 @@ impl<'a> Lifecycle<'a> {
                 Err(error)
             }
         };
-        self.service.stop();
+        self.service.context().stop();
         self.cluster.drain();
         drop(stop);
         for server in servers {
@@ -113,7 +113,7 @@ impl<'a> Lifecycle<'a> {
         let mut applying = pin!(async {
             if let Some(startup) = &startup {
                 startup.apply(self.cluster, self.gateway).await?;
-                self.service.set_unready(None);
+                self.service.admin().set_unready(None);
             }
             anyhow::Ok(())
         });
@@ -140,7 +140,9 @@ impl<'a> Lifecycle<'a> {
         systemd::stopping();
         let seconds = self.config.drain_seconds;
         if signal == SignalKind::terminate() && seconds > 0 {
-            self.service.set_unready(Some("the node is stopping"));
+            self.service
+                .admin()
+                .set_unready(Some("the node is stopping"));
             tracing::info!(seconds, "draining: not ready, but still serving");
             tokio::select! {
                 () = tokio::time::sleep(Duration::from_secs(seconds)) => {}

@@ -74,7 +74,9 @@ pub(super) fn share(file: &Path, service: &Service) -> anyhow::Result<()> {
     }
     let fallbacks = comments.into_iter().take(COMMENTS_MAX).map(marked);
     let fallbacks: Vec<_> = fallbacks.collect();
-    service.share_secrets_and_fallbacks(spellings.iter().map(String::as_str), &fallbacks);
+    service
+        .auth()
+        .share_secrets_and_fallbacks(spellings.iter().map(String::as_str), &fallbacks);
     Ok(())
 }
 

@@ -20,7 +20,7 @@ pub(super) async fn follow(service: Service) {
     let sign_every = sd_notify::watchdog_enabled().map(|most| most / SIGNS);
     let mut is_ready = false;
     loop {
-        let reasons = service.unready();
+        let reasons = service.admin().unready();
         let status = match reasons.first() {
             Some(reason) => format!("not ready: {reason}"),
             None => "serving".to_owned(),

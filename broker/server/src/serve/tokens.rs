@@ -75,7 +75,7 @@ pub(super) fn tell_providers(read: Result<(), String>) {
 pub(super) async fn follow((tokens, service): (Arc<Tokens>, Service)) {
     let reloaded = |read: Result<Vec<u64>, String>| match read {
         Ok(removed) => {
-            service.revoke_operator_tokens(&removed);
+            service.auth().revoke_operator_tokens(&removed);
             tracing::info!("reloaded the operator tokens");
         }
         Err(why) => tracing::warn!(why, "the new tokens cannot be used; keeping the old ones"),

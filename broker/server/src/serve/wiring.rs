@@ -77,7 +77,9 @@ pub(super) async fn run(
         registry(spans, &config.data),
     );
     call_default_account(&config, &service)?;
-    service.set_unready(startup.as_ref().map(|_| Startup::PENDING));
+    service
+        .admin()
+        .set_unready(startup.as_ref().map(|_| Startup::PENDING));
     let mut background = follow(&service, nodes);
     if let Some(file) = shared::file(&config)? {
         shared::share(&file, &service)?;
@@ -117,15 +119,30 @@ pub(super) async fn run(
 /// has to do the work.
 fn follow(service: &Service, nodes: Arc<Board>) -> Background {
     let mut tasks = Background::default();
-    let follow_nodes = |(service, nodes)| Service::follow_nodes(service, nodes);
+    let follow_nodes =
+        |(service, nodes): (Service, _)| async move { service.observe().follow_nodes(nodes).await };
     tasks.keep("nodes", (service.clone(), nodes), follow_nodes);
-    tasks.keep("deployments", service.clone(), Service::follow_deployments);
-    tasks.keep("schedules", service.clone(), Service::follow_schedules);
-    tasks.keep("events", service.clone(), Service::follow_events);
-    tasks.keep("redos", service.clone(), Service::follow_redos);
-    tasks.keep("alarms", service.clone(), Service::follow_alarms);
-    tasks.keep("rights", service.clone(), Service::follow_rights);
-    tasks.keep("idle queues", service.clone(), Service::follow_idle_queues);
+    tasks.keep("deployments", service.clone(), |service| async move {
+        service.rollout().follow_deployments().await
+    });
+    tasks.keep("schedules", service.clone(), |service| async move {
+        service.jobs().follow_schedules().await
+    });
+    tasks.keep("events", service.clone(), |service| async move {
+        service.jobs().follow_events().await
+    });
+    tasks.keep("redos", service.clone(), |service| async move {
+        service.rollout().follow_redos().await
+    });
+    tasks.keep("alarms", service.clone(), |service| async move {
+        service.observe().follow_alarms().await
+    });
+    tasks.keep("rights", service.clone(), |service| async move {
+        service.auth().follow_rights().await
+    });
+    tasks.keep("idle queues", service.clone(), |service| async move {
+        service.jobs().follow_idle_queues().await
+    });
     if systemd::is_there() {
         tasks.keep("systemd", service.clone(), systemd::follow);
     }
@@ -262,7 +279,7 @@ fn front(
 /// Keeps the number free by which clients of AWS know the default account.
 fn call_default_account(config: &Config, service: &Service) -> Result<(), Usage> {
     let alias = config.aws_account.parse().unwrap_or_default();
-    let called = service.call_default_account(alias);
+    let called = service.auth().call_default_account(alias);
     called.map_err(|denied| Usage::new(format!("aws_account: {denied}")))
 }
 

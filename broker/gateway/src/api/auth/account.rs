@@ -18,6 +18,7 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let accounts = call
         .service()
+        .auth()
         .accounts(call.principal, query.span())
         .await?;
     Ok(named::list(&accounts, query.limit()))
@@ -28,6 +29,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let account = call
         .service()
+        .auth()
         .account_called(call.principal, call.param("account"));
     named::show(&call, &*account.await?)
 }
@@ -40,6 +42,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
+        .auth()
         .put_account(call.principal, name, config, &precondition);
     Ok(named::put(&put.await?))
 }
@@ -51,6 +54,7 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     let name = call.name("account")?;
     let deleted = call
         .service()
+        .auth()
         .delete_account(call.principal, name, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))

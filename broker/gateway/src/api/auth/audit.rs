@@ -88,7 +88,8 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let limit = query.limit();
     let records = call
         .service()
-        .trail(call.principal, query.number("after"), limit);
+        .auth()
+        .audit_log(call.principal, query.number("after"), limit);
     let records = records.await?;
     let last = records.last().map(|last| last.record.sequence);
     let next = last.filter(|last| records.len() == limit as usize && *last > 1);

@@ -18,6 +18,7 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let found = call
         .service()
+        .auth()
         .collaborators(call.principal, query.span())
         .await?;
     Ok(named::list(&found, query.limit()))
@@ -28,6 +29,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let found = call
         .service()
+        .auth()
         .collaborator(call.principal, call.param("collaborator"));
     named::show(&call, &*found.await?)
 }
@@ -40,6 +42,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
+        .auth()
         .put_collaborator(call.principal, user, config, &precondition);
     Ok(named::put(&put.await?))
 }
@@ -51,6 +54,7 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     let user = call.name("collaborator")?;
     let deleted = call
         .service()
+        .auth()
         .delete_collaborator(call.principal, user, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))

@@ -21,7 +21,7 @@ pub(crate) type PolicyView<'a> = View<'a, PolicyConfig>;
 /// Lists policies.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let policies = call.service().policies(call.principal, query.span());
+    let policies = call.service().auth().policies(call.principal, query.span());
     let policies = policies.await?;
     Ok(named::list(&policies, query.limit()))
 }
@@ -29,7 +29,10 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 /// Shows a policy.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let policy = call.service().policy(call.principal, call.param("policy"));
+    let policy = call
+        .service()
+        .auth()
+        .policy(call.principal, call.param("policy"));
     named::show(&call, &*policy.await?)
 }
 
@@ -41,6 +44,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
+        .auth()
         .put_policy(call.principal, name, config, &precondition);
     Ok(named::put(&put.await?))
 }
@@ -52,6 +56,7 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     let name = call.name("policy")?;
     let deleted = call
         .service()
+        .auth()
         .delete_policy(call.principal, name, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
@@ -78,7 +83,7 @@ pub(crate) async fn convert(mut call: Call) -> Result<Response, Failure> {
     let body: ConvertBody = json::parse(&body)?;
     let accounts = clouds::Accounts {
         own: body.own_account.as_deref(),
-        known: &|number| call.service().other_account(number),
+        known: &|number| call.service().auth().other_account(number),
     };
     let policy = clouds::policy(&body.document.0, &accounts);
     let policy = policy.map_err(|why| ServiceError::problem("/document", "invalid_value", why))?;

@@ -25,7 +25,10 @@ fn owner(call: &Call) -> Result<PolicyOwner, Failure> {
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let owner = owner(&call)?;
-    let policy = call.service().resource_policy(call.principal, &owner);
+    let policy = call
+        .service()
+        .auth()
+        .resource_policy(call.principal, &owner);
     named::show(&call, &*policy.await?)
 }
 
@@ -35,9 +38,10 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let owner = owner(&call)?;
     let config: ResourcePolicyConfig = json::config(&mut call, owner.name(), ADDED).await?;
     let precondition = etag::precondition(&call.head.headers)?;
-    let put = call
-        .service()
-        .put_resource_policy(call.principal, owner, config, &precondition);
+    let put =
+        call.service()
+            .auth()
+            .put_resource_policy(call.principal, owner, config, &precondition);
     Ok(named::put(&put.await?))
 }
 
@@ -46,9 +50,10 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let precondition = etag::precondition(&call.head.headers)?;
     let owner = owner(&call)?;
-    let deleted = call
-        .service()
-        .delete_resource_policy(call.principal, owner, &precondition);
+    let deleted =
+        call.service()
+            .auth()
+            .delete_resource_policy(call.principal, owner, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }

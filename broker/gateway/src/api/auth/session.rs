@@ -35,8 +35,15 @@ pub(crate) async fn begin(call: Call) -> Result<Response, Failure> {
         return Err(Failure::new("invalid_header", detail).at("authorization"));
     }
     let service = call.service();
-    let (shared, session) = (service.sealing_key()?, service.entropy().secret());
-    let ends_at = service.clock().now().plus_ms(LIFETIME_SECONDS * 1_000);
+    let (shared, session) = (
+        service.auth().sealing_key()?,
+        service.context().entropy().secret(),
+    );
+    let ends_at = service
+        .context()
+        .clock()
+        .now()
+        .plus_ms(LIFETIME_SECONDS * 1_000);
     let cookie = cookie::keeping(&call.head, &token, ends_at, (&shared, &session));
     let view = SessionView {
         session,

@@ -16,14 +16,21 @@ pub(crate) type TeamView<'a> = View<'a, TeamConfig>;
 /// Lists teams.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let teams = call.service().teams(call.principal, query.span()).await?;
+    let teams = call
+        .service()
+        .auth()
+        .teams(call.principal, query.span())
+        .await?;
     Ok(named::list(&teams, query.limit()))
 }
 
 /// Shows a team.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let team = call.service().team(call.principal, call.param("team"));
+    let team = call
+        .service()
+        .auth()
+        .team(call.principal, call.param("team"));
     named::show(&call, &*team.await?)
 }
 
@@ -35,6 +42,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
+        .auth()
         .put_team(call.principal, name, config, &precondition);
     Ok(named::put(&put.await?))
 }
@@ -46,6 +54,7 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     let name = call.name("team")?;
     let deleted = call
         .service()
+        .auth()
         .delete_team(call.principal, name, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))

@@ -142,7 +142,7 @@ impl<'a> KeyView<'a> {
 /// Tells who asks.
 pub(crate) async fn me(call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let me = call.service().me(call.principal);
+    let me = call.service().auth().me(call.principal);
     let user = me.user.as_deref();
     let view = MeView {
         account: me.account.to_string(),
@@ -159,7 +159,11 @@ pub(crate) async fn me(call: Call) -> Result<Response, Failure> {
 /// Lists users.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let users = call.service().users(call.principal, query.span()).await?;
+    let users = call
+        .service()
+        .auth()
+        .users(call.principal, query.span())
+        .await?;
     Ok(named::list(&users, query.limit()))
 }
 
@@ -168,6 +172,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let user = call
         .service()
+        .auth()
         .user(call.principal, call.param("user"))
         .await?;
     named::show(&call, &user)
@@ -181,6 +186,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
+        .auth()
         .put_user(call.principal, name, config, &precondition);
     Ok(named::put(&put.await?))
 }
@@ -192,6 +198,7 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     let name = call.name("user")?;
     let deleted = call
         .service()
+        .auth()
         .delete_user(call.principal, name, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
@@ -209,7 +216,9 @@ pub(crate) async fn access(call: Call) -> Result<Response, Failure> {
         ServiceError::problem("from", "invalid_parameter", "from= must be an IP address")
     })?;
     let service = call.service();
-    let allowed = service.may_user(call.principal, call.param("user"), deed, from);
+    let allowed = service
+        .auth()
+        .may_user(call.principal, call.param("user"), deed, from);
     let allowed = allowed.await?;
     Ok(json::answer(StatusCode::OK, &AccessAnswer { allowed }))
 }
@@ -219,6 +228,7 @@ pub(crate) async fn keys(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let keys = call
         .service()
+        .auth()
         .keys(call.principal, call.param("user"))
         .await?;
     let items = keys.iter().map(|key| KeyView::new(key)).collect();
@@ -231,7 +241,11 @@ pub(crate) async fn add_key(mut call: Call) -> Result<Response, Failure> {
     let user = call.name("user")?;
     let body: KeyBody = json::body(&mut call).await?;
     let config = call.key_config(body)?;
-    let new = call.service().add_key(call.principal, user, config).await?;
+    let new = call
+        .service()
+        .auth()
+        .add_key(call.principal, user, config)
+        .await?;
     let signs = new.key.config.access.is_some();
     let (token, secret_access_key) = match signs {
         true => (None, Some(new.secret)),
@@ -251,7 +265,10 @@ pub(crate) async fn delete_key(call: Call) -> Result<Response, Failure> {
     let key = call.param("key").parse().map(KeyId);
     let key = key.map_err(|_| bad_name("key", "a key is a whole number, as lists of keys show it"));
     let (user, key): (Name, KeyId) = (call.name("user")?, key?);
-    call.service().delete_key(call.principal, user, key).await?;
+    call.service()
+        .auth()
+        .delete_key(call.principal, user, key)
+        .await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }
 
@@ -261,12 +278,13 @@ impl Call {
             let most = limit::DURATION_SECONDS_MAX;
             ServiceError::check_range("/lifetime_seconds", seconds, 1, most)?;
         }
-        let now = self.service().clock().now();
+        let now = self.service().context().clock().now();
         let end = body.lifetime_seconds.map(|it| now.plus_ms(it * 1_000));
         Ok(KeyConfig {
             expires_at: end,
             restriction: body.restriction,
-            access: { body.access_key }.then(|| AccessSalt(self.service().entropy().number())),
+            access: { body.access_key }
+                .then(|| AccessSalt(self.service().context().entropy().number())),
         })
     }
 }

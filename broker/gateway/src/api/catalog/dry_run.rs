@@ -107,7 +107,7 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Result<Respo
                 limit::DRY_RUN_SECONDS_MAX
             )));
         }
-        let before = copy.service().revision();
+        let before = copy.service().context().revision();
         let result = match request.to_http(call.head.headers.get(ACCOUNT)) {
             Ok(request) => {
                 router
@@ -117,7 +117,7 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Result<Respo
             Err(failure) => Err(failure),
         };
         results.push(DryRunResult {
-            changed: copy.service().revision() != before,
+            changed: copy.service().context().revision() != before,
             problem: result.err().map(|failure| failure.document()),
         });
         // Most of these requests never wait, and would hold the thread until the end.

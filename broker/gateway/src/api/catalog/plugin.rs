@@ -7,7 +7,7 @@ use millrace_model::access::{Action, Resource};
 use millrace_model::deployment::Permissions;
 use millrace_model::plugin::{Description, PluginDestination, World};
 use millrace_model::{Name, PluginVersion, limit};
-use millrace_service::{Checked, Present, Sheet, check_version};
+use millrace_service::{CheckedComponent, PermissionReport, VersionInUse, check_version};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -140,7 +140,7 @@ impl<'a> VersionView<'a> {
 }
 
 impl<'a> StoredView<'a> {
-    fn new(version: &'a PluginVersion, sheet: &'a Sheet) -> Self {
+    fn new(version: &'a PluginVersion, sheet: &'a PermissionReport) -> Self {
         Self {
             version: VersionView::new(version),
             permissions: &sheet.permissions,
@@ -150,7 +150,7 @@ impl<'a> StoredView<'a> {
 }
 
 impl<'a> PresentView<'a> {
-    fn new(present: &'a Present) -> Self {
+    fn new(present: &'a VersionInUse) -> Self {
         Self {
             topic: &present.topic,
             subscription: present.subscription.as_ref(),
@@ -175,7 +175,11 @@ fn component<'a>(digest: &'a str, bytes: u64, described: &'a Description) -> Com
 /// Lists plugins.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let plugins = call.service().plugins(call.principal, query.span()).await?;
+    let plugins = call
+        .service()
+        .catalog()
+        .plugins(call.principal, query.span())
+        .await?;
     let page = page::by_name(
         &plugins,
         query.limit(),
@@ -197,6 +201,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let plugin = call
         .service()
+        .catalog()
         .plugin(call.principal, call.name("plugin")?)
         .await?;
     let view = PluginView {
@@ -214,12 +219,14 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn show_version(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let (service, name) = (call.service(), call.name("plugin")?);
-    let found = service.plugin_version(call.principal, &name, call.param("version"));
+    let found = service
+        .catalog()
+        .plugin_version(call.principal, &name, call.param("version"));
     let found = found.await?;
     if query.get("format") != Some("wasm") {
         return Ok(json::answer(StatusCode::OK, &VersionView::new(&found)));
     }
-    let (component, charge) = service.component(call.principal, &found).await?;
+    let (component, charge) = service.catalog().component(call.principal, &found).await?;
     let mut response = json::charged(charge, component);
     let wasm = HeaderValue::from_static(WASM);
     response.headers_mut().insert(CONTENT_TYPE, wasm);
@@ -233,15 +240,18 @@ pub(crate) async fn put_version(mut call: Call) -> Result<Response, Failure> {
     // Before a component is read, and before the broker tells which ones it takes.
     let plugin = Resource::Plugin(name.as_str());
     call.service()
+        .auth()
         .authorize(call.principal, Action::Put, plugin)
         .await?;
     check_version(call.param("version"))?;
     let component = upload(&mut call).await?;
     check_signature(&call, &component).await?;
     let service = call.service();
-    let put = service.put_plugin(call.principal, name, call.param("version"), component);
+    let put = service
+        .catalog()
+        .put_plugin(call.principal, name, call.param("version"), component);
     let put = put.await?;
-    let sheet = service.sheet(call.principal, &put.thing).await;
+    let sheet = service.catalog().sheet(call.principal, &put.thing).await;
     let status = json::put_status(put.is_new);
     Ok(json::answer(status, &StoredView::new(&put.thing, &sheet)))
 }
@@ -272,13 +282,15 @@ pub(crate) async fn check(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let any = Resource::Plugin("");
     call.service()
+        .auth()
         .authorize(call.principal, Action::Check, any)
         .await?;
     let component = upload(&mut call).await?;
     let checked = call
         .service()
+        .catalog()
         .check_plugin_component(call.principal, component);
-    let Checked { inspection, bytes } = checked.await?;
+    let CheckedComponent { inspection, bytes } = checked.await?;
     let view = CheckView {
         name: &inspection.name,
         version: &inspection.version,
@@ -291,9 +303,10 @@ pub(crate) async fn check(mut call: Call) -> Result<Response, Failure> {
 pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let name = call.name("plugin")?;
-    let deleted = call
-        .service()
-        .delete_plugin(call.principal, name, call.param("version"));
+    let deleted =
+        call.service()
+            .catalog()
+            .delete_plugin(call.principal, name, call.param("version"));
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }
@@ -313,7 +326,7 @@ async fn upload(call: &mut Call) -> Result<Bytes, Failure> {
             "the body must be a WebAssembly component: send it with Content-Type: application/wasm",
         ));
     }
-    call.permit = call.service().admit_component()?;
+    call.permit = call.service().context().admit_component()?;
     call.read_body(limit::COMPONENT_BYTES_MAX, "component_too_large")
         .await
 }

@@ -19,11 +19,14 @@ pub(crate) type QueueView<'a> = View<'a, QueueConfig>;
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let (service, principal, span) = (call.service(), call.principal, query.span());
-    let queues = service.queues(principal, span).await?;
+    let queues = service.catalog().queues(principal, span).await?;
     let mut counters = Vec::new();
     if query.flag("usage") {
         let shown = &queues[..queues.len().min(span.limit as usize)];
-        counters = service.queue_usage(principal, span.prefix, shown).await?;
+        counters = service
+            .catalog()
+            .queue_usage(principal, span.prefix, shown)
+            .await?;
     }
     counters.resize(queues.len(), None);
     let queues: Vec<_> = queues.into_iter().zip(counters).collect();
@@ -40,11 +43,14 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (service, name) = (call.service(), call.param("queue"));
-    let queue = service.queue(call.principal, name).await?;
+    let queue = service.catalog().queue(call.principal, name).await?;
     if etag::is_known(&call.head.headers, queue.settings.version)? {
         return Ok(json::not_modified(queue.settings.version));
     }
-    let counted = service.counted_queue(call.principal, name).await?;
+    let counted = service
+        .catalog()
+        .counted_queue(call.principal, name)
+        .await?;
     let queue = &counted.queue;
     let moving = MoveView::of(queue).map(|view| view.counted(counted.entries_left));
     let view = View::of_queue(queue, moving).counted(Some(counted.counters));
@@ -68,6 +74,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
+        .catalog()
         .put_queue(call.principal, name, config, &precondition);
     let put = put.await?;
     let queue = &put.thing;
@@ -88,9 +95,10 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     let if_empty = call.query()?.flag("if_empty");
     let precondition = etag::precondition(&call.head.headers)?;
     let name = call.name("queue")?;
-    let deleted = call
-        .service()
-        .delete_queue(call.principal, name, if_empty, &precondition);
+    let deleted =
+        call.service()
+            .catalog()
+            .delete_queue(call.principal, name, if_empty, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }

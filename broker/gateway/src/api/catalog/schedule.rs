@@ -20,7 +20,10 @@ fn shown((schedule, next): &Scheduled) -> ScheduleView<'_> {
 /// Lists schedules.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let schedules = call.service().schedules(call.principal, query.span());
+    let schedules = call
+        .service()
+        .catalog()
+        .schedules(call.principal, query.span());
     let schedules = schedules.await?;
     let page = page::by_name(&schedules, query.limit(), |(it, _)| &it.name, shown);
     Ok(json::answer(StatusCode::OK, &page))
@@ -30,7 +33,11 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let name = call.param("schedule");
-    let schedule = call.service().schedule(call.principal, name).await?;
+    let schedule = call
+        .service()
+        .catalog()
+        .schedule(call.principal, name)
+        .await?;
     let version = schedule.0.settings.version;
     Ok(json::versioned(StatusCode::OK, version, &shown(&schedule)))
 }
@@ -43,10 +50,11 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
+        .catalog()
         .put_schedule(call.principal, name, config, &precondition);
     let put = put.await?;
     let version = put.thing.settings.version;
-    let schedule = call.service().scheduled(put.thing).await;
+    let schedule = call.service().catalog().scheduled(put.thing).await;
     let status = json::put_status(put.is_new);
     Ok(json::versioned(status, version, &shown(&schedule)))
 }
@@ -58,6 +66,7 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     let name = call.name("schedule")?;
     let deleted = call
         .service()
+        .catalog()
         .delete_schedule(call.principal, name, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))

@@ -6,9 +6,9 @@ use millrace_service::{Service, ServiceError};
 use millrace_trust::{ClientTls, seal};
 
 /// Turns the header values that a client gave into their stored form. Call it after the URL is set,
-/// and before [`Service::put_queue`], which reports invalid headers.
+/// and before [`millrace_service::CatalogApi::put_queue`], which reports invalid headers.
 pub fn seal_push_headers(service: &Service, push: &mut Push) {
-    let key = service.sealing_keys().first().copied();
+    let key = service.auth().sealing_keys().first().copied();
     push.seal_headers(|value| key.map(|key| seal(&key, value)));
 }
 
@@ -17,7 +17,7 @@ pub fn seal_push_headers(service: &Service, push: &mut Push) {
 /// # Errors
 /// `invalid_value` for a secret that claims to be encrypted already, and for an unusable `ca`.
 pub(super) fn prepare(service: &Service, push: &mut Push) -> Result<(), ServiceError> {
-    let keys = service.sealing_keys();
+    let keys = service.auth().sealing_keys();
     for secret in push.secrets.iter_mut().flatten() {
         let key = secret.key().map_err(|_| {
             let detail = "a secret is `whsec_` and 24 to 64 random bytes in base64";

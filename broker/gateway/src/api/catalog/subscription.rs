@@ -19,7 +19,9 @@ pub(crate) type SubscriptionView<'a> = View<'a, SubscriptionConfig>;
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let (service, topic) = (call.service(), call.param("topic"));
-    let found = service.subscriptions(call.principal, topic, query.span());
+    let found = service
+        .catalog()
+        .subscriptions(call.principal, topic, query.span());
     let page = page::by_name(
         &counted(&call, &query, Some(topic), found.await?).await?,
         query.limit(),
@@ -36,6 +38,7 @@ pub(crate) async fn list_all(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let found = call
         .service()
+        .catalog()
         .all_subscriptions(call.principal, query.span());
     let page = page::by_name(
         &counted(&call, &query, None, found.await?).await?,
@@ -60,7 +63,9 @@ async fn counted(
     if query.flag("usage") {
         let shown = &found[..found.len().min(query.limit() as usize)];
         let (service, prefix) = (call.service(), query.span().prefix);
-        let counts = service.parked_usage(call.principal, topic, prefix, shown);
+        let counts = service
+            .catalog()
+            .parked_usage(call.principal, topic, prefix, shown);
         parked = counts.await?;
     }
     parked.resize(found.len(), None);
@@ -72,7 +77,10 @@ async fn counted(
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (topic, name) = (call.param("topic"), call.param("subscription"));
-    let found = call.service().subscription(call.principal, topic, name);
+    let found = call
+        .service()
+        .catalog()
+        .subscription(call.principal, topic, name);
     let found = found.await?;
     let version = found.settings.version;
     if etag::is_known(&call.head.headers, version)? {
@@ -91,7 +99,10 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
         json::config(&mut call, &name, view::ADDED_TO_SUBSCRIPTIONS).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let service = call.service();
-    let put = service.put_subscription(call.principal, topic, name, config, &precondition);
+    let put =
+        service
+            .catalog()
+            .put_subscription(call.principal, topic, name, config, &precondition);
     let put = put.await?;
     let view = View::new(&put.thing.name, &put.thing.settings);
     let status = json::put_status(put.is_new);
@@ -103,9 +114,10 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let precondition = etag::precondition(&call.head.headers)?;
     let (topic, name) = (call.name("topic")?, call.name("subscription")?);
-    let deleted = call
-        .service()
-        .delete_subscription(call.principal, topic, name, &precondition);
+    let deleted =
+        call.service()
+            .catalog()
+            .delete_subscription(call.principal, topic, name, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }

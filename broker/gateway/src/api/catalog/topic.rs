@@ -26,12 +26,15 @@ pub(crate) const DELETE: &[Param] = &[Param {
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let (service, principal, span) = (call.service(), call.principal, query.span());
-    let routes = service.topics(principal, span).await?;
+    let routes = service.catalog().topics(principal, span).await?;
     let topics: Vec<_> = (routes.iter().map(|route| Arc::clone(&route.topic))).collect();
     let mut counters = Vec::new();
     if query.flag("usage") {
         let shown = &topics[..topics.len().min(span.limit as usize)];
-        counters = service.topic_usage(principal, span.prefix, shown).await?;
+        counters = service
+            .catalog()
+            .topic_usage(principal, span.prefix, shown)
+            .await?;
     }
     counters.resize(topics.len(), None);
     let topics: Vec<_> = topics.into_iter().zip(counters).collect();
@@ -49,6 +52,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     let with_usage = call.query()?.flag("usage");
     let topic = call
         .service()
+        .catalog()
         .topic(call.principal, call.param("topic"))
         .await?;
     if !with_usage && etag::is_known(&call.head.headers, topic.settings.version)? {
@@ -57,7 +61,12 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     let counters = match with_usage {
         true => {
             let name = topic.name.as_str();
-            Some(call.service().counted_topic(call.principal, name).await?)
+            Some(
+                call.service()
+                    .catalog()
+                    .counted_topic(call.principal, name)
+                    .await?,
+            )
         }
         false => None,
     };
@@ -79,6 +88,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
+        .catalog()
         .put_topic(call.principal, name, config, &precondition);
     let put = put.await?;
     let view = View::of_topic(&put.thing);
@@ -91,9 +101,10 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     let cascade = call.query()?.flag("cascade");
     let precondition = etag::precondition(&call.head.headers)?;
     let name = call.name("topic")?;
-    let deleted = call
-        .service()
-        .delete_topic(call.principal, name, cascade, &precondition);
+    let deleted =
+        call.service()
+            .catalog()
+            .delete_topic(call.principal, name, cascade, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }

@@ -17,7 +17,7 @@ use crate::response::{BYTES, Body, Response};
 pub(crate) async fn take(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let sending = Sending {
-        backup: call.service().backup(call.principal).await?,
+        backup: call.service().admin().backup(call.principal).await?,
         exchange: Arc::clone(&call.exchange),
         serving: None,
     };

@@ -93,7 +93,7 @@ pub(crate) struct TransferBody {
 /// Shows the node and the groups, each as its leader sees it.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let status = call.service().cluster(call.principal).await?;
+    let status = call.service().admin().cluster(call.principal).await?;
     let member = |member: MemberStatus| Member {
         node: member.node,
         state: member.state,
@@ -153,6 +153,7 @@ pub(crate) async fn transfer(mut call: Call) -> Result<Response, Failure> {
 async fn change(call: &Call, change: MemberChange) -> Result<(), Failure> {
     Ok(call
         .service()
+        .admin()
         .change_members(call.principal, change)
         .await?)
 }

@@ -82,6 +82,7 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
     let MoveBody { queue, group } = json::body(&mut call).await?;
     let placed = call
         .service()
+        .catalog()
         .move_queue(call.principal, queue, GroupId(group));
     let placed = placed.await?;
     let queue = &placed.queue;

@@ -102,7 +102,7 @@ pub(crate) struct ReplayBody {
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let place = (call.param("topic"), call.param("subscription"));
-    let found = call.service().cursor(call.principal, place).await?;
+    let found = call.service().jobs().cursor(call.principal, place).await?;
     Ok(answer(&found))
 }
 
@@ -116,7 +116,10 @@ pub(crate) async fn replay(mut call: Call) -> Result<Response, Failure> {
         has_new_ids: matches!(body.ids, Ids::New),
     };
     let place = (call.param("topic"), call.param("subscription"));
-    let found = call.service().replay(call.principal, place, order, key);
+    let found = call
+        .service()
+        .jobs()
+        .replay(call.principal, place, order, key);
     Ok(answer(&found.await?))
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use http::StatusCode;
 use millrace_model::limit;
 use millrace_model::query::ParkedEvent;
-use millrace_service::{ParkedList, ParkedWanted, ServiceError};
+use millrace_service::{ParkedList, ParkedSelection, ServiceError};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -152,18 +152,20 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
     let (purged, next) = if is_all {
         (
             service
+                .messaging()
                 .discard_parked(principal, parked(&call), None, key)
                 .await?,
             None,
         )
     } else {
-        let wanted = ParkedWanted {
+        let wanted = ParkedSelection {
             after: body.after,
             sequences: sequences(body.sequences)?,
             code: body.code,
             plugin: body.plugin,
         };
         service
+            .messaging()
             .discard_wanted(principal, parked(&call), &wanted, key)
             .await?
     };
@@ -188,9 +190,12 @@ fn sequences(named: Option<Vec<u64>>) -> Result<Option<BTreeSet<u64>>, ServiceEr
 pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let sequence = call.sequence()?;
-    let dropped =
-        call.service()
-            .discard_parked(call.principal, parked(&call), Some(sequence), None);
+    let dropped = call.service().messaging().discard_parked(
+        call.principal,
+        parked(&call),
+        Some(sequence),
+        None,
+    );
     dropped.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }
@@ -198,14 +203,16 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
 /// Lists parked events, oldest first.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let wanted = ParkedWanted {
+    let wanted = ParkedSelection {
         after: query.number("after"),
         sequences: None,
         code: query.get("code").map(str::to_owned),
         plugin: query.get("plugin").map(str::to_owned),
     };
     let service = call.service();
-    let listed = service.parked(call.principal, parked(&call), &wanted, query.limit());
+    let listed = service
+        .messaging()
+        .parked(call.principal, parked(&call), &wanted, query.limit());
     let listed = listed.await?;
     let items = listed
         .items
@@ -223,6 +230,7 @@ pub(crate) async fn show_one(call: Call) -> Result<Response, Failure> {
     let sequence = call.sequence()?;
     let found = call
         .service()
+        .messaging()
         .parked_event(call.principal, parked(&call), sequence);
     let (listed, lines) = found.await?;
     let (parked, event) = &listed.items[0];
@@ -242,13 +250,16 @@ pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
     let (body, key) = json::keyed_body::<ParkedRedriveBody>(&mut call).await?;
     ServiceError::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
     let service = call.service();
-    let wanted = ParkedWanted {
+    let wanted = ParkedSelection {
         after: body.after,
         sequences: sequences(body.sequences)?,
         code: body.code,
         plugin: body.plugin,
     };
-    let done = service.redrive_parked(call.principal, parked(&call), &wanted, body.max, key);
+    let done =
+        service
+            .messaging()
+            .redrive_parked(call.principal, parked(&call), &wanted, body.max, key);
     let done = done.await?;
     let answer = ParkedRedriveAnswer {
         redriven: done.redriven,

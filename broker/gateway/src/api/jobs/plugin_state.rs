@@ -109,7 +109,11 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
         },
     };
     let place = (call.param("topic"), call.param("subscription"));
-    let page = call.service().state(call.principal, place, wanted).await?;
+    let page = call
+        .service()
+        .jobs()
+        .state(call.principal, place, wanted)
+        .await?;
     let Size { keys, bytes, .. } = page.size;
     let view = PluginStateView {
         items: page.entries.iter().map(show).collect(),
@@ -129,7 +133,10 @@ pub(crate) async fn set(mut call: Call) -> Result<Response, Failure> {
     let writes: Result<Vec<_>, ServiceError> = items.map(|(at, item)| write(at, item)).collect();
     let place = (call.param("topic"), call.param("subscription"));
     let change = (body.reset, writes?);
-    let set = call.service().set_state(call.principal, place, change);
+    let set = call
+        .service()
+        .jobs()
+        .set_state(call.principal, place, change);
     let Size { keys, bytes, .. } = set.await?.state;
     Ok(json::answer(
         StatusCode::OK,

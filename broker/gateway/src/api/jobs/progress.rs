@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream;
-use millrace_service::{Looking, Principal, Service, ServiceError};
+use millrace_service::{LiveStreamPermit, Principal, Service, ServiceError};
 
 use crate::http::call::Call;
 use crate::http::exchange::{Exchange, Serving};
@@ -40,7 +40,7 @@ struct Progress<T> {
     known: T,
     is_over: bool,
     /// Counts against the limit of streams, since each update queries all nodes.
-    _place: Looking,
+    _place: LiveStreamPermit,
 }
 
 /// Streams a thing as it is, and then each time that it has changed, until it is over.
@@ -49,7 +49,7 @@ struct Progress<T> {
 /// `too_many_streams`.
 pub(crate) fn stream<T: Followed>(call: &Call, found: T) -> Result<Response, Failure> {
     let progress = Progress {
-        _place: call.service().begin_looking(call.principal)?,
+        _place: call.service().observe().open_live_stream(call.principal)?,
         service: call.service().clone(),
         principal: call.principal,
         names: (

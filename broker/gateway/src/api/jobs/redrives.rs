@@ -92,7 +92,9 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
         max: body.max,
     };
     let (service, queue) = (call.service(), call.param("queue"));
-    let task = service.start_redrive_once(call.principal, queue, &order, key);
+    let task = service
+        .jobs()
+        .start_redrive_once(call.principal, queue, &order, key);
     let view = RedriveView::from(task.await?);
     Ok(json::answer(StatusCode::ACCEPTED, &view))
 }
@@ -100,7 +102,10 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
 /// Lists the last redrives of a queue.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let redrives = call.service().redrives(call.principal, call.param("queue"));
+    let redrives = call
+        .service()
+        .jobs()
+        .redrives(call.principal, call.param("queue"));
     let redrives = redrives.await?.into_iter();
     let page = Page {
         items: redrives.map(RedriveView::from).collect(),
@@ -113,7 +118,10 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (id, queue) = (call.sequence()?, call.param("queue"));
-    let task = call.service().redrive_task(call.principal, queue, id);
+    let task = call
+        .service()
+        .jobs()
+        .redrive_task(call.principal, queue, id);
     let view = RedriveView::from(task.await?);
     Ok(json::answer(StatusCode::OK, &view))
 }
@@ -122,7 +130,10 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn stop(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (id, queue) = (call.sequence()?, call.param("queue"));
-    let task = call.service().stop_redrive(call.principal, queue, id);
+    let task = call
+        .service()
+        .jobs()
+        .stop_redrive(call.principal, queue, id);
     let view = RedriveView::from(task.await?);
     Ok(json::answer(StatusCode::OK, &view))
 }

@@ -142,7 +142,9 @@ pub(crate) struct ImportRefusal {
 pub(crate) async fn messages(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (service, principal) = (call.service().clone(), call.principal);
-    let allowed = service.may_import_messages(principal, call.param("queue"));
+    let allowed = service
+        .messaging()
+        .may_import_messages(principal, call.param("queue"));
     allowed.await?;
     let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
     let body: MessageImport<'_> = json::parse(&text)?;
@@ -156,7 +158,10 @@ pub(crate) async fn messages(mut call: Call) -> Result<Response, Failure> {
         };
         entries.push(entry(&text, item.sequence, item.event, state));
     }
-    let imported = service.import_messages(principal, call.param("queue"), &body.origin, &entries);
+    let imported =
+        service
+            .messaging()
+            .import_messages(principal, call.param("queue"), &body.origin, &entries);
     Ok(respond(imported.await?))
 }
 
@@ -164,7 +169,10 @@ pub(crate) async fn messages(mut call: Call) -> Result<Response, Failure> {
 pub(crate) async fn parked(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (service, principal) = (call.service().clone(), call.principal);
-    service.may_import_parked(principal, list(&call)).await?;
+    service
+        .messaging()
+        .may_import_parked(principal, list(&call))
+        .await?;
     let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
     let body: ParkedImport<'_> = json::parse(&text)?;
     let mut entries = Vec::new();
@@ -177,7 +185,10 @@ pub(crate) async fn parked(mut call: Call) -> Result<Response, Failure> {
         };
         entries.push(entry(&text, item.sequence, item.event, state));
     }
-    let imported = service.import_parked(principal, list(&call), &body.origin, &entries);
+    let imported =
+        service
+            .messaging()
+            .import_parked(principal, list(&call), &body.origin, &entries);
     Ok(respond(imported.await?))
 }
 

@@ -56,9 +56,10 @@ pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (RedriveBody { to, max }, key) = json::keyed_body(&mut call).await?;
     let request = RedriveRequest { to, max };
-    let moved = call
-        .service()
-        .redrive(call.principal, call.param("queue"), &request, key);
+    let moved =
+        call.service()
+            .messaging()
+            .redrive(call.principal, call.param("queue"), &request, key);
     let moved = moved.await?;
     Ok(json::answer(StatusCode::OK, &MovedAnswer { moved }))
 }
@@ -69,6 +70,7 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
     let (NoFields {}, key) = json::keyed_body(&mut call).await?;
     let purged = call
         .service()
+        .messaging()
         .purge_once(call.principal, call.param("queue"), key)
         .await?;
     Ok(json::answer(StatusCode::OK, &PurgedAnswer { purged }))
@@ -78,9 +80,10 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
 pub(crate) async fn cancel(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let sequence = call.sequence()?;
-    let cancelled = call
-        .service()
-        .cancel(call.principal, call.param("queue"), sequence);
+    let cancelled =
+        call.service()
+            .messaging()
+            .cancel(call.principal, call.param("queue"), sequence);
     cancelled.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }

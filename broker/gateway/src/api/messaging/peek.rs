@@ -76,6 +76,7 @@ pub(crate) async fn peek(call: Call) -> Result<Response, Failure> {
     };
     let listed = call
         .service()
+        .messaging()
         .peek(call.principal, call.param("queue"), request);
     let listed = listed.await?;
     let items = listed.items.iter().map(|(entry, event)| show(entry, event));

@@ -13,12 +13,18 @@ pub(crate) use answer::{PublishAnswer, of_queue, respond};
 pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
     let explain = call.query()?.flag("explain");
     let service = call.service().clone();
-    let topic = service.topic_for_events(call.principal, call.param("topic"));
+    let topic = service
+        .messaging()
+        .topic_for_events(call.principal, call.param("topic"));
     let topic = topic.await?;
     let place = ["/topics/", topic.name.as_str()].concat();
     let decoded = decode::read(&mut call, &place).await?;
     let (events, options) = (decoded.events, decoded.options);
-    let published = service.publish(&topic, events, options, explain, &mut call.permit);
-    let published = service.redact_published(call.principal, &topic, published.await?);
+    let published = service
+        .messaging()
+        .publish(&topic, events, options, explain, &mut call.permit);
+    let published = service
+        .messaging()
+        .redact_published(call.principal, &topic, published.await?);
     respond(&published, decoded.is_batch, answer::of_topic)
 }

@@ -100,9 +100,11 @@ pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
         let (request, attempt) = request(body)?;
         let (service, who, queue) = (call.service(), &call.principal, call.param("queue"));
         match attempt {
-            None => Either::Left(service.receive(who, queue, request, left)),
+            None => Either::Left(service.messaging().receive(who, queue, request, left)),
             Some(attempt) => {
-                let received = service.receive_again(attempt, who, queue, request, left);
+                let received = service
+                    .messaging()
+                    .receive_again(attempt, who, queue, request, left);
                 Either::Right(Box::pin(received))
             }
         }

@@ -10,11 +10,14 @@ use crate::response::Response;
 pub(crate) async fn send(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let service = call.service().clone();
-    let queue = service.queue_for_events(call.principal, call.param("queue"));
+    let queue = service
+        .messaging()
+        .queue_for_events(call.principal, call.param("queue"));
     let queue = queue.await?;
     let place = ["/queues/", queue.name.as_str()].concat();
     let decoded = decode::read(&mut call, &place).await?;
     let sent = service
+        .messaging()
         .send(&queue, decoded.events, decoded.options)
         .await?;
     respond(&sent, decoded.is_batch, of_queue)

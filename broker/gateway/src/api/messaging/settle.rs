@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use http::StatusCode;
-use millrace_service::Settling;
+use millrace_service::SettleAction;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -128,7 +128,7 @@ pub(crate) struct ExtendAnswer<'a> {
 pub(crate) async fn ack(mut call: Call) -> Result<Response, Failure> {
     let text = json::read(&mut call).await?;
     let body: AckBody<'_> = json::parse(&text)?;
-    let settling = Settling::Ack { is_late: body.late };
+    let settling = SettleAction::Ack { is_late: body.late };
     let (acked, failed) = settle(&call, &body.receipts, settling).await?;
     Ok(json::answer(StatusCode::OK, &AckAnswer { acked, failed }))
 }
@@ -137,7 +137,7 @@ pub(crate) async fn ack(mut call: Call) -> Result<Response, Failure> {
 pub(crate) async fn nack(mut call: Call) -> Result<Response, Failure> {
     let text = json::read(&mut call).await?;
     let body: NackBody<'_> = json::parse(&text)?;
-    let settling = Settling::Nack(body.delay_seconds);
+    let settling = SettleAction::Nack(body.delay_seconds);
     let (nacked, failed) = settle(&call, &body.receipts, settling).await?;
     Ok(json::answer(StatusCode::OK, &NackAnswer { nacked, failed }))
 }
@@ -146,7 +146,7 @@ pub(crate) async fn nack(mut call: Call) -> Result<Response, Failure> {
 pub(crate) async fn reject(mut call: Call) -> Result<Response, Failure> {
     let text = json::read(&mut call).await?;
     let body: RejectBody<'_> = json::parse(&text)?;
-    let settling = Settling::Reject(body.reason);
+    let settling = SettleAction::Reject(body.reason);
     let (rejected, failed) = settle(&call, &body.receipts, settling).await?;
     Ok(json::answer(
         StatusCode::OK,
@@ -158,7 +158,7 @@ pub(crate) async fn reject(mut call: Call) -> Result<Response, Failure> {
 pub(crate) async fn extend(mut call: Call) -> Result<Response, Failure> {
     let text = json::read(&mut call).await?;
     let body: ExtendBody<'_> = json::parse(&text)?;
-    let settling = Settling::Extend {
+    let settling = SettleAction::Extend {
         seconds: body.visibility_seconds,
         is_late: body.late,
     };
@@ -171,13 +171,14 @@ pub(crate) async fn extend(mut call: Call) -> Result<Response, Failure> {
 async fn settle<'a>(
     call: &Call,
     texts: &'a [ReceiptText<'a>],
-    settling: Settling,
+    settling: SettleAction,
 ) -> Result<(u32, Vec<FailedReceipt<'a>>), Failure> {
     call.query()?;
     let receipts = texts.iter().map(|text| text.0.parse().ok()).collect();
     let queue = call.param("queue");
     let settled = call
         .service()
+        .messaging()
         .settle(call.principal, queue, receipts, settling);
     let settled = settled.await?;
     let failed = settled.failed.iter().map(|(place, refusal)| FailedReceipt {

@@ -60,10 +60,16 @@ pub(crate) async fn stream(call: Call) -> Result<Response, Failure> {
     let queue = call.param("queue");
     if call.head.method == Method::HEAD {
         // A `HEAD` request must not lease messages: its client would never get them.
-        call.service().queue(call.principal, queue).await?;
+        call.service()
+            .catalog()
+            .queue(call.principal, queue)
+            .await?;
         return Ok(headed(Body::default()));
     }
-    let messages = call.service().stream(call.principal, queue, request);
+    let messages = call
+        .service()
+        .messaging()
+        .stream(call.principal, queue, request);
     let streaming = Streaming {
         messages: messages.await?,
         exchange: Arc::clone(&call.exchange),

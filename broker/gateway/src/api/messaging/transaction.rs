@@ -80,7 +80,9 @@ pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
     }
     let (service, queue) = (call.service(), call.param("queue"));
     let key = json::idempotency_key(&call, &text);
-    let prepared = service.prepare_transaction(call.principal, queue, messages, key);
+    let prepared = service
+        .messaging()
+        .prepare_transaction(call.principal, queue, messages, key);
     let prepared = prepared.await?;
     let answer = PrepareAnswer {
         id: prepared.sequence,
@@ -93,7 +95,10 @@ pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
 pub(crate) async fn commit(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (service, sequence) = (call.service(), call.sequence()?);
-    let accepted = service.commit_transaction(call.principal, call.param("queue"), sequence);
+    let accepted =
+        service
+            .messaging()
+            .commit_transaction(call.principal, call.param("queue"), sequence);
     let messages = accepted.await?.into_iter().map(|accepted| CommittedEvent {
         sequence: accepted.sequence,
         deliveries: accepted.deliveries,
@@ -106,7 +111,10 @@ pub(crate) async fn commit(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn roll_back(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (service, sequence) = (call.service(), call.sequence()?);
-    let ended = service.roll_back_transaction(call.principal, call.param("queue"), sequence);
+    let ended =
+        service
+            .messaging()
+            .roll_back_transaction(call.principal, call.param("queue"), sequence);
     ended.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }

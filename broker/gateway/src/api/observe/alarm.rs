@@ -70,14 +70,21 @@ pub(crate) struct EpisodeView {
 /// Lists alarms.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let alarms = call.service().alarms(call.principal, query.span()).await?;
+    let alarms = call
+        .service()
+        .observe()
+        .alarms(call.principal, query.span())
+        .await?;
     Ok(named::list(&alarms, query.limit()))
 }
 
 /// Shows an alarm.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let alarm = call.service().alarm(call.principal, call.param("alarm"));
+    let alarm = call
+        .service()
+        .observe()
+        .alarm(call.principal, call.param("alarm"));
     let alarm = alarm.await?;
     named::show(&call, &*alarm)
 }
@@ -90,6 +97,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
+        .observe()
         .put_alarm(call.principal, name, config, &precondition);
     Ok(named::put(&put.await?))
 }
@@ -101,6 +109,7 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     let name = call.name("alarm")?;
     let deleted = call
         .service()
+        .observe()
         .delete_alarm(call.principal, name, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
@@ -110,7 +119,10 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn check(mut call: Call) -> Result<Response, Failure> {
     let hours = call.query()?.number("hours").unwrap_or(HOURS);
     let config: AlarmConfig = json::body(&mut call).await?;
-    let tried = call.service().try_alarm(call.principal, config, hours);
+    let tried = call
+        .service()
+        .observe()
+        .try_alarm(call.principal, config, hours);
     let tried = tried.await?;
     let check = AlarmCheck {
         objects: tried.objects,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millrace_model::Timestamp;
 use millrace_model::query::KeptEvent;
-use millrace_service::{Explanation, Wanted};
+use millrace_service::{EventSelection, Explanation};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -74,9 +74,10 @@ pub(crate) const SHOW: &[Param] = &[Param {
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let (topic, wanted) = (call.param("topic"), wanted(&query)?);
-    let listed = call
-        .service()
-        .topic_events(call.principal, topic, wanted, query.limit());
+    let listed =
+        call.service()
+            .messaging()
+            .topic_events(call.principal, topic, wanted, query.limit());
     let listed = listed.await?;
     let items = listed.items.iter().map(show_one);
     let items = items.collect::<Result<Vec<_>, _>>()?;
@@ -91,10 +92,16 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     let (topic, sequence) = (call.param("topic"), call.sequence()?);
     let (service, principal) = (call.service(), call.principal);
     let found = if explain {
-        service.explain(principal, topic, sequence).await?
+        service
+            .observe()
+            .explain(principal, topic, sequence)
+            .await?
     } else {
         Explanation {
-            event: service.topic_event(principal, topic, sequence).await?,
+            event: service
+                .messaging()
+                .topic_event(principal, topic, sequence)
+                .await?,
             subscriptions: Vec::new(),
         }
     };
@@ -109,7 +116,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 }
 
 /// Which events are wanted.
-fn wanted(query: &Query) -> Result<Wanted<'_>, Failure> {
+fn wanted(query: &Query) -> Result<EventSelection<'_>, Failure> {
     let given = BEGINNINGS.iter().map(|param| param.name);
     let mut given = given.filter(|name| query.get(name).is_some());
     if let (Some(first), Some(second)) = (given.next(), given.next()) {
@@ -119,19 +126,19 @@ fn wanted(query: &Query) -> Result<Wanted<'_>, Failure> {
     let after = query.number::<u64>("after");
     if let Some(id) = query.get("id") {
         let before = after.unwrap_or(u64::MAX);
-        return Ok(Wanted::WithId { id, before });
+        return Ok(EventSelection::WithId { id, before });
     }
     if let Some(after) = after {
         let first = query.number("from_sequence").unwrap_or(0);
-        return Ok(Wanted::From(first.max(after + 1)));
+        return Ok(EventSelection::From(first.max(after + 1)));
     }
     let Some(time) = query.get("from_time") else {
         let first = query.number("from_sequence").unwrap_or(0);
-        return Ok(Wanted::From(first));
+        return Ok(EventSelection::From(first));
     };
     let time = Timestamp::read(time);
     let wrong = || invalid("from_time", "must be a time like 2026-01-31T12:00:00Z");
-    Ok(Wanted::Since(time.ok_or_else(wrong)?))
+    Ok(EventSelection::Since(time.ok_or_else(wrong)?))
 }
 
 fn show_one((kept, event): &(KeptEvent, Bytes)) -> Result<EventView<'_>, Failure> {

@@ -1,7 +1,7 @@
 //! An explained event, as answers show it.
 
 use millrace_model::Name;
-use millrace_service::{Place, Told, Whereabouts};
+use millrace_service::{DeliveryState, DeliveryStatus, SubscriptionDecision};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -66,8 +66,8 @@ pub(crate) struct PlaceView<'a> {
     state: Option<&'static str>,
 }
 
-impl<'a> From<&'a Told> for DecisionView<'a> {
-    fn from(told: &'a Told) -> Self {
+impl<'a> From<&'a SubscriptionDecision> for DecisionView<'a> {
+    fn from(told: &'a SubscriptionDecision) -> Self {
         Self {
             topic: told.topic.as_ref().map(Name::as_str),
             name: told.name.as_ref().map(Name::as_str),
@@ -82,13 +82,13 @@ impl<'a> From<&'a Told> for DecisionView<'a> {
     }
 }
 
-impl<'a> From<&'a Place> for PlaceView<'a> {
-    fn from(place: &'a Place) -> Self {
+impl<'a> From<&'a DeliveryStatus> for PlaceView<'a> {
+    fn from(place: &'a DeliveryStatus) -> Self {
         Self {
             queue: place.queue.as_ref().map(Name::as_str),
             topic: place.topic.as_ref().map(Name::as_str),
             sequence: place.sequence,
-            state: place.state.map(Whereabouts::as_str),
+            state: place.state.map(DeliveryState::as_str),
         }
     }
 }

@@ -28,7 +28,7 @@ pub(crate) async fn live(call: Call) -> Result<Response, Failure> {
 /// Says whether the node can serve, and if not, why.
 pub(crate) async fn ready(call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let reasons = call.service().unready();
+    let reasons = call.service().admin().unready();
     if reasons.is_empty() {
         return Ok(json::answer(StatusCode::OK, &Health { status: "ok" }));
     }
@@ -39,7 +39,7 @@ pub(crate) async fn ready(call: Call) -> Result<Response, Failure> {
 /// Gives the metrics of the process, in the format that the client likes best.
 pub(crate) async fn metrics(call: Call) -> Result<Response, Failure> {
     call.query()?;
-    call.service().may_measure(call.principal).await?;
+    call.service().auth().may_measure(call.principal).await?;
     let format = accept::choose(&call.head.headers, FORMATS);
     let text = call.gateway.metrics().text(format)?;
     Ok(accept::answer(text, FORMATS[format]))

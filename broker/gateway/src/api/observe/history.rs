@@ -147,7 +147,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         step_seconds: query.number("step"),
     };
     let service = call.service();
-    let told = service.history(call.principal, request).await?;
+    let told = service.observe().history(call.principal, request).await?;
     let lines = |lines: Vec<millrace_service::Line>| {
         let values =
             |values: Vec<Option<f64>>| values.into_iter().map(|it| it.map(Value)).collect();
@@ -162,14 +162,17 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     };
     let text = json::text(&view, 0);
     // The answer is in memory already, so fail at once instead of waiting for memory budget.
-    let charge = service.answers().try_take(text.len())?;
+    let charge = service.context().responses().try_take(text.len())?;
     Ok(json::charged(charge, text))
 }
 
 /// Says why a queue is as it is.
 pub(crate) async fn diagnose(call: Call) -> Result<Response, Failure> {
     call.query()?;
-    let findings = call.service().diagnose(call.principal, call.param("queue"));
+    let findings = call
+        .service()
+        .observe()
+        .diagnose(call.principal, call.param("queue"));
     let findings = findings.await?;
     Ok(json::answer(StatusCode::OK, &Diagnosis { findings }))
 }

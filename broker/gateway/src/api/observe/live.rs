@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream;
 use http::{Method, StatusCode};
-use millrace_service::{Looking, Principal, Service};
+use millrace_service::{LiveStreamPermit, Principal, Service};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -70,7 +70,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         return Ok(sse::headed(Body::default()));
     }
     let live = Live {
-        _place: call.service().begin_looking(call.principal)?,
+        _place: call.service().observe().open_live_stream(call.principal)?,
         looker,
         exchange: Arc::clone(&call.exchange),
         serving: None,
@@ -97,13 +97,17 @@ impl Looker {
     /// What has changed since the last look. What does not exist is refused at the first look, and
     /// told as gone later.
     async fn changes(&mut self) -> Result<LiveView, Failure> {
-        let at = self.service.clock().now();
+        let at = self.service.context().clock().now();
         let mut changed = BTreeMap::new();
         let names: Vec<_> = self.objects.iter().map(String::as_str).collect();
         let is_first = self.told.is_empty();
-        let looks = self.service.look(self.principal, &names, is_first).await?;
+        let looks = self
+            .service
+            .observe()
+            .look(self.principal, &names, is_first)
+            .await?;
         for (name, look) in self.objects.iter().zip(looks) {
-            let values = |look: millrace_service::Look| -> Figures {
+            let values = |look: millrace_service::CurrentStats| -> Figures {
                 look.into_iter()
                     .map(|(name, value)| (name, Value(value)))
                     .collect()
@@ -137,7 +141,7 @@ struct Live {
     /// The connection serves a request as long as the stream goes on.
     serving: Option<Serving>,
     is_over: bool,
-    _place: Looking,
+    _place: LiveStreamPermit,
 }
 
 impl Live {
@@ -151,7 +155,7 @@ impl Live {
             let service = self.looker.service.clone();
             tokio::select! {
                 () = tokio::time::sleep(EVERY) => {}
-                () = service.stopped() => return None,
+                () = service.context().stopped() => return None,
             }
             if self.is_over || self.exchange.has_left() {
                 return None;

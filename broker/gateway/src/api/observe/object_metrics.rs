@@ -63,9 +63,10 @@ where
     let most = query.number("limit").unwrap_or(OBJECTS);
     let figures = call
         .service()
+        .observe()
         .led_figures::<F>(call.principal, matches, most);
     let (objects, omitted) = figures.await?;
-    let at = call.service().clock().now().0 / 1_000;
+    let at = call.service().context().clock().now().0 / 1_000;
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Objects {
         objects,

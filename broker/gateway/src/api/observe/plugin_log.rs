@@ -117,9 +117,10 @@ pub(crate) async fn read(mut call: Call) -> Result<Response, Failure> {
         limit: query.limit(),
     };
     let plugin = (&call.name("plugin")?, call.param("version"));
-    let found = call
-        .service()
-        .plugin_log(call.principal, plugin, request, call.exchange.left());
+    let found =
+        call.service()
+            .observe()
+            .plugin_log(call.principal, plugin, request, call.exchange.left());
     let found = found.await?;
     let answer = LogAnswer {
         items: found.lines.iter().map(LineView::from).collect(),

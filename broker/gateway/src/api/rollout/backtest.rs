@@ -73,7 +73,10 @@ impl Followed for BacktestTask {
         principal: Principal,
         names: (&str, &str),
     ) -> Result<Option<Self>, ServiceError> {
-        service.backtest_after(principal, names, self).await
+        service
+            .rollout()
+            .backtest_after(principal, names, self)
+            .await
     }
 }
 
@@ -82,7 +85,10 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let wanted: Backtest = json::exact_body(&mut call).await?;
     let names = (call.param("topic"), call.param("subscription"));
-    let task = call.service().start_backtest(call.principal, names, wanted);
+    let task = call
+        .service()
+        .rollout()
+        .start_backtest(call.principal, names, wanted);
     let task = task.await?;
     Ok(json::answer(
         StatusCode::ACCEPTED,
@@ -94,13 +100,22 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let names = (call.param("topic"), call.param("subscription"));
-    let tasks = call.service().backtests(call.principal, names).await?;
+    let tasks = call
+        .service()
+        .rollout()
+        .backtests(call.principal, names)
+        .await?;
     let page = Page {
         items: tasks.iter().map(BacktestView::from).collect(),
         next: None,
     };
     let text = json::text(&page, 0);
-    let charge = call.service().answers().take(text.len()).await?;
+    let charge = call
+        .service()
+        .context()
+        .responses()
+        .take(text.len())
+        .await?;
     Ok(json::charged(charge, text))
 }
 
@@ -111,7 +126,11 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         call.sequence()?,
         (call.param("topic"), call.param("subscription")),
     );
-    let task = call.service().backtest(call.principal, names, id).await?;
+    let task = call
+        .service()
+        .rollout()
+        .backtest(call.principal, names, id)
+        .await?;
     let is_followed = accept::choose(&call.head.headers, &[JSON, EVENTS]) == 1;
     if is_followed && call.head.method != Method::HEAD {
         return progress::stream(&call, task);
@@ -126,7 +145,10 @@ pub(crate) async fn stop(call: Call) -> Result<Response, Failure> {
         call.sequence()?,
         (call.param("topic"), call.param("subscription")),
     );
-    let task = call.service().stop_backtest(call.principal, names, id);
+    let task = call
+        .service()
+        .rollout()
+        .stop_backtest(call.principal, names, id);
     Ok(json::answer(
         StatusCode::OK,
         &BacktestView::from(&task.await?),

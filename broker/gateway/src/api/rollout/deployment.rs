@@ -8,7 +8,9 @@ use millrace_model::deployment::{Candidate, Deploy, Mode, OldState, Permissions,
 use millrace_model::score::{Figures, Guard};
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trail::Actor;
-use millrace_service::{Deployed, Ended, Principal, Service, ServiceError, Which};
+use millrace_service::{
+    DeploymentEnd, DeploymentRef, DeploymentStatus, Principal, Service, ServiceError,
+};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -106,8 +108,8 @@ pub(crate) struct EndView<'a> {
     reason: Option<&'a str>,
 }
 
-impl<'a> From<&'a Deployed> for DeploymentView<'a> {
-    fn from(history: &'a Deployed) -> Self {
+impl<'a> From<&'a DeploymentStatus> for DeploymentView<'a> {
+    fn from(history: &'a DeploymentStatus) -> Self {
         let deployment = &history.deployment;
         let canary = deployment.canary.as_ref();
         let own = canary.map(|canary| &canary.plugin);
@@ -132,8 +134,8 @@ impl<'a> From<&'a Deployed> for DeploymentView<'a> {
     }
 }
 
-impl<'a> From<&'a Ended> for EndView<'a> {
-    fn from(ended: &'a Ended) -> Self {
+impl<'a> From<&'a DeploymentEnd> for EndView<'a> {
+    fn from(ended: &'a DeploymentEnd) -> Self {
         Self {
             at: rfc3339::text(ended.at),
             by: name(ended.by.as_ref()),
@@ -152,7 +154,7 @@ fn name(actor: Option<&Actor>) -> Option<&str> {
     user.or(actor.subject.as_deref()).or(operator)
 }
 
-impl Followed for Deployed {
+impl Followed for DeploymentStatus {
     fn is_over(&self) -> bool {
         self.state != State::Running
     }
@@ -167,7 +169,10 @@ impl Followed for Deployed {
         principal: Principal,
         names: (&str, &str),
     ) -> Result<Option<Self>, ServiceError> {
-        service.deployment_after(principal, names, self).await
+        service
+            .rollout()
+            .deployment_after(principal, names, self)
+            .await
     }
 }
 
@@ -175,7 +180,11 @@ impl Followed for Deployed {
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let names = (call.param("topic"), call.param("subscription"));
-    let found = call.service().deployments(call.principal, names).await?;
+    let found = call
+        .service()
+        .rollout()
+        .deployments(call.principal, names)
+        .await?;
     let page = Page {
         items: found.iter().map(DeploymentView::from).collect(),
         next: None,
@@ -188,7 +197,10 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let names = (call.param("topic"), call.param("subscription"));
     let which = which(&call)?;
-    let found = call.service().deployment(call.principal, names, which);
+    let found = call
+        .service()
+        .rollout()
+        .deployment(call.principal, names, which);
     let found = found.await?;
     let is_followed = accept::choose(&call.head.headers, &[JSON, EVENTS]) == 1;
     if is_followed && call.head.method != Method::HEAD {
@@ -204,7 +216,9 @@ pub(crate) async fn deploy(mut call: Call) -> Result<Response, Failure> {
     let wanted: Deploy = json::exact_body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let service = call.service();
-    let deployed = service.deploy(call.principal, names, wanted, &precondition);
+    let deployed = service
+        .rollout()
+        .deploy(call.principal, names, wanted, &precondition);
     let (subscription, permissions) = deployed.await?;
     newest(
         &call,
@@ -219,7 +233,10 @@ pub(crate) async fn permissions(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let wanted: Candidate = json::body(&mut call).await?;
     let names = (call.param("topic"), call.param("subscription"));
-    let permissions = call.service().permissions(call.principal, names, wanted);
+    let permissions = call
+        .service()
+        .catalog()
+        .permissions(call.principal, names, wanted);
     Ok(json::answer(StatusCode::OK, &permissions.await?))
 }
 
@@ -231,7 +248,9 @@ pub(crate) async fn promote(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let wanted = (which(&call)?, body.reason);
     let service = call.service();
-    let promoted = service.promote(call.principal, names, wanted, &precondition);
+    let promoted = service
+        .rollout()
+        .promote(call.principal, names, wanted, &precondition);
     let subscription = promoted.await?;
     newest(&call, StatusCode::OK, (&subscription, None)).await
 }
@@ -244,16 +263,18 @@ pub(crate) async fn roll_back(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let wanted = (which(&call)?, body.reason);
     let service = call.service();
-    let back = service.roll_back(call.principal, names, wanted, &precondition);
+    let back = service
+        .rollout()
+        .roll_back(call.principal, names, wanted, &precondition);
     let subscription = back.await?;
     newest(&call, StatusCode::OK, (&subscription, None)).await
 }
 
 /// The deployment that the path names.
-fn which(call: &Call) -> Result<Which, Failure> {
+fn which(call: &Call) -> Result<DeploymentRef, Failure> {
     let word = call.param("deployment");
-    let number = word.parse().map(Which::Number).ok();
-    let latest = (word == "latest").then_some(Which::Latest);
+    let number = word.parse().map(DeploymentRef::Number).ok();
+    let latest = (word == "latest").then_some(DeploymentRef::Latest);
     number.or(latest).ok_or_else(|| {
         let detail = "a deployment is a whole number, as the list shows it, or `latest`";
         Failure::new("invalid_sequence", detail).at("deployment")
@@ -267,9 +288,14 @@ async fn newest(
     (subscription, permissions): (&Subscription, Option<&Permissions>),
 ) -> Result<Response, Failure> {
     let newest = subscription.deployments.last();
-    let which = newest.map_or(Which::Latest, |newest| Which::Number(newest.number));
+    let which = newest.map_or(DeploymentRef::Latest, |newest| {
+        DeploymentRef::Number(newest.number)
+    });
     let names = (call.param("topic"), call.param("subscription"));
-    let found = call.service().deployment(call.principal, names, which);
+    let found = call
+        .service()
+        .rollout()
+        .deployment(call.principal, names, which);
     let found = found.await?;
     let view = DeploymentView {
         permissions,

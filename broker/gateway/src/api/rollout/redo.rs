@@ -7,7 +7,7 @@ use millrace_model::cursor::Start;
 use millrace_model::deployment::Candidate;
 use millrace_model::redo::{Corrected, RedoTask};
 use millrace_model::redrive::RedriveState;
-use millrace_service::{RedoOrder, Redone};
+use millrace_service::{RedoOrder, RedoStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -114,8 +114,8 @@ impl<'a> From<&'a (Option<Name>, Corrected)> for RedoQueueView<'a> {
     }
 }
 
-impl<'a> From<&'a Redone> for RedoView<'a> {
-    fn from(redone: &'a Redone) -> Self {
+impl<'a> From<&'a RedoStatus> for RedoView<'a> {
+    fn from(redone: &'a RedoStatus) -> Self {
         let RedoTask {
             plugin,
             from,
@@ -160,7 +160,10 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
         is_dry: body.dry_run,
     };
     let place = (call.param("topic"), call.param("subscription"));
-    let redo = call.service().start_redo(call.principal, place, order, key);
+    let redo = call
+        .service()
+        .rollout()
+        .start_redo(call.principal, place, order, key);
     let redo = redo.await?;
     Ok(json::answer(StatusCode::ACCEPTED, &RedoView::from(&redo)))
 }
@@ -169,7 +172,11 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let place = (call.param("topic"), call.param("subscription"));
-    let redo = call.service().last_redo(call.principal, place).await?;
+    let redo = call
+        .service()
+        .rollout()
+        .last_redo(call.principal, place)
+        .await?;
     Ok(json::answer(StatusCode::OK, &RedoView::from(&redo)))
 }
 
@@ -177,6 +184,10 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn stop(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let place = (call.param("topic"), call.param("subscription"));
-    let redo = call.service().stop_redo(call.principal, place).await?;
+    let redo = call
+        .service()
+        .rollout()
+        .stop_redo(call.principal, place)
+        .await?;
     Ok(json::answer(StatusCode::OK, &RedoView::from(&redo)))
 }

@@ -66,7 +66,10 @@ pub(crate) async fn run(mut call: Call) -> Result<Response, Failure> {
     let trial: Trial = json::body(&mut call).await?;
     let plugin = (&call.name("plugin")?, call.param("version"));
     let service = call.service();
-    let results = service.try_plugin(call.principal, plugin, trial).await?;
+    let results = service
+        .rollout()
+        .try_plugin(call.principal, plugin, trial)
+        .await?;
     let count = |expected| {
         let results = results.iter();
         results
@@ -79,6 +82,6 @@ pub(crate) async fn run(mut call: Call) -> Result<Response, Failure> {
         results: results.iter().map(TrialResultView::from).collect(),
     };
     let text = json::text(&answer, 0);
-    let charge = service.answers().take(text.len()).await?;
+    let charge = service.context().responses().take(text.len()).await?;
     Ok(json::charged(charge, text))
 }

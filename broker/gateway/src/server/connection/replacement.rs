@@ -59,7 +59,7 @@ fn bare(bytes: &[u8]) -> Option<(&str, StatusCode)> {
 fn ours(gateway: &GatewayState, head: &str, status: StatusCode) -> Replacement {
     let failure = request::unreadable(gateway.config(), status);
     gateway.metrics().refused(failure.code());
-    let id = gateway.service().entropy().request_id();
+    let id = gateway.service().context().entropy().request_id();
     let id = String::from_utf8_lossy(&id);
     let body = failure.text();
     let length = body.len();

@@ -27,7 +27,7 @@ pub(super) fn read(
     instructions: &Instructions,
     body: Bytes,
 ) -> Result<Event, ServiceError> {
-    let now = call.service().clock().now();
+    let now = call.service().context().clock().now();
     // A malformed media type says nothing; the body is kept as it is.
     let content_type = content_type(&call.head.headers)
         .filter(|text| text.len() <= limit::ATTRIBUTE_BYTES_MAX && media_type::is_valid(text));
@@ -38,7 +38,7 @@ pub(super) fn read(
     };
     let id = match &instructions.key {
         Some(key) => id_of_key(place, key),
-        None => text_of(call.service().entropy().uuid(now)),
+        None => text_of(call.service().context().entropy().uuid(now)),
     };
     Ok(Event {
         id,

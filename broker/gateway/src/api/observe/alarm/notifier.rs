@@ -33,7 +33,10 @@ pub(crate) struct NotifierTest {
 /// Lists notifiers.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let notifiers = call.service().notifiers(call.principal, query.span());
+    let notifiers = call
+        .service()
+        .observe()
+        .notifiers(call.principal, query.span());
     let notifiers = notifiers.await?;
     Ok(named::list(&notifiers, query.limit()))
 }
@@ -43,6 +46,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let notifier = call
         .service()
+        .observe()
         .notifier(call.principal, call.param("notifier"));
     let notifier = notifier.await?;
     named::show(&call, &*notifier)
@@ -57,6 +61,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
+        .observe()
         .put_notifier(call.principal, name, config, &precondition);
     Ok(named::put(&put.await?))
 }
@@ -66,7 +71,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
 /// # Errors
 /// `invalid_value` for a secret that says that it is encrypted already.
 fn sealed(service: &Service, mut config: NotifierConfig) -> Result<NotifierConfig, ServiceError> {
-    let keys = service.sealing_keys();
+    let keys = service.auth().sealing_keys();
     let webhook = config.webhook.as_mut().and_then(|it| it.secrets.as_mut());
     for secret in webhook.into_iter().flatten() {
         let key = secret.key().map_err(|_| {
@@ -96,6 +101,7 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     let name = call.name("notifier")?;
     let deleted = call
         .service()
+        .observe()
         .delete_notifier(call.principal, name, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
@@ -105,7 +111,11 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn test(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let name = call.param("notifier");
-    let reason = call.service().test_notifier(call.principal, name).await?;
+    let reason = call
+        .service()
+        .observe()
+        .test_notifier(call.principal, name)
+        .await?;
     let test = NotifierTest {
         told: reason.is_none(),
         reason,

@@ -16,7 +16,10 @@ pub(crate) type SilenceView<'a> = View<'a, SilenceConfig>;
 /// Lists silences.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let silences = call.service().silences(call.principal, query.span());
+    let silences = call
+        .service()
+        .observe()
+        .silences(call.principal, query.span());
     let silences = silences.await?;
     Ok(named::list(&silences, query.limit()))
 }
@@ -26,6 +29,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let silence = call
         .service()
+        .observe()
         .silence(call.principal, call.param("silence"));
     let silence = silence.await?;
     named::show(&call, &*silence)
@@ -39,6 +43,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     let precondition = etag::precondition(&call.head.headers)?;
     let put = call
         .service()
+        .observe()
         .put_silence(call.principal, name, config, &precondition);
     Ok(named::put(&put.await?))
 }
@@ -50,6 +55,7 @@ pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
     let name = call.name("silence")?;
     let deleted = call
         .service()
+        .observe()
         .delete_silence(call.principal, name, &precondition);
     deleted.await?;
     Ok(json::empty(StatusCode::NO_CONTENT))

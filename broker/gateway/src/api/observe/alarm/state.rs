@@ -3,7 +3,7 @@
 use http::StatusCode;
 use millrace_model::alarm::{NewsKind, Record, Seen, Severity, Telling};
 use millrace_model::{Name, Timestamp};
-use millrace_service::{AlarmState, AlarmView, StatesWanted};
+use millrace_service::{AlarmState, AlarmStatesQuery, AlarmView};
 use serde::Serialize;
 use serde_json::Number;
 use utoipa::ToSchema;
@@ -144,13 +144,17 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
         "silenced" => Some(AlarmState::Silenced),
         _ => None,
     });
-    let wanted = StatesWanted {
+    let wanted = AlarmStatesQuery {
         alarm: query.get("alarm"),
         state,
         after: query.get("after").and_then(|after| after.split_once('/')),
         limit,
     };
-    let found = call.service().alarm_states(call.principal, wanted).await?;
+    let found = call
+        .service()
+        .observe()
+        .alarm_states(call.principal, wanted)
+        .await?;
     let states = &found.states;
     let shown = &states[..states.len().min(limit)];
     let last = shown.last().filter(|_| states.len() > limit);
@@ -289,6 +293,7 @@ pub(crate) async fn log(call: Call) -> Result<Response, Failure> {
     let (alarm, before) = (query.get("alarm"), query.number("after"));
     let records = call
         .service()
+        .observe()
         .alarm_log(call.principal, alarm, before, limit + 1);
     let records = records.await?;
     let shown = &records[..records.len().min(limit)];
