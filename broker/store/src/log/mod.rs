@@ -38,6 +38,7 @@ mod op;
 mod options;
 mod payload;
 mod pin;
+mod pinned;
 mod pins;
 mod read;
 mod record;
@@ -46,6 +47,8 @@ mod replay;
 mod scan;
 mod segment;
 mod shared;
+#[cfg_attr(simulation, path = "signal_simulated.rs")]
+mod signal;
 #[cfg_attr(simulation, allow(dead_code, reason = "its thread does not run"))]
 mod spares;
 mod state;

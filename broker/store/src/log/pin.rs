@@ -1,13 +1,11 @@
 //! Keeping segments for somebody who reads them over a longer time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::Arc;
 
-use crate::clock::Instant;
 use crate::log::SegmentId;
-use crate::log::segment::SegmentFile;
+use crate::log::pinned::{Files, PinnedSegments};
 use crate::log::shared::Shared;
 
 /// Keeps segments from being given back, whatever the groups need: those in use when it was made
@@ -16,40 +14,7 @@ use crate::log::shared::Shared;
 /// missing.
 pub struct LogPin {
     shared: Arc<Shared>,
-    held: Arc<Held>,
-}
-
-/// The segments of a pin. Whoever holds a file keeps its segment: see `State::take_recyclable`.
-pub(crate) struct Held {
-    began: Instant,
-    files: Mutex<Files>,
-}
-
-#[derive(Default)]
-struct Files {
-    held: BTreeMap<SegmentId, Arc<SegmentFile>>,
-    /// Whether segments that begin from now on are held too.
-    grows: bool,
-}
-
-impl Held {
-    fn files(&self) -> MutexGuard<'_, Files> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// A segment begins.
-    pub(crate) fn begins(&self, file: &Arc<SegmentFile>) {
-        let mut files = self.files();
-        if files.grows {
-            files.held.insert(file.id, Arc::clone(file));
-        }
-    }
-
-    /// Releases all segments if the pin is older than `age`. Returns whether any were released.
-    pub(crate) fn expire(&self, age: Duration) -> bool {
-        let old = self.began.elapsed() > age;
-        old && !std::mem::take(&mut *self.files()).held.is_empty()
-    }
+    held: Arc<PinnedSegments>,
 }
 
 impl LogPin {
@@ -58,13 +23,7 @@ impl LogPin {
         let mut state = shared.lock();
         let segments = state.segments.iter();
         let files = segments.map(|(id, live)| (*id, Arc::clone(&live.file)));
-        let held = Arc::new(Held {
-            began: Instant::now(),
-            files: Mutex::new(Files {
-                held: files.collect(),
-                grows: true,
-            }),
-        });
+        let held = Arc::new(PinnedSegments::new(files.collect()));
         state.pins.retain(|pin| pin.strong_count() > 0);
         state.pins.push(Arc::downgrade(&held));
         drop(state);

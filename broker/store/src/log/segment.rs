@@ -31,6 +31,13 @@ pub(crate) const PAGE_BYTES: usize = 4096;
 /// IoSlices that Linux takes in one call.
 const SLICES_MAX: usize = 1024;
 
+/// A file that can become a segment.
+#[derive(Debug)]
+pub(crate) struct Spare {
+    pub(crate) path: PathBuf,
+    pub(crate) size: u32,
+}
+
 /// One life of a segment file.
 #[derive(Debug)]
 pub(crate) struct SegmentFile {

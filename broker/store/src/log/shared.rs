@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::log::signal::{Engine, Signal};
 use crate::log::state::State;
-use crate::log::threads::{Engine, Signal};
 use crate::log::{Done, LogError, LogMetrics, LogOptions, Space};
 
 /// A ready segment that payloads may not use once the disk is full: it is left to acks, receives

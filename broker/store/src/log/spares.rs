@@ -1,13 +1,13 @@
 //! Makes zeroed segments ahead of need, so that the writer never waits for 64 MiB of zeros.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::disk;
 use crate::fault::IoFault;
 use crate::log::LogError;
-use crate::log::segment::make_zeroed;
+use crate::log::segment::{Spare, make_zeroed};
 use crate::log::shared::Shared;
 use crate::log::state::State;
 
@@ -19,13 +19,6 @@ pub(crate) fn free_name(number: u64) -> String {
 /// The name of a file that is being filled with zeros.
 fn making_name(number: u64) -> String {
     format!("{number:016x}.new")
-}
-
-/// A file that can become a segment.
-#[derive(Debug)]
-pub(crate) struct Spare {
-    pub(crate) path: PathBuf,
-    pub(crate) size: u32,
 }
 
 /// The thread that keeps [`spare_segments`](crate::log::LogOptions::spare_segments) ready, or one

@@ -9,9 +9,8 @@ use millrace_model::GroupId;
 use crate::log::group_state::GroupState;
 use crate::log::index::Place;
 use crate::log::op::{Action, Effect, Op};
-use crate::log::pin::Held;
-use crate::log::segment::SegmentFile;
-use crate::log::spares::Spare;
+use crate::log::pinned::PinnedSegments;
+use crate::log::segment::{SegmentFile, Spare};
 use crate::log::{Done, LogEntry, LogError, LogId, LogMetrics, LogOptions, SegmentId};
 
 /// Bytes of bodies that the writer takes from the queue for one sync: beyond a few MiB a longer
@@ -48,7 +47,7 @@ pub(crate) struct State {
     pub(crate) groups: BTreeMap<GroupId, GroupState>,
     pub(crate) segments: BTreeMap<SegmentId, Live>,
     /// Who reads segments over a longer time.
-    pub(crate) pins: Vec<Weak<Held>>,
+    pub(crate) pins: Vec<Weak<PinnedSegments>>,
     /// Ready for use, zeroed or recycled.
     pub(crate) free: Vec<Spare>,
     /// The log has outgrown its first segments.

@@ -10,8 +10,7 @@ use crate::fault::IoFault;
 use crate::log::SegmentId;
 use crate::log::checkpoint::Checkpoint;
 use crate::log::record::{ALIGN, Body, HEADER_BYTES, Header, Kind};
-use crate::log::segment::{FIRST_RECORD, PAGE_BYTES, SegmentFile};
-use crate::log::spares::Spare;
+use crate::log::segment::{FIRST_RECORD, PAGE_BYTES, SegmentFile, Spare};
 
 /// What padding is made of.
 static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];

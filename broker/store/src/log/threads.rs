@@ -1,29 +1,12 @@
 //! The threads of a log: the one that writes and the one that makes spare segments.
 
-use std::sync::{Arc, Condvar};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use crate::fault::IoFault;
 use crate::log::shared::Shared;
 use crate::log::writer::{Start, Writer};
 use crate::log::{LogError, spares};
-
-/// What threads wait on.
-pub(crate) type Signal = Condvar;
-
-/// Creates signals. The simulated version also holds the writer.
-pub(crate) struct Engine;
-
-impl Engine {
-    pub(crate) fn new() -> Self {
-        Self
-    }
-
-    #[allow(clippy::unused_self, reason = "a simulated one is told")]
-    pub(crate) fn signal(&self) -> Signal {
-        Condvar::new()
-    }
-}
 
 /// The threads of a log.
 pub(crate) struct Threads {

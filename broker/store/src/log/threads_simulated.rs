@@ -3,70 +3,26 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, LockResult, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use crate::fault::IoFault;
 use crate::log::shared::Shared;
-use crate::log::state::State;
+use crate::log::signal::{Rest, Signal, Worker};
+use crate::log::state::{State, Work};
 use crate::log::writer::{Start, Writer};
 use crate::log::{LogError, spares};
 use crate::simulation;
 
-/// Wakes the task.
-pub(crate) struct Signal(Arc<Notify>);
-
-/// The result of a wait, which always times out in a simulation.
-pub(crate) struct Waited;
-
-impl Waited {
-    pub(crate) fn timed_out(&self) -> bool {
-        true
-    }
-}
-
-impl Signal {
-    pub(crate) fn notify_all(&self) {
-        self.0.notify_one();
+impl Worker for Writer {
+    fn fits(&self, bytes: usize) -> bool {
+        Writer::fits(self, bytes)
     }
 
-    /// Nobody waits in a simulation.
-    pub(crate) fn wait_timeout<'a>(
-        &self,
-        state: MutexGuard<'a, State>,
-        _: Duration,
-    ) -> LockResult<(MutexGuard<'a, State>, Waited)> {
-        Ok((state, Waited))
-    }
-}
-
-/// The writer, when it is not at work, and what became of it.
-#[derive(Default)]
-pub(crate) struct Engine {
-    wake: Arc<Notify>,
-    at_rest: Mutex<Rest>,
-}
-
-#[derive(Default)]
-struct Rest {
-    writer: Option<Writer>,
-    spare_number: u64,
-    ended: Option<Result<(), Arc<LogError>>>,
-}
-
-impl Engine {
-    pub(crate) fn new() -> Self {
-        Self::default()
-    }
-
-    pub(crate) fn signal(&self) -> Signal {
-        Signal(Arc::clone(&self.wake))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Rest> {
-        self.at_rest.lock().unwrap_or_else(PoisonError::into_inner)
+    fn perform(&mut self, work: Work) -> Option<Result<(), Arc<LogError>>> {
+        Writer::perform(self, work)
     }
 }
 
@@ -81,7 +37,7 @@ impl Threads {
     ) -> Result<Self, LogError> {
         let writer = Writer::new(Arc::clone(shared), start);
         *shared.engine.lock() = Rest {
-            writer: Some(writer),
+            writer: Some(Box::new(writer)),
             spare_number,
             ended: None,
         };
@@ -132,7 +88,7 @@ impl Shared {
         let Some(mut writer) = self.engine.lock().writer.take() else {
             return;
         };
-        while self.has_space(&writer)
+        while self.has_space(&*writer)
             && let Some(work) = self.next_work()
         {
             if let Some(ended) = writer.perform(work) {
@@ -146,14 +102,14 @@ impl Shared {
 
     /// Whether the disk has room for all that is to be written. A thread would wait in the middle
     /// of it.
-    fn has_space(&self, writer: &Writer) -> bool {
+    fn has_space(&self, writer: &dyn Worker) -> bool {
         let state = self.lock();
         let bytes = state.queue_bytes();
         let spare: usize = state.free.iter().map(|spare| spare.size as usize / 2).sum();
         !state.starved || state.closing || bytes <= spare || writer.fits(bytes)
     }
 
-    fn next_work(&self) -> Option<crate::log::state::Work> {
+    fn next_work(&self) -> Option<Work> {
         let mut state = self.lock();
         if state.poison.is_some() {
             return None;

@@ -10,10 +10,9 @@ use millrace_model::{Fault, GroupId};
 use crate::clock::Instant;
 use crate::log::SegmentId;
 use crate::refs::Segments;
-use crate::tables::flusher::Desk;
 use crate::tables::home::Home;
+use crate::tables::signal::Changed;
 use crate::tables::state::{Position, State, View};
-use crate::tables::threads::Changed;
 
 /// One group's shared state. The mutex is nearly never contended: the flusher takes it a few times
 /// a second.
@@ -87,7 +86,11 @@ impl Cell {
     ///
     /// # Errors
     /// A fault; the disk is full; the tables were closed, or replaced meanwhile.
-    pub(crate) fn view(&self, desk: &Desk, synced: bool) -> Result<(View, Home), Fault> {
+    pub(crate) fn view(
+        &self,
+        synced: bool,
+        wake_flusher: impl FnOnce(),
+    ) -> Result<(View, Home), Fault> {
         let mut state = self.lock();
         let wanted = state.commit_aside(Instant::now());
         if synced {
@@ -95,7 +98,7 @@ impl Cell {
         }
         let generation = state.home.generation;
         state.views_wanted += 1;
-        desk.wake();
+        wake_flusher();
         let mut state = self.wait_for_view(state, wanted, generation, synced);
         state.views_wanted -= 1;
         let found = state.view.clone().filter(|view| view.at.seq >= wanted);
@@ -140,7 +143,6 @@ impl Cell {
     }
 
     /// The signal for everybody who waits for the flusher.
-    #[cfg(simulation)]
     pub(crate) fn changes(&self) -> &Changed {
         &self.changed
     }

@@ -11,8 +11,8 @@ use crate::tables::cell::Cell;
 use crate::tables::fjall_fault::fault;
 use crate::tables::metrics::nanos_since;
 use crate::tables::room::Room;
+use crate::tables::signal::Engine;
 use crate::tables::state::{Frozen, HOLD_PAUSE, View};
-use crate::tables::threads::Engine;
 use crate::tables::{TableMetrics, TableOptions, write};
 
 /// Most journals that fjall has while it is able to remove old ones.
@@ -66,7 +66,7 @@ impl Desk {
             let reason = format!("group {} has an owner", cell.id);
             return Err(Fault::new("open tables", reason));
         }
-        self.engine.serve(cell);
+        self.engine.serve(cell.changes());
         signal.cells.push(Arc::clone(cell));
         Ok(())
     }

@@ -50,6 +50,8 @@ pub(crate) mod payload;
 mod references;
 pub(crate) mod room;
 pub(crate) mod rows;
+#[cfg_attr(simulation, path = "signal_simulated.rs")]
+mod signal;
 mod snapshot;
 pub(crate) mod spilled;
 pub(crate) mod staging;

@@ -35,7 +35,7 @@ impl TableSnapshot {
     /// Waits until what is committed now is in fjall, synced if asked for. Holds up neither owner
     /// nor flusher.
     pub(crate) fn take(store: &Arc<StoreInner>, cell: &Cell, synced: bool) -> Result<Self, Fault> {
-        let (view, home) = cell.view(&store.desk, synced)?;
+        let (view, home) = cell.view(synced, || store.desk.wake())?;
         Ok(Self {
             group: cell.id,
             view,

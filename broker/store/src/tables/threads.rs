@@ -1,54 +1,14 @@
 //! The thread of the flusher, and waiting for it.
 
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use millrace_model::Fault;
 
 use crate::clock::Instant;
 use crate::tables::cell::Cell;
 use crate::tables::flusher::{Desk, Flusher};
-use crate::tables::state::State;
-
-/// What an owner waits on.
-#[derive(Default)]
-pub(crate) struct Changed(Condvar);
-
-impl Changed {
-    /// Wakes whoever waits.
-    pub(crate) fn tell(&self) {
-        self.0.notify_all();
-    }
-
-    /// Waits while `busy`, for `max` at most. The flag is false after a timeout.
-    pub(crate) fn wait_while<'a>(
-        &self,
-        _: &'a Mutex<State>,
-        state: MutexGuard<'a, State>,
-        max: Duration,
-        busy: impl FnMut(&mut State) -> bool,
-    ) -> (MutexGuard<'a, State>, bool) {
-        let waited = self.0.wait_timeout_while(state, max, busy);
-        let (state, outcome) = waited.unwrap_or_else(PoisonError::into_inner);
-        (state, !outcome.timed_out())
-    }
-}
-
-/// What the flusher waits on.
-#[derive(Default)]
-pub(crate) struct Engine(Condvar);
-
-impl Engine {
-    pub(crate) fn wake(&self) {
-        self.0.notify_one();
-    }
-
-    /// `cell` is served from now on.
-    #[allow(clippy::unused_self, reason = "a simulated one has to know")]
-    pub(crate) fn serve(&self, _: &Cell) {}
-}
 
 impl Desk {
     /// Sleeps until woken or `deadline`; `None` when it is time to end.

@@ -1,0 +1,51 @@
+//! The segment files that a pin holds, shared between the pin and the state of the log.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use crate::clock::Instant;
+use crate::log::SegmentId;
+use crate::log::segment::SegmentFile;
+
+/// The segments of a pin. A segment is not recycled while its file is referenced: see
+/// `State::take_recyclable`.
+pub(crate) struct PinnedSegments {
+    began: Instant,
+    files: Mutex<Files>,
+}
+
+#[derive(Default)]
+pub(crate) struct Files {
+    pub(crate) held: BTreeMap<SegmentId, Arc<SegmentFile>>,
+    /// Whether segments that begin from now on are held too.
+    pub(crate) grows: bool,
+}
+
+impl PinnedSegments {
+    /// Holds `held`, and every segment that begins from now on.
+    pub(crate) fn new(held: BTreeMap<SegmentId, Arc<SegmentFile>>) -> Self {
+        Self {
+            began: Instant::now(),
+            files: Mutex::new(Files { held, grows: true }),
+        }
+    }
+
+    pub(crate) fn files(&self) -> MutexGuard<'_, Files> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A segment begins.
+    pub(crate) fn begins(&self, file: &Arc<SegmentFile>) {
+        let mut files = self.files();
+        if files.grows {
+            files.held.insert(file.id, Arc::clone(file));
+        }
+    }
+
+    /// Releases all segments if the pin is older than `age`. Returns whether any were released.
+    pub(crate) fn expire(&self, age: Duration) -> bool {
+        let old = self.began.elapsed() > age;
+        old && !std::mem::take(&mut *self.files()).held.is_empty()
+    }
+}
