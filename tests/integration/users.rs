@@ -118,7 +118,7 @@ fn the_commands_make_a_user_who_may_do_what_the_policies_say() {
         "{trail}"
     );
     done(&format!("key delete billing {}", key["id"]));
-    assert!(as_user("user show").1.contains("no such token"));
+    assert!(as_user("user show").1.contains("the token is invalid"));
     done("user delete billing");
     done("policy delete billing");
     assert!(

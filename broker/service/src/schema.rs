@@ -137,7 +137,7 @@ pub(crate) async fn in_lane<R: Send + 'static>(
     check: impl FnOnce() -> R + Send + 'static,
 ) -> Result<R, ServiceError> {
     let checked = CHECKS.run(account, check).await;
-    checked.map_err(|_| ServiceError::bug("a check of data panicked"))
+    checked.map_err(|_| ServiceError::bug("data validation panicked"))
 }
 
 /// What is wrong with a new schema of `account`, if anything. The pointer is into the schema.
@@ -151,7 +151,7 @@ pub(crate) async fn problem(
 ) -> Result<Option<Problem>, ServiceError> {
     let check = move || Schema::check_new(&schema, format).err();
     let problem = COMPILATIONS.run(account, check).await;
-    problem.map_err(|_| ServiceError::bug("the compilation of a schema panicked"))
+    problem.map_err(|_| ServiceError::bug("schema compilation panicked"))
 }
 
 /// How a configuration of `account` breaks the schema of a plugin version.
@@ -174,5 +174,5 @@ pub(crate) async fn config_problems(
         Ok(schema.violations(&config, bytes, true, &mut Budget::new(bytes)))
     };
     let problems = COMPILATIONS.run(account, check).await;
-    problems.map_err(|_| ServiceError::bug("a check of a configuration panicked"))?
+    problems.map_err(|_| ServiceError::bug("configuration validation panicked"))?
 }

@@ -114,7 +114,9 @@ fn errors_do_not_copy_long_names_or_large_values() {
     node.client.put("/v1/topics/t", &warning).expect(200);
     publish(&node, &long_name).expect(200);
     let log = node.broker.log();
-    let line = log.lines().find(|line| line.contains("breaks the schema"));
+    let line = log
+        .lines()
+        .find(|line| line.contains("violates the schema"));
     assert!(line.is_some_and(|line| line.contains("/data/kkk") && line.len() < 4_096));
 }
 
@@ -143,7 +145,7 @@ fn keywords_that_read_all_of_a_value_count_by_its_size() {
         assert!(put(&node, &schema).status < 300);
         let problem = publish(&node, data).refused(422, "schema_violation");
         assert!(
-            problem["detail"].to_string().contains("too often"),
+            problem["detail"].to_string().contains("too many steps"),
             "{problem}"
         );
     }

@@ -221,7 +221,7 @@ fn format_1_refuses_conditions_before_it_creates_anything() {
     let policy = document(&[tls_only("sqs:*")]);
     let request = json!({"QueueName": "q", "Attributes": {"Policy": policy}});
     let refusal = operator.sqs("CreateQueue", &request).with(400).text();
-    assert!(refusal.contains("needs format 2"), "{refusal}");
+    assert!(refusal.contains("requires format 2"), "{refusal}");
     operator.get("/v1/queues/q").expect(404);
     operator.create("/v1/queues/q", &json!({}));
     for statement in [

@@ -57,7 +57,7 @@ fn schedules_and_notifiers_wait_while_their_account_is_full() {
     });
     shop.create("/v1/notifiers/n", &json!({"queue": "q"}));
     let tested = shop.post("/v1/notifiers/n/test", &Value::Null).text();
-    assert!(tested.contains("may hold 1"), "{tested}");
+    assert!(tested.contains("the limit is 1"), "{tested}");
     assert_eq!(shop.ready("q"), 0);
     shop.get("/v1/topics/t/events/2").expect(404);
 

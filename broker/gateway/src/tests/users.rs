@@ -234,7 +234,7 @@ async fn whoever_may_consume_may_do_that_and_no_more() {
     receive.await.expect(200);
     let purge = as_user(&door, &token, "POST", "/v1/queues/work/purge", "");
     let refused = purge.await.expect(403).json();
-    let detail = r#"user "ann" may not do this: it needs queue:purge on queue/work"#;
+    let detail = r#"user "ann" lacks permission: it needs queue:purge on queue/work"#;
     assert_eq!(refused["detail"], detail);
     let may = |action: &str| format!("/v1/users/ann/access?action={action}&resource=queue/work");
     let ask = |action| {

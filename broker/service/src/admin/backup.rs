@@ -55,7 +55,7 @@ impl Admin<'_> {
         self.auth()
             .authorize(principal, Action::Backup, Resource::Cluster)
             .await?;
-        let busy = "this node sends another backup: try again when it has ended";
+        let busy = "this node is already sending a backup: retry when it has finished";
         let turn = Arc::clone(&self.state.backups).try_acquire_owned();
         let turn = turn.map_err(|_| ServiceError::Overloaded(busy))?;
         self.auth()

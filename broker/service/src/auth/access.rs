@@ -301,9 +301,10 @@ impl<'a> Auth<'a> {
     fn forbidden(self, principal: Principal, deed: &Deed<'_>) -> ServiceError {
         let me = self.me(principal);
         let deed = deed.read_by(self.home(principal));
+        // The console reads the action and the resource that follow "it needs".
         let detail = match (me.user, me.subject) {
-            (Some(user), _) => format!("user {:?} may not do this: it needs {deed}", user.name),
-            (_, Some(subject)) => format!("{} may not do this: it needs {deed}", subject.name),
+            (Some(user), _) => format!("user {:?} lacks permission: it needs {deed}", user.name),
+            (_, Some(subject)) => format!("{} lacks permission: it needs {deed}", subject.name),
             _ => "the key was deleted".to_owned(),
         };
         ServiceError::problem("", "forbidden", detail)
@@ -340,7 +341,7 @@ impl<'a> Auth<'a> {
 }
 
 fn unknown() -> ServiceError {
-    let detail = "the broker has no such token, or the token has expired";
+    let detail = "the token is invalid or has expired";
     ServiceError::problem("authorization", "invalid_credentials", detail)
 }
 

@@ -205,8 +205,9 @@ impl Auth<'_> {
     /// `invalid_account` when an account has it already.
     pub fn call_default_account(self, alias: account::Account) -> Result<(), ServiceError> {
         if self.context.full_catalog().account(alias).is_some() {
-            let detail =
-                format!("account {alias} exists: the default account needs another number");
+            let detail = format!(
+                "account {alias} already exists: choose another number for the default account"
+            );
             return Err(wrong_number(detail));
         }
         self.state.default_alias.get_or_init(|| alias);
@@ -231,12 +232,13 @@ impl Auth<'_> {
         let number = name.as_str().parse::<account::Account>();
         let number = number.map_err(|why| wrong_number(why.to_string()))?;
         if number.is_default() {
-            let detail = "every broker has the default account as it is: take another number";
+            let detail =
+                "the default account is built in and cannot be changed: choose another number";
             return Err(wrong_number(detail));
         }
         if self.state.default_alias.get() == Some(&number) {
-            let detail = "SDKs of AWS know the default account by this number (`serve \
-                          --aws-account`): take another one";
+            let detail = "this number identifies the default account to AWS SDKs (`serve \
+                          --aws-account`): choose another number";
             return Err(wrong_number(detail));
         }
         Ok(())
@@ -245,8 +247,8 @@ impl Auth<'_> {
     /// The name under which the catalog has a user of another account.
     fn collaborating(self, user: &Name) -> Result<Name, ServiceError> {
         if user.account().is_none_or(|it| it == self.context.account()) {
-            let detail = "name a user of another account, as in 123456789012:ann; what a user of \
-                          this account may do, the user's own policies say";
+            let detail = "name a user of another account, such as 123456789012:ann; users of this \
+                          account get their permissions from their own policies";
             return Err(ServiceError::problem(
                 "collaborator",
                 "invalid_name",

@@ -74,7 +74,7 @@ impl Auth<'_> {
         if account != Some(self.context.account()) {
             return Ok(());
         }
-        let detail = "write the name without the number of its account";
+        let detail = "write the name without its account number";
         Err(ServiceError::problem(
             deed.kind.word(),
             "invalid_name",

@@ -142,8 +142,7 @@ impl Auth<'_> {
         let login = self.login(id).map(|login| login.identity.clone());
         let detail = match login {
             Some(Identity::User(user)) => format!(
-                "the certificate names user {user:?}, who does not exist or is disabled, or it has \
-                 expired"
+                "the certificate has expired, or its user {user:?} does not exist or is disabled"
             ),
             Some(Identity::Subject(_)) => "the token has expired".to_owned(),
             None => "the certificate was revoked, or the token has expired".to_owned(),

@@ -51,8 +51,8 @@ impl Auth<'_> {
             return Ok(());
         }
         let detail = format!(
-            "a policy with a TLS condition, an exception or a denied topic needs format {}, and \
-             the cluster is at format {format}: finish its upgrade",
+            "a policy with a TLS condition, an exception or a denied topic requires format {}, \
+             but the cluster is at format {format}: finish its upgrade",
             Feature::PolicyConditions.since()
         );
         Err(ServiceError::problem("", "upgrade_first", detail))

@@ -348,8 +348,8 @@ impl Auth<'_> {
         self.authorize(principal, action, resource).await?;
         let key = self.me(principal).key;
         if key.is_some_and(|key| key.config.restriction.is_some()) {
-            let detail = "a key with a restriction cannot change users, keys or policies: it \
-                          could make a key without one";
+            let detail = "a restricted key cannot change users, keys or policies, because it \
+                          could create an unrestricted key";
             return Err(ServiceError::problem("", "forbidden", detail));
         }
         Ok(())
@@ -403,7 +403,7 @@ fn check_own(name: &Name) -> Result<(), ServiceError> {
     if !shipped().contains_key(name.as_str()) {
         return Ok(());
     }
-    let detail = format!("every broker has policy {name:?} as it is: take another name");
+    let detail = format!("policy {name:?} is built in and cannot be changed: choose another name");
     Err(Refusal::AlreadyExists(detail).into())
 }
 
@@ -411,6 +411,6 @@ fn check_end(config: &KeyConfig, now: Timestamp) -> Result<(), ServiceError> {
     if config.expires_at.is_none_or(|end| end > now) {
         return Ok(());
     }
-    let detail = "the key would have ended already: give a time to come";
+    let detail = "the key would already have expired: give a time in the future";
     Err(ServiceError::problem("/expires_at", "out_of_range", detail))
 }

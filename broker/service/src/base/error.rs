@@ -28,7 +28,7 @@ pub enum ServiceError {
     #[error("{}", .0.detail)]
     Later(Problem, Duration),
     /// Things are wrong with a document of the request: at least one.
-    #[error("{}", .0.first().map_or("the document is refused", |problem| &problem.detail))]
+    #[error("{}", .0.first().map_or("the document is invalid", |problem| &problem.detail))]
     Problems(Vec<Problem>),
     /// No plan could be made for any of the events.
     #[error(transparent)]
@@ -49,7 +49,7 @@ pub enum ServiceError {
     #[error("{0}")]
     Overloaded(&'static str),
     /// The request met a bug of the broker, which the log tells of.
-    #[error("the broker met a bug")]
+    #[error("internal error in the broker")]
     Bug,
 }
 
@@ -57,7 +57,7 @@ impl ServiceError {
     /// A bug, met where the request can still be answered.
     #[must_use]
     pub fn bug(detail: &str) -> Self {
-        tracing::error!(detail, "a request met a bug");
+        tracing::error!(detail, "a request failed with an internal error");
         Self::Bug
     }
 
@@ -65,7 +65,7 @@ impl ServiceError {
     /// that whoever began the work hears of its end.
     pub(crate) async fn caught<T>(work: impl Future<Output = Result<T, Self>>) -> Result<T, Self> {
         let done = AssertUnwindSafe(work).catch_unwind().await;
-        done.unwrap_or_else(|_| Err(Self::bug("a task of the broker has panicked")))
+        done.unwrap_or_else(|_| Err(Self::bug("a background task panicked")))
     }
 
     /// Prefixes the error's pointers with `pointer`, the place of the checked part in its document.

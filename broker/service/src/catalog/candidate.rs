@@ -152,7 +152,8 @@ impl CatalogApi<'_> {
             return Ok(permissions);
         }
         let (name, version, added) = (&plugin.name, &plugin.version, added.join(", "));
-        let detail = format!("{name}@{version} may do more than the present version: {added}");
+        let detail =
+            format!("{name}@{version} has permissions that the current version lacks: {added}");
         Err(ServiceError::problem("/accept", "consent_needed", detail))
     }
 
@@ -224,12 +225,12 @@ impl CatalogApi<'_> {
                 let (answer, alone) = (text(&tried.answer), text(alone));
                 // The answers can hold the data of the event.
                 let first = match self.auth().authorize(principal, Action::Peek, kept).await {
-                    Ok(()) => format!("{answer} for event {id} among others, and {alone}"),
-                    Err(_) => "one thing for an event among others, and another".to_owned(),
+                    Ok(()) => format!("{answer} for event {id} in a batch, but {alone}"),
+                    Err(_) => "one result for an event in a batch, but another".to_owned(),
                 };
                 let detail = format!(
-                    "{name}@{version} answers {first} when the event is alone: a plugin must not \
-                     remember anything between events"
+                    "{name}@{version} returns {first} when the event is processed alone: a plugin \
+                     must not keep state between events"
                 );
                 return Err(ServiceError::problem("/plugin", "impure_plugin", detail));
             }

@@ -141,13 +141,13 @@ impl CatalogApi<'_> {
     fn check_target(self, to: GroupId) -> Result<(), ServiceError> {
         let groups = self.context.log().data_groups();
         if groups.len() < 2 {
-            let detail = "there is one data group, so a queue has nowhere to go: a cluster that is \
-                          created with --groups 2 or more has several";
+            let detail = "queues cannot move in a cluster with one data group: create the cluster \
+                          with --groups 2 or more";
             return Err(ServiceError::problem("", "single_group", detail));
         }
         if !groups.contains(&to) {
             let last = groups.len();
-            let detail = format!("there is no data group {to}: they are 1 to {last}");
+            let detail = format!("data group {to} does not exist: the data groups are 1 to {last}");
             return Err(ServiceError::problem("/group", "unknown_group", detail));
         }
         Ok(())

@@ -191,7 +191,7 @@ fn check_push(catalog: &Catalog, name: &Name, push: &mut Push) -> Result<(), Ser
         push.headers.take_if(|headers| headers.is_empty());
         if push.headers.is_some() || push.ca.is_some() {
             let detail = format!(
-                "`headers` and `ca` of a push need format {}, and the cluster is at format {}: \
+                "`headers` and `ca` of a push require format {}, but the cluster is at format {}: \
                  finish its upgrade",
                 Feature::PushCredentials.since(),
                 catalog.version

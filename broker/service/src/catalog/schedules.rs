@@ -89,15 +89,15 @@ impl CatalogApi<'_> {
         let has_open_step = config.cron.as_deref().is_some_and(times::has_open_step);
         if has_open_step && !self.context.full_catalog().has(Feature::CronSteps) {
             let detail = format!(
-                "a step without a range needs format {}: write `0-59/5` for `0/5`, or finish the \
-                 upgrade of the cluster",
+                "a step without a range requires format {}: write `0-59/5` instead of `0/5`, or \
+                 finish the cluster's upgrade",
                 Feature::CronSteps.since()
             );
             return Err(ServiceError::problem("/cron", "invalid_schedule", detail));
         }
         let now = self.context.clock().now();
         if times.after(now).is_none() {
-            let detail = "no day has this date: the schedule would never publish";
+            let detail = "no date matches this expression: the schedule would never publish";
             return Err(ServiceError::problem("/cron", "invalid_schedule", detail));
         }
         let event = event::at(&name, &config.event, now);

@@ -80,7 +80,8 @@ impl CatalogApi<'_> {
         match &subscription.settings.config.to {
             Destinations::Queue(queue) => Ok(queue.clone()),
             _ => {
-                let detail = "the subscription does not lead to one queue: receive from its queues";
+                let detail = "the subscription does not deliver to exactly one queue: \
+                              receive from its queues instead";
                 Err(ServiceError::problem(
                     "subscription",
                     "invalid_value",
@@ -256,8 +257,8 @@ impl CatalogApi<'_> {
         let world = version.description.world;
         if (world == World::Admission) != to.is_none() {
             let detail = format!(
-                "{name} is a plugin of the world {world}: `admission` is for topics, and the \
-                 others are for subscriptions"
+                "{name} is a plugin of the world {world}: topics use `admission` plugins, and \
+                 subscriptions use the other worlds"
             );
             return Err(ServiceError::problem("/plugin", "wrong_world", detail));
         }
@@ -306,16 +307,13 @@ fn check_memory(catalog: &Catalog, config: &SubscriptionConfig) -> Result<(), Se
     let are_alike = config.plugin.is_some() && !all.contains(&false);
     let migration = config.migration().and_then(described);
     let (pointer, detail) = if remembers && config.run.is_at_publish() {
-        (
-            "/run",
-            "a plugin of the world stateful needs `run: from_events`",
-        )
+        ("/run", "a stateful plugin requires `run: from_events`")
     } else if migration.is_some_and(|it| !it.migrates) {
-        let detail = "the version has no `migrate`: it can go on with the state, or reset it";
+        let detail = "the version does not export `migrate`: keep the state as it is, or reset it";
         ("/canary/migrates", detail)
     } else if remembers && is_tried && !are_alike {
-        let detail = "a plugin of the world stateful can only be tried beside another one of that \
-                      world: switch at once";
+        let detail = "a stateful plugin can only run as a canary beside another stateful plugin: \
+                      switch versions directly";
         ("/canary", detail)
     } else {
         return Ok(());

@@ -38,8 +38,8 @@ impl Context {
         if let Some(relay) = relay {
             self.log().relayed(group, relay).await?;
         }
-        let result =
-            result.ok_or_else(|| ServiceError::bug("a command has the outcome of another one"));
+        let result = result
+            .ok_or_else(|| ServiceError::bug("a command returned an outcome of the wrong type"));
         result.map(Ok)
     }
 
@@ -55,7 +55,7 @@ impl Context {
             answer => match read(answer) {
                 Some(told) => Ok(Ok(told)),
                 None => Err(ServiceError::bug(
-                    "a question has the answer of another one",
+                    "a query returned a result of the wrong type",
                 )),
             },
         }

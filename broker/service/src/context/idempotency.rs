@@ -71,7 +71,9 @@ impl<T> Execution<T> {
     pub(crate) fn first(self) -> Result<T, ServiceError> {
         match self {
             Self::First(result) => Ok(result),
-            Self::Repeat(_) => Err(ServiceError::bug("a command without a key was repeated")),
+            Self::Repeat(_) => Err(ServiceError::bug(
+                "a command without an idempotency key was reported as repeated",
+            )),
         }
     }
 }
@@ -89,7 +91,7 @@ impl Execution<u64> {
 /// The numbers of a record whose length is known.
 pub(crate) fn numbers<const N: usize>(record: &[u64]) -> Result<[u64; N], ServiceError> {
     let numbers = record.try_into();
-    numbers.map_err(|_| ServiceError::bug("a key has the record of another command"))
+    numbers.map_err(|_| ServiceError::bug("an idempotency key holds the record of another command"))
 }
 
 impl Context {

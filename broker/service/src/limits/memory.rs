@@ -26,8 +26,7 @@ const COMPONENTS_BYTES_MAX: usize = 2 * limit::COMPONENT_BYTES_MAX;
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Why a request waits in vain for the room of its answer.
-const ANSWERS_FULL: &str =
-    "too many bytes of answers wait for clients that do not read them: try again later";
+const ANSWERS_FULL: &str = "too many response bytes are waiting for slow clients: retry later";
 
 /// Room for the bytes of answers. Copies share the room.
 #[derive(Clone, Debug)]
@@ -188,7 +187,7 @@ impl Admission {
     fn admit_to(&self, room: &Arc<Semaphore>) -> Result<Permit, ServiceError> {
         let request = Arc::clone(&self.requests).try_acquire_owned();
         let request = request.map_err(|_| {
-            ServiceError::Overloaded("too many requests are in flight: try again later")
+            ServiceError::Overloaded("too many requests are in flight: retry later")
         })?;
         Ok(Permit {
             bounds: Some((Arc::clone(room), request)),
@@ -226,9 +225,7 @@ impl Permit {
         if let Some((room, _)) = &self.bounds {
             let more = u32::try_from(bytes - self.bytes).unwrap_or(u32::MAX);
             let more = Arc::clone(room).try_acquire_many_owned(more).map_err(|_| {
-                ServiceError::Overloaded(
-                    "too many bytes of requests are in memory: try again later",
-                )
+                ServiceError::Overloaded("too many request bytes are in memory: retry later")
             })?;
             match &mut self.taken {
                 Some(taken) => taken.merge(more),

@@ -179,7 +179,7 @@ impl Rate {
         let Some(most) = most.filter(|_| !wait.is_zero()) else {
             return Ok(());
         };
-        let detail = format!("`{field}` of {holder} is {most} at each node: send more slowly");
+        let detail = format!("`{field}` of {holder} is {most} per node: reduce the rate");
         let problem = Problem::new("", "rate_limited", detail);
         Err(ServiceError::Later(problem, wait))
     }
@@ -200,7 +200,7 @@ fn check_room(
     let Some(most) = most.filter(|most| used >= *most) else {
         return Ok(());
     };
-    let detail = format!("`{field}` of {holder} is {most} at each node, and all are in use");
+    let detail = format!("`{field}` of {holder} is {most} per node, and all are in use");
     Err(ServiceError::problem("", "quota_exceeded", detail))
 }
 

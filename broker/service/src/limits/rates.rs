@@ -49,7 +49,8 @@ impl Rates {
         self.with(limited, per_second, |pace| {
             let wait = pace.next().saturating_duration_since(Instant::now());
             if !wait.is_zero() {
-                let detail = format!("this node takes {per_second} events a second: send fewer");
+                let detail =
+                    format!("this node accepts {per_second} events per second: reduce the rate");
                 return Err(ServiceError::Later(
                     Problem::new("", "rate_limited", detail),
                     wait,

@@ -221,7 +221,7 @@ fn refused(event: Event, denied: ServiceError) -> Refused {
 
 /// An event has no key, where events with one key are kept in order.
 pub(crate) fn lacks_key() -> ServiceError {
-    let detail = "events with one key are kept in order here: set `partitionkey`";
+    let detail = "events are ordered by key here: set `partitionkey`";
     ServiceError::problem("/partitionkey", "missing_partition_key", detail)
 }
 
@@ -233,8 +233,8 @@ pub(crate) fn outlives(queue: &Queue, delay_ms: Option<u64>) -> Option<ServiceEr
         return None;
     }
     let detail = format!(
-        "queue {:?} keeps messages for {kept} s, and this one would come later: raise its \
-         `retention_seconds`",
+        "queue {:?} retains messages for {kept} s, and this one would expire before it is due: \
+         raise its `retention_seconds`",
         queue.name
     );
     Some(ServiceError::problem("/deliverat", "out_of_range", detail))
@@ -242,7 +242,7 @@ pub(crate) fn outlives(queue: &Queue, delay_ms: Option<u64>) -> Option<ServiceEr
 
 /// The refusal of an event that has `bytes` bytes, where the limit is `most`.
 pub(crate) fn too_large(bytes: usize, most: usize) -> ServiceError {
-    let detail = format!("the event has {bytes} bytes, and may have {most}");
+    let detail = format!("the event has {bytes} bytes, but the limit is {most}");
     ServiceError::problem("", "message_too_large", detail)
 }
 

@@ -174,7 +174,7 @@ impl Messaging<'_> {
         let origin = key_of("import", origin.as_bytes()).key;
         let imported = self.context.locate(queue, |catalog, queue| async move {
             if queue.settings.config.transactions.is_some() {
-                let detail = "a queue with `transactions` takes no imported messages";
+                let detail = "messages cannot be imported into a queue with `transactions`";
                 return Err(ServiceError::problem("", "conflicting_settings", detail));
             }
             let draft = Draft::new(messages, |event, state, payload| {
@@ -248,7 +248,7 @@ impl Messaging<'_> {
         let catalog = self.context.fresh().await?;
         if !catalog.has(Feature::Import) {
             let detail = format!(
-                "an import needs format {}, and the cluster is at format {}: finish its upgrade",
+                "an import requires format {}, but the cluster is at format {}: finish its upgrade",
                 Feature::Import.since(),
                 catalog.version
             );

@@ -46,7 +46,7 @@ impl Metrics {
             ),
             parked: counter(
                 "events_parked",
-                "Published events put on a parked list, once for each list",
+                "Published events that were parked, counted once per subscription",
             ),
             discarded: counter(
                 "parked_discarded",
@@ -58,37 +58,37 @@ impl Metrics {
             ),
             warned: counter(
                 "events_warned",
-                "Events accepted although they break the schema of their topic",
+                "Events accepted although they violate their topic's schema",
             ),
-            sent: counter("events_sent", "Events that queues accepted without a topic"),
+            sent: counter("events_sent", "Events sent directly to queues"),
             received: counter("messages_received", "Messages leased to consumers"),
             acked: counter("messages_acked", "Messages acknowledged by consumers"),
             rejected: counter("messages_rejected", "Messages rejected by consumers"),
             committed: counter(
                 "transactions_committed",
-                "Commits of transactions, repeated ones included",
+                "Transaction commits, including repeated ones",
             ),
             rolled_back: counter(
                 "transactions_rolled_back",
-                "Rollbacks of transactions, repeated ones included",
+                "Transaction rollbacks, including repeated ones",
             ),
             scheduled: counter(
                 "schedule_events",
-                "Events that this node published for schedules, repeated ones included",
+                "Scheduled events that this node published, including repeated ones",
             ),
             given_up: counter(
                 "schedule_events_given_up",
-                "Events of schedules that could not be published",
+                "Scheduled events that could not be published",
             ),
             refused: {
                 let refused = Family::default();
-                let about = "Events for which publishers got an error, by its code";
+                let about = "Events refused to publishers, by error code";
                 registry.register("millrace_events_refused", about, refused.clone());
                 refused
             },
             streams: {
                 let streams = Gauge::default();
-                let about = "Streams of messages that are open";
+                let about = "Open message streams";
                 registry.register("millrace_streams", about, streams.clone());
                 streams
             },
@@ -97,8 +97,8 @@ impl Metrics {
                 for (_, word) in Severity::ALL {
                     drop(firing.get_or_create(&[("severity", word)]));
                 }
-                let about = "Objects for which alarms of the default account fire, told by \
-                             the node that leads the catalog";
+                let about = "Objects for which alarms of the default account are firing, reported \
+                             by the catalog leader";
                 registry.register("millrace_alarms_firing", about, firing.clone());
                 firing
             },

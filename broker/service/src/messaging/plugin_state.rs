@@ -379,7 +379,7 @@ pub(crate) fn check_rest(config: &SubscriptionConfig) -> Result<(), ServiceError
     let Some(PluginBinding { name, version, .. }) = config.migration() else {
         return Ok(());
     };
-    let detail = format!("{name}@{version} migrates the state: wait until it has taken over");
+    let detail = format!("{name}@{version} is migrating the state: wait until it has taken over");
     Err(ServiceError::problem("", "deployment_open", detail))
 }
 

@@ -57,7 +57,9 @@ impl Published {
     /// Joins the results with the events of `request`.
     pub(crate) fn new(request: Request, results: Vec<EventResult>) -> Result<Self, ServiceError> {
         if results.len() != request.slots.len() {
-            return Err(ServiceError::bug("there is not one result for each event"));
+            return Err(ServiceError::bug(
+                "the number of results differs from the number of events",
+            ));
         }
         Ok(Self { request, results })
     }

@@ -297,7 +297,7 @@ impl<'a> Messaging<'a> {
             .await
         {
             let (queue, code) = (&queue.name, denied.code());
-            tracing::debug!(%queue, code, "the queue does not know that it is used");
+            tracing::debug!(%queue, code, "cannot mark the queue as in use");
         }
     }
 }
@@ -342,6 +342,6 @@ async fn return_leases(context: &Context, group: GroupId, holder: Holder, messag
         Verb::unseen(context.full_catalog().version),
     );
     if let Err(denied) = context.commit(group, Proposal::bare(settle)).await {
-        tracing::debug!(code = denied.code(), "leases could not be given back");
+        tracing::debug!(code = denied.code(), "cannot release leases");
     }
 }

@@ -40,7 +40,9 @@ impl Messaging<'_> {
         let plans = self.context.router().plan(request).await?;
         match plans.len() == count {
             true => Ok(plans),
-            false => Err(ServiceError::bug("there is not one plan for each event")),
+            false => Err(ServiceError::bug(
+                "the number of plans differs from the number of events",
+            )),
         }
     }
 }

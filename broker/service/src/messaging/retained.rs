@@ -119,8 +119,8 @@ impl Messaging<'_> {
             return Ok(found);
         }
         let detail = match first {
-            Some(first) => format!("the oldest event that topic {name} keeps is {first}"),
-            None => format!("topic {name} keeps no event from {sequence} on"),
+            Some(first) => format!("the oldest event that topic {name} retains is {first}"),
+            None => format!("topic {name} retains no event at or after {sequence}"),
         };
         Err(ServiceError::problem("", "event_not_kept", detail))
     }

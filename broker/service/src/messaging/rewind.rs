@@ -60,7 +60,8 @@ impl Messaging<'_> {
             let key = key.map(|key| key.step(from));
             let step = self.context.locate(queue, |_, queue| async move {
                 if queue.settings.config.rewind_seconds == 0 {
-                    let detail = "the queue keeps no acked messages: set its `rewind_seconds`";
+                    let detail =
+                        "the queue does not retain acked messages: set its `rewind_seconds`";
                     return Err(ServiceError::problem("", "rewind_off", detail));
                 }
                 let rewind = Rewind {

@@ -52,7 +52,8 @@ impl Messaging<'_> {
             return Ok(());
         }
         let detail = format!(
-            "the queues and topics of account {account} hold {total} bytes, and may hold {most}"
+            "the queues and topics of account {account} hold {total} bytes, and the limit is \
+             {most}"
         );
         Err(ServiceError::problem("", FULL, detail))
     }

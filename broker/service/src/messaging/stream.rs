@@ -83,7 +83,8 @@ impl Messaging<'_> {
         let lease_seconds = lease_seconds.unwrap_or(own.settings.config.visibility_seconds);
         if lease_seconds == 0 {
             // The stream would send the same message without end.
-            let detail = "a stream needs leases of a second or more: set `visibility_seconds`";
+            let detail =
+                "a stream requires leases of at least one second: set `visibility_seconds`";
             return Err(ServiceError::problem(
                 "visibility_seconds",
                 "out_of_range",
@@ -92,7 +93,7 @@ impl Messaging<'_> {
         }
         let place = self.state.streams.clone().try_acquire_owned();
         let place = place.map_err(|_| {
-            let detail = "this node keeps as many streams open as it may: try another node";
+            let detail = "this node has reached its limit of open streams: try another node";
             ServiceError::problem("", "too_many_streams", detail)
         })?;
         let mut stream = MessageStream {

@@ -325,8 +325,8 @@ fn unless_arriving(queue: &Queue, refusal: Refusal) -> Refusal {
 /// The refusal of a topic outside `group`, which is that of the transaction's queue.
 fn groups_differ(topic: &Topic, home: &Queue, group: GroupId) -> ServiceError {
     let detail = format!(
-        "topic {} is in group {}, and queue {} in group {group}: `millrace cluster move` moves the \
-         queue",
+        "topic {} is in group {}, but queue {} is in group {group}: move the queue with `millrace \
+         cluster move`",
         topic.name, topic.group, home.name
     );
     ServiceError::problem("", "groups_differ", detail)

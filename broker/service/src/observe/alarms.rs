@@ -134,7 +134,8 @@ impl Observe<'_> {
         match Account::split(names) {
             (Some(_), _) if !self.context.account().is_default() => {
                 Err(Refusal::OtherAccount(format!(
-                    "{names:?} is of another account: an account has alarms on its own things alone"
+                    "{names:?} belongs to another account: an alarm can only watch resources of \
+                     its own account"
                 )))
             }
             _ => Ok(()),
@@ -183,7 +184,7 @@ impl Observe<'_> {
         let tried = tokio::task::spawn_blocking(move || owned.part().try_now(&config, hours));
         tried
             .await
-            .map_err(|_| ServiceError::bug("an alarm could not be tried"))
+            .map_err(|_| ServiceError::bug("an alarm test panicked"))
     }
 
     fn try_now(self, config: &AlarmConfig, hours: u64) -> AlarmTrial {

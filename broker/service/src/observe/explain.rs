@@ -59,7 +59,7 @@ impl Observe<'_> {
                 _ => None,
             });
         let decisions = decisions.await??.ok_or_else(|| {
-            let detail = format!("topic {name} has dropped the event in this moment");
+            let detail = format!("topic {name} has just deleted the event");
             ServiceError::problem("", "event_not_kept", detail)
         })?;
         let published = event.items.first().map(|(_, stored)| stored.clone());

@@ -82,7 +82,7 @@ impl Observe<'_> {
             let past = tokio::task::spawn_blocking(move || subject.past(&*watch, range));
             let past = past
                 .await
-                .map_err(|_| ServiceError::bug("the past could not be told"))?;
+                .map_err(|_| ServiceError::bug("reading the history panicked"))?;
             let lines = with_figures!(object, F => lines::<F>(request.series, &past));
             objects.push(((*name).to_owned(), lines?));
             (from, step) = (past.from, past.step);
@@ -197,7 +197,7 @@ impl Observe<'_> {
             _ => topics.take(most + 1).collect(),
         };
         if parts.len() > most {
-            let detail = format!("the account has more than {most} {object}: name some of them");
+            let detail = format!("the account has more than {most} {object}: select some by name");
             return Err(invalid_object(detail));
         }
         Ok(Subject::together(thing, parts))
@@ -322,7 +322,7 @@ fn past_range(now: Timestamp, request: &HistoryRequest<'_>) -> Result<Range, Ser
     if seconds / step > most {
         let least = seconds.div_ceil(most);
         return invalid(format!(
-            "{} points are more than {most}: ask for a `step` of {least} seconds or more",
+            "{} points exceed the limit of {most}: use a `step` of at least {least} seconds",
             seconds / step
         ));
     }

@@ -49,8 +49,8 @@ impl Observe<'_> {
         let mut all = lookers.lock();
         let own = all.iter().filter(|it| **it == who).count();
         if all.len() >= limit::LIVE_STREAMS_MAX || (who.is_some() && own >= OF_A_USER_MAX) {
-            let detail = "this node keeps as many streams of figures and tasks open as it may, or \
-                          as one user may have: try another one";
+            let detail = "the limit of open stats and task streams is reached, for this node or \
+                          for the user: try another node";
             return Err(ServiceError::problem("", "too_many_streams", detail));
         }
         all.push(who.clone());

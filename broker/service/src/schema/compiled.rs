@@ -118,14 +118,16 @@ impl Schema {
         if format.has(Feature::EcmaPatterns) || compiled.originals.is_empty() {
             return Ok(());
         }
-        pattern::validator(schema, BACKTRACKS_MAX).map(drop).map_err(|error| {
-            let detail = format!(
-                "`[^]`, `[]`, `[\\b]`, `\\0` and escaped surrogate pairs in a pattern need format \
-                 {}, and the cluster is at format {format}: finish its upgrade",
-                Feature::EcmaPatterns.since()
-            );
-            Problem::new(error.instance_path().as_str(), INVALID, detail)
-        })
+        pattern::validator(schema, BACKTRACKS_MAX)
+            .map(drop)
+            .map_err(|error| {
+                let detail = format!(
+                    "`[^]`, `[]`, `[\\b]`, `\\0` and escaped surrogate pairs in a pattern require \
+                 format {}, but the cluster is at format {format}: finish its upgrade",
+                    Feature::EcmaPatterns.since()
+                );
+                Problem::new(error.instance_path().as_str(), INVALID, detail)
+            })
     }
 
     /// Compiles a schema by the draft that its `$schema` names, 2020-12 when it names none.
@@ -168,8 +170,8 @@ impl Schema {
         // `null` has no children to descend into, so a reference cycle shows up as too many looks.
         let counter = Counter::new(&schema, &patterns, DOCUMENT_LOOKS_MAX);
         if has_references && origin == Origin::New && counter.looks(&Value::Null).is_none() {
-            let detail = "references lead from a subschema back to it, or to too many others, for \
-                          one place of the data";
+            let detail = "references form a cycle, or apply too many subschemas to one location \
+                          in the data";
             return Err(Problem::new("", INVALID, detail));
         }
         for (source, pattern) in &mut patterns {
@@ -236,8 +238,9 @@ impl Schema {
             budget.left -= looks.map_or(shared, |looks| looks.saturating_sub(own));
             if looks.is_none() {
                 return whole(
-                    "the schema looks at this data too often, or its references lead too deep: use \
-                     less data, fewer levels, fewer events in one request, or a simpler schema",
+                    "validating this data takes too many steps, or the schema's references nest \
+                     too deeply: use less data, fewer levels, fewer events per request, or a \
+                     simpler schema",
                 );
             }
         }
@@ -246,7 +249,7 @@ impl Schema {
         }
         match counter().affordable(value) {
             Affordable::None => {
-                whole("breaks the schema, which looks at this data too often to say where")
+                whole("violates the schema; finding the exact location would take too many steps")
             }
             affordable => self.errors(value, all && affordable == Affordable::All),
         }

@@ -232,8 +232,8 @@ impl<'s> Walk<'s> {
     fn node(&mut self, at: Location) -> Result<(), String> {
         if at.depth > DEPTH_MAX {
             return Err(format!(
-                "references beside `unevaluatedProperties` or `unevaluatedItems` must lead at most \
-                 {DEPTH_MAX} levels deep"
+                "references beside `unevaluatedProperties` or `unevaluatedItems` must nest at \
+                 most {DEPTH_MAX} levels deep"
             ));
         }
         self.add(NODE_BYTES + 2 * at.bytes)

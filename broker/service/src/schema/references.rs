@@ -40,12 +40,12 @@ fn unknown(keywords: &Map<String, Value>, pointer: &str) -> Option<Problem> {
         return Some(invalid(pointer, keyword, detail));
     }
     let to = text(keywords, "$ref")?;
-    let detail = "must lead to a place in the same schema, as in `#/$defs/name`";
+    let detail = "must point to a location in the same schema, as in `#/$defs/name`";
     if to != "#" && !to.starts_with("#/") {
         return Some(invalid(pointer, "$ref", detail));
     }
-    let detail = "must lead to a subschema: not into `const`, `default`, `enum` or `examples`, and \
-                  not to all of `$defs` or `properties`";
+    let detail = "must point to a subschema: not into `const`, `default`, `enum` or `examples`, \
+                  and not to all of `$defs` or `properties`";
     let is_checked = place(to).is_some_and(|place| is_subschema(&place));
     (!is_checked).then(|| invalid(pointer, "$ref", detail))
 }
@@ -67,7 +67,7 @@ fn is_subschema(place: &str) -> bool {
 fn other_base(keywords: &Map<String, Value>, id: &str, pointer: &str) -> Option<Problem> {
     let is_base = |it: &&str| text(keywords, it).is_some_and(|text| !text.starts_with('#'));
     let keyword = [id, "$schema"].into_iter().find(is_base)?;
-    let detail = "only the whole schema can have one, as there are references";
+    let detail = "is allowed only at the root of a schema that uses references";
     Some(invalid(pointer, keyword, detail))
 }
 

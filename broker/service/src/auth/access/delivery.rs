@@ -81,12 +81,14 @@ impl Auth<'_> {
         let home = deed.read_by(self.context.account());
         if deed.kind != Kind::Queue {
             let thing = home.thing_text();
-            let detail =
-                format!("{thing} is of another account: name a queue there, or a topic here");
+            let detail = format!(
+                "{thing} belongs to another account: name a queue of that account, or a topic \
+                     of this one"
+            );
             return Err(Refusal::OtherAccount(detail).into());
         }
         if !self.may_with(principal.acting(), &deed, ForeignDecision::Agrees) {
-            let detail = format!("this needs {home}");
+            let detail = format!("the request requires {home}");
             return Err(ServiceError::problem("", "forbidden", detail));
         }
         let topic = Name::new(&self.context.account().full(topic));
@@ -97,7 +99,7 @@ impl Auth<'_> {
         }
         let (account, thing) = (self.context.account(), home.thing_text());
         let detail = format!(
-            "{thing} does not let the topic in: its policy must allow queue:send to \
+            "{thing} does not accept events from the topic: its policy must allow queue:send to \
              topic/{account}:TOPIC, and must not deny it to the account"
         );
         Err(ServiceError::problem("", "forbidden", detail))

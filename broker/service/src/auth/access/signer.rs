@@ -173,12 +173,12 @@ fn derived(shared: &[u8; 32], salt: AccessSalt) -> String {
 
 /// One answer for whoever has a wrong id and whoever has a wrong secret.
 fn unknown() -> ServiceError {
-    let detail = "the request is not signed with an access key of the broker, or the key has ended";
+    let detail = "the request is not signed with a valid access key, or the key has expired";
     ServiceError::problem("authorization", "invalid_credentials", detail)
 }
 
 fn missing() -> ServiceError {
-    let detail = "access keys and sessions need a secret that all nodes share: start all nodes with \
-                  --shared-secrets FILE, and the same file";
+    let detail = "access keys and sessions require a secret that all nodes share: start all nodes \
+                  with --shared-secrets FILE, using the same file";
     ServiceError::problem("", "secrets_missing", detail)
 }

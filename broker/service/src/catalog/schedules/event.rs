@@ -27,7 +27,10 @@ pub(crate) fn at(name: &Name, event: &JsonDocument, at: Timestamp) -> Result<Eve
     add("source", format!("/schedules/{name}"));
     let text = Value::Object(event).to_string();
     if depth::is_deeper(text.as_bytes(), 1 + limit::DATA_LEVELS_MAX) {
-        let detail = format!("may be nested {} levels deep", limit::DATA_LEVELS_MAX);
+        let detail = format!(
+            "must be nested at most {} levels deep",
+            limit::DATA_LEVELS_MAX
+        );
         return Err(ServiceError::problem("/data", "invalid_data", detail));
     }
     Event::from_json(text.into()).map_err(ServiceError::Problems)

@@ -86,7 +86,7 @@ impl Times {
             return Ok(Self::Every(seconds.max(1) * 1_000));
         }
         let zone = TimeZone::get(&config.time_zone).map_err(|_| {
-            let detail = "no time zone has this name: use one of IANA's, as in Europe/Berlin";
+            let detail = "unknown time zone: use an IANA name, such as Europe/Berlin";
             Problem::new("/time_zone", "invalid_schedule", detail)
         })?;
         let text = config.cron.as_deref().unwrap_or_default();

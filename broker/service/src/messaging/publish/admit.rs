@@ -59,7 +59,7 @@ impl Messaging<'_> {
         let answers = self.context.router().admit(request).await?;
         if answers.len() != count {
             return Err(ServiceError::bug(
-                "an admission has not one answer for each event",
+                "the number of admission results differs from the number of events",
             ));
         }
         let mut answers = answers.into_iter();
@@ -160,7 +160,7 @@ impl Messaging<'_> {
         } = problems.first()?;
         if topic.settings.config.schema_mode == SchemaMode::Warn {
             let (topic, event) = (&topic.name, problem::excerpt(event.id.as_str()));
-            tracing::warn!(%topic, event, pointer, detail, "data breaks the schema of its topic");
+            tracing::warn!(%topic, event, pointer, detail, "data violates the schema");
             self.state.metrics.warned();
             return None;
         }

@@ -148,7 +148,9 @@ impl Publishing<'_> {
         };
         let plans = self.messaging.context.router().plan(request).await?;
         if plans.len() != events.len() {
-            return Err(ServiceError::bug("there is not one plan for each event"));
+            return Err(ServiceError::bug(
+                "the number of plans differs from the number of events",
+            ));
         }
         Ok(plans)
     }

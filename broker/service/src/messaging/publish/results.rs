@@ -62,7 +62,9 @@ pub(crate) fn results(
 ) -> Result<Vec<EventResult>, ServiceError> {
     let told = |fate: &&PendingResult| is_whole || fate.refused.is_none();
     if fates.iter().filter(told).count() != results.len() {
-        return Err(ServiceError::bug("there is not one result for each event"));
+        return Err(ServiceError::bug(
+            "the number of results differs from the number of events",
+        ));
     }
     let mut results = results.into_iter();
     let result = |fate: PendingResult| match fate.refused {

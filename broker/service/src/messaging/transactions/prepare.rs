@@ -230,7 +230,7 @@ fn check_capacity(
         let count = messages.iter().filter(|(other, _)| other == to).count() as u64;
         if let Some(most) = config.max_entries.filter(|most| refuses && count > *most) {
             let detail = format!(
-                "{count} events go to queue {name}, which holds at most {most}: raise its \
+                "{count} events are routed to queue {name}, which holds at most {most}: raise its \
                  `max_entries`"
             );
             return Err(ServiceError::problem("/messages", "out_of_range", detail));
@@ -240,8 +240,8 @@ fn check_capacity(
 }
 
 fn none_kept() -> ServiceError {
-    let detail = "the queue keeps no transactions: `millrace queue update NAME --transactions 30` \
-                  changes that, or \"transactions\": {} in its configuration";
+    let detail = "transactions are not enabled for the queue: run `millrace queue update NAME \
+                  --transactions 30`, or set \"transactions\": {} in its configuration";
     ServiceError::problem("", "no_transactions", detail)
 }
 

@@ -86,7 +86,7 @@ impl Observe<'_> {
             Ok(false) | Err(ServiceError::Unavailable(_)) => {}
             Err(denied) => {
                 let (alarm, code) = (&alarm.name, denied.code());
-                tracing::warn!(%alarm, code, %denied, "what an alarm says cannot be noted");
+                tracing::warn!(%alarm, code, %denied, "cannot record the state of an alarm");
             }
         }
     }
@@ -108,7 +108,7 @@ impl Observe<'_> {
         });
         let Some(mut note) = looking
             .await
-            .map_err(|_| ServiceError::bug("an alarm failed"))?
+            .map_err(|_| ServiceError::bug("an alarm evaluation panicked"))?
         else {
             // What is not known long after the end of a period will never be.
             return Ok(self.context.clock().now().0 / 1_000 > end + LATE_MAX);
@@ -196,7 +196,8 @@ impl Observe<'_> {
                 expect: Expect::Version(silence.settings.version),
             };
             if let Err(denied) = self.auth().delete(Principal::BROKER, command).await {
-                tracing::debug!(silence = %silence.name, code = denied.code(), "not forgotten yet");
+                let (silence, code) = (&silence.name, denied.code());
+                tracing::debug!(%silence, code, "cannot delete an expired silence yet");
             }
         }
     }

@@ -137,7 +137,8 @@ impl Observe<'_> {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
         };
-        let late = || Some("nobody could tell the notifier in time: see the log".to_owned());
+        let late =
+            || Some("no node sent the test notification in time: see the broker's log".to_owned());
         let ended = tokio::time::timeout(TRIAL_MAX, ended).await;
         Ok(ended.unwrap_or_else(|_| late()))
     }

@@ -159,7 +159,7 @@ impl Observe<'_> {
             }
         });
         let states = looking.await;
-        states.map_err(|_| ServiceError::bug("states of alarms could not be told"))
+        states.map_err(|_| ServiceError::bug("reading alarm states panicked"))
     }
 
     /// Adds the states of an alarm to a page.

@@ -26,7 +26,7 @@ const AGAIN: (f64, u64) = (0.2, 10);
 const FULL: (f64, f64) = (0.8, 0.98);
 
 /// Where to look when an endpoint takes nothing.
-const ENDPOINT: &str = "The log of the broker tells what the endpoint answers.";
+const ENDPOINT: &str = "Check the broker's log for the endpoint's responses.";
 
 /// What is known of a queue.
 pub(super) struct Facts<'q> {
@@ -54,8 +54,8 @@ pub(super) fn no_leader(queue: &Queue) -> Finding {
         code: Cause::NoLeader,
         severity: Severity::Bad,
         text: format!(
-            "Group {group}, which has the queue, does not answer: no majority of its nodes can be \
-             reached. Nothing comes in, and nothing leaves."
+            "Group {group}, which holds the queue, is unavailable: a majority of its nodes cannot \
+             be reached. Messages can be neither sent nor received."
         ),
         evidence: Evidence {
             names: vec![group.to_string()],
@@ -129,7 +129,7 @@ impl Facts<'_> {
                 evidence.names.clone_from(&self.refusing);
                 let topics = match self.refusing.join(", ") {
                     names if names.is_empty() => names,
-                    names => format!(" Topics that lead here refuse theirs, too: {names}."),
+                    names => format!(" These topics deliver to it and refuse events too: {names}."),
                 };
                 let text = format!("The queue is full and refuses new events.{topics}");
                 (Cause::Full, Severity::Bad, text)
@@ -149,9 +149,11 @@ impl Facts<'_> {
             ..Evidence::default()
         };
         if ready > 0 && config.push.as_ref().is_some_and(|push| push.paused) {
-            let text = format!("The push is paused: {} wait.", some(ready));
+            let text = format!("Push delivery is paused: {} waiting.", are(ready));
             let found = finding(Cause::PushPaused, Severity::Warn, text, evidence);
-            return Some(found.with("Let the push go on: `paused` in `push` of the queue."));
+            return Some(
+                found.with("Resume push delivery: set `push.paused` of the queue to false."),
+            );
         }
         let idle = self.flow.idle_seconds();
         let is_idle = self.counters.leased == 0 && age >= WAITED_MIN && idle >= WAITED_MIN.min(age);
@@ -163,21 +165,21 @@ impl Facts<'_> {
         }
         if config.push.is_some() {
             let text = format!(
-                "The endpoint takes nothing: {} wait, the oldest for {}.",
-                some(ready),
+                "The endpoint accepts no messages: {} waiting, the oldest for {}.",
+                are(ready),
                 time(age)
             );
             let found = finding(Cause::PushFails, Severity::Bad, text, evidence);
             return Some(found.with(ENDPOINT));
         }
         let text = format!(
-            "Nobody receives: {} ready, the oldest for {}, and none was received for {}.",
+            "No consumer is receiving: {} ready, the oldest for {}, and none was received for {}.",
             are(ready),
             time(age),
             time(idle)
         );
         let fix = format!(
-            "Start a consumer, or look: {}.",
+            "Start a consumer, or inspect the messages with {}.",
             self.command("peek", &self.queue.name)
         );
         Some(finding(Cause::NoReceivers, Severity::Bad, text, evidence).with(fix))
@@ -193,8 +195,8 @@ impl Facts<'_> {
             return None;
         }
         let text = format!(
-            "The endpoint takes nothing: {} for another try.",
-            wait(messages)
+            "The endpoint accepts no messages: {} waiting for a retry.",
+            are(messages)
         );
         let evidence = Evidence {
             messages: Some(messages),
@@ -207,7 +209,7 @@ impl Facts<'_> {
     fn leased_limit(&self) -> Option<Finding> {
         let leased = self.counters.leased;
         let text = format!(
-            "{} leased, which is the most: nobody gets another one.",
+            "{} leased, which is the limit: no more can be received.",
             are(leased)
         );
         let evidence = Evidence {
@@ -215,7 +217,7 @@ impl Facts<'_> {
             ..Evidence::default()
         };
         let found = finding(Cause::LeasedLimit, Severity::Bad, text, evidence);
-        let fix = "Consumers must ack what they have, or let it go with a nack.";
+        let fix = "Consumers must ack or nack the messages that they hold.";
         (leased >= limit::QUEUE_LEASED_MAX).then(|| found.with(fix))
     }
 
@@ -228,14 +230,14 @@ impl Facts<'_> {
             names if names.is_empty() => names,
             names => format!(" from {names}"),
         };
-        let text = format!("Waiting for somebody: {}{from}.", letters(ready));
+        let text = format!("Unhandled: {}{from}.", letters(ready));
         let evidence = Evidence {
             messages: Some(ready),
             names: self.letters_of.clone(),
             ..Evidence::default()
         };
         let fix = format!(
-            "Find out why they failed with {}, then send them back with {}.",
+            "Find out why they failed with {}, then redrive them with {}.",
             self.command("peek", &self.queue.name),
             self.command("redrive", &self.queue.name)
         );
@@ -250,8 +252,8 @@ impl Facts<'_> {
         }
         let percent = (ratio * 100.0).round();
         let text = format!(
-            "{percent} % of the messages that were received lately had been received before: their \
-             leases end before they are acked."
+            "{percent} % of recent deliveries were redeliveries: leases expire before the \
+             messages are acked."
         );
         let evidence = Evidence {
             messages: Some(lately.redelivered),
@@ -260,8 +262,8 @@ impl Facts<'_> {
         };
         let seconds = self.queue.settings.config.visibility_seconds;
         let fix = format!(
-            "Raise `visibility_seconds` of the queue, now {seconds}, extend leases, or receive fewer \
-             messages at once."
+            "Raise the queue's `visibility_seconds` (currently {seconds}), extend leases, or \
+             receive fewer messages at once."
         );
         Some(finding(Cause::LeasesEndTooSoon, Severity::Warn, text, evidence).with(fix))
     }
@@ -276,11 +278,9 @@ impl Facts<'_> {
         let config = &self.queue.settings.config;
         let peek = self.command("peek", &self.queue.name);
         let fix = match config.dead_letter {
-            Some(_) => format!("Look at the message with {peek}."),
+            Some(_) => format!("Inspect the message with {peek}."),
             None => {
-                format!(
-                    "Look at the message with {peek}, and give the queue a `dead_letter` queue."
-                )
+                format!("Inspect the message with {peek}, and set a `dead_letter` queue.")
             }
         };
         let found = finding(Cause::Poison, Severity::Warn, text, evidence);
@@ -318,7 +318,8 @@ impl Facts<'_> {
             return None;
         }
         let text = format!(
-            "Messages come faster than they are acked: the queue grows by {growth:.1} a second."
+            "Messages arrive faster than they are acked: the queue grows by {growth:.1} per \
+             second."
         );
         let evidence = Evidence {
             per_second: Some(growth),
@@ -332,10 +333,7 @@ impl Facts<'_> {
         if self.jumped.is_empty() || self.flow.growth() <= GROWTH_MIN {
             return None;
         }
-        let text = format!(
-            "Much more comes than before, by {}.",
-            self.jumped.join(", ")
-        );
+        let text = format!("Traffic has risen sharply from {}.", self.jumped.join(", "));
         let evidence = Evidence {
             names: self.jumped.clone(),
             ..Evidence::default()
@@ -347,7 +345,7 @@ impl Facts<'_> {
         let moving = self.queue.moving?;
         let (from, to) = (moving.from, moving.to);
         let text =
-            format!("The queue moves from group {from} to group {to}. It can be used meanwhile.");
+            format!("The queue is moving from group {from} to group {to}. It remains usable.");
         let evidence = Evidence {
             names: vec![from.to_string(), to.to_string()],
             ..Evidence::default()
@@ -367,7 +365,7 @@ impl Facts<'_> {
             return finding(Cause::Empty, Severity::Good, text, evidence);
         }
         if self.counters.delayed == entries {
-            let text = format!("{} for a later time.", wait(entries));
+            let text = format!("{} delayed until later.", are(entries));
             return finding(Cause::AllDelayed, Severity::Info, text, evidence);
         }
         if growth < -GROWTH_MIN {
@@ -378,19 +376,19 @@ impl Facts<'_> {
             )]
             let seconds = (number(entries) / -growth) as u64;
             (evidence.seconds, evidence.per_second) = (Some(seconds), Some(growth));
-            let text = format!("The queue is empty in about {}.", time(seconds));
+            let text = format!("The queue will be empty in about {}.", time(seconds));
             return finding(Cause::Drains, Severity::Good, text, evidence);
         }
         evidence.seconds = Some(self.age());
         if growth > GROWTH_MIN && self.age() >= BEHIND_MIN {
             evidence.per_second = Some(growth);
             let text = format!(
-                "{} there, and the queue grows by {growth:.1} a second.",
+                "{} in the queue, which grows by {growth:.1} per second.",
                 are(entries)
             );
             return finding(Cause::Grows, Severity::Info, text, evidence);
         }
-        let text = format!("{} there, and the number hardly changes.", are(entries));
+        let text = format!("{} in the queue, and the backlog is steady.", are(entries));
         finding(Cause::Steady, Severity::Good, text, evidence)
     }
 }
@@ -417,27 +415,11 @@ impl Fix for Finding {
     }
 }
 
-fn some(messages: u64) -> String {
-    match messages {
-        1 => "1 message".to_owned(),
-        _ => format!("{messages} messages"),
-    }
-}
-
 fn are(messages: u64) -> String {
-    format!(
-        "{} {}",
-        some(messages),
-        if messages == 1 { "is" } else { "are" }
-    )
-}
-
-fn wait(messages: u64) -> String {
-    format!(
-        "{} {}",
-        some(messages),
-        if messages == 1 { "waits" } else { "wait" }
-    )
+    match messages {
+        1 => "1 message is".to_owned(),
+        _ => format!("{messages} messages are"),
+    }
 }
 
 fn letters(count: u64) -> String {

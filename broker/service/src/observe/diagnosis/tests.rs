@@ -78,7 +78,7 @@ fn nobody_receives_or_they_are_too_slow() {
     let queue = queue(QueueConfig::default());
     let alone = facts(&queue, 600, 500, flow(10, 0));
     assert_eq!(causes(&alone), [Cause::NoReceivers]);
-    let fix = "Start a consumer, or look: `millrace queue peek mails`.";
+    let fix = "Start a consumer, or inspect the messages with `millrace queue peek mails`.";
     assert_eq!(alone.findings()[0].fix.as_deref(), Some(fix));
     let early = facts(&queue, 30, 30, flow(10, 0));
     assert_eq!(causes(&early), [Cause::Grows]);
@@ -118,7 +118,7 @@ fn a_full_queue_comes_first() {
         ..full
     };
     let text = &fed.findings()[0].text;
-    assert!(text.ends_with("refuse theirs, too: orders."), "{text}");
+    assert!(text.ends_with("refuse events too: orders."), "{text}");
     let drops = queue(QueueConfig {
         overflow: Overflow::DropOldest,
         ..config
@@ -163,10 +163,7 @@ fn dead_letters_wait_for_somebody_and_for_no_consumer() {
     facts.has_letters = true;
     assert_eq!(causes(&facts), [Cause::DeadLetters]);
     let text = |facts: &Facts<'_>| facts.findings()[0].text.clone();
-    assert_eq!(text(&facts), "Waiting for somebody: 2 dead letters.");
+    assert_eq!(text(&facts), "Unhandled: 2 dead letters.");
     facts.letters_of = vec!["mails".to_owned()];
-    assert_eq!(
-        text(&facts),
-        "Waiting for somebody: 2 dead letters from mails."
-    );
+    assert_eq!(text(&facts), "Unhandled: 2 dead letters from mails.");
 }
