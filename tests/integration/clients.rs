@@ -113,7 +113,10 @@ fn a_certificate_of_another_authority_is_refused_and_none_is_needed() {
     let listed = run(&broker, None, Some(TOKEN), "queue list");
     assert!(listed.status.success(), "{listed:?}");
     let refused = run(&broker, None, None, "queue list");
-    assert!(text(&refused).contains("wants a token"), "{refused:?}");
+    assert!(
+        text(&refused).contains("authentication required"),
+        "{refused:?}"
+    );
 }
 
 #[test]

@@ -122,7 +122,7 @@ impl Providers {
         let used = self.used();
         let provider = used
             .of(token)
-            .ok_or_else(|| refused("no provider has signed it"))?;
+            .ok_or_else(|| refused("its issuer is not a configured identity provider"))?;
         let claims = provider.claims(token).await?;
         let subject = Subject {
             name: format!("{}/{}", provider.config.name, claims.subject),
@@ -131,7 +131,7 @@ impl Providers {
         if subject.policies.is_empty() {
             // Some providers have tokens for everybody in the world, who stay unauthenticated
             // clients.
-            let detail = format!("no rule of the identity provider is about {}", subject.name);
+            let detail = format!("no rule of the identity provider matches {}", subject.name);
             return Err(Failure::new("forbidden", detail));
         }
         let login = Login {
@@ -191,8 +191,10 @@ impl Provider {
             Failure::new("provider_unavailable", detail)
         })?;
         verify(&keys).map_err(|bad| match bad {
-            BadToken::UnknownKey => refused(&format!("{name} has no key that it names")),
-            BadToken::Wrong(why) => refused(&format!("it is none of {name} for the broker: {why}")),
+            BadToken::UnknownKey => refused(&format!("its signing key is unknown to {name}")),
+            BadToken::Wrong(why) => refused(&format!(
+                "it is not a valid token of {name} for this broker: {why}"
+            )),
         })
     }
 }
@@ -209,6 +211,6 @@ fn read(file: &Path, proxy: &Proxy) -> Result<Used, String> {
 }
 
 fn refused(why: &str) -> Failure {
-    let detail = format!("the token is not taken: {why}");
+    let detail = format!("the token was rejected: {why}");
     Failure::new("invalid_credentials", detail).at("authorization")
 }

@@ -15,7 +15,10 @@ const USER: &str = "millrace:user/";
 pub(crate) fn log_in(gateway: &GatewayState, stream: &Secured) -> Option<Arc<LoggedIn>> {
     let certificate = stream.certificate()?;
     let Some(user) = user(&certificate) else {
-        tracing::debug!(subject = certificate.subject, "a certificate names no user");
+        tracing::debug!(
+            subject = certificate.subject,
+            "a client certificate matches no user"
+        );
         return None;
     };
     let ends_at = Timestamp(certificate.expires.saturating_mul(1_000));

@@ -65,8 +65,8 @@ pub(crate) fn check_adapter(config: &GatewayConfig, head: &Parts) -> Result<(), 
     if is_own {
         return Ok(());
     }
-    let detail = "a web page of another site asks: `serve --cors-origins` allows its origin; \
-                  behind a proxy, `serve --public-url` names the broker's own";
+    let detail = "cross-origin request denied: allow the origin with `serve --cors-origins`; \
+                  behind a proxy, set the broker's own origin with `serve --public-url`";
     Err(Failure::new("foreign_page", detail).at(ORIGIN.as_str()))
 }
 
@@ -85,7 +85,7 @@ fn check_name(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
         return Ok(());
     }
     let detail = format!(
-        "the broker serves this machine alone, and is asked as {host}: ask it as localhost, or \
+        "the broker serves only this machine, but was addressed as {host}: use localhost, or \
          allow the name with `serve --cors-origins http://{host}`"
     );
     Err(Failure::new("foreign_page", detail).at(HOST.as_str()))

@@ -55,7 +55,7 @@ pub(crate) fn verify(
 fn authorization(head: &Parts) -> Result<Authorization<'_>, ServiceError> {
     let header = head.headers.get(AUTHORIZATION);
     let header = header.and_then(|it| it.to_str().ok()).unwrap_or_default();
-    let incomplete = Wrong::Incomplete("the Authorization header is not one of AWS");
+    let incomplete = Wrong::Incomplete("the Authorization header is not a valid AWS signature");
     let read = Authorization::read(header);
     read.unwrap_or(Err(incomplete)).map_err(denied)
 }
@@ -94,7 +94,7 @@ fn headers(head: &Parts) -> Vec<(&str, &str)> {
 }
 
 fn check_time(service: &Service, signed_at: &str) -> Result<(), ServiceError> {
-    let incomplete = || denied(Wrong::Incomplete("X-Amz-Date is no time"));
+    let incomplete = || denied(Wrong::Incomplete("X-Amz-Date is not a valid time"));
     let signed_at = Timestamp::read(signed_at).ok_or_else(incomplete)?;
     if service.context().clock().now().0.abs_diff(signed_at.0) <= CLOCK_OFF_MS_MAX {
         return Ok(());
@@ -112,7 +112,7 @@ fn denied(wrong: Wrong) -> ServiceError {
     let detail = match wrong {
         Wrong::Incomplete(why) => why,
         Wrong::Mismatch => {
-            "the request is not signed with an access key of the broker, or the key has ended"
+            "the request is not signed with a valid access key, or the key has expired"
         }
     };
     ServiceError::problem(AUTHORIZATION.as_str(), "invalid_credentials", detail)

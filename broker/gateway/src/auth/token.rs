@@ -43,7 +43,7 @@ pub(crate) fn check_once(headers: &HeaderMap) -> Result<(), Failure> {
     if headers.get_all(AUTHORIZATION).iter().nth(1).is_none() {
         return Ok(());
     }
-    let detail = "a request may have one Authorization header only";
+    let detail = "a request may have only one Authorization header";
     Err(Failure::new("invalid_header", detail).at(AUTHORIZATION.as_str()))
 }
 
@@ -110,8 +110,8 @@ pub(crate) fn caller(
 }
 
 fn unauthenticated() -> Failure {
-    let detail = "the broker wants a token: send `Authorization: Bearer TOKEN`; for commands, \
-                  run `millrace login` or set MILLRACE_TOKEN";
+    let detail = "authentication required: send `Authorization: Bearer TOKEN`; for commands, run \
+                  `millrace login` or set MILLRACE_TOKEN";
     challenged(Failure::new("unauthenticated", detail).at(AUTHORIZATION.as_str()))
 }
 

@@ -154,12 +154,12 @@ fn challenged(failure: Failure) -> Failure {
 }
 
 fn busy() -> Failure {
-    let detail = "too many clients show tokens that this node does not know yet: try again";
+    let detail = "too many new tokens are being verified on this node: retry shortly";
     Failure::new("overloaded", detail)
 }
 
 fn too_many() -> Failure {
-    let detail = "too many wrong tokens came from this address, and this one is not known: try again in \
-                  a minute";
+    let detail = "unknown token, and too many invalid tokens came from this address: retry in a \
+                  minute";
     Failure::new("too_many_wrong_tokens", detail)
 }

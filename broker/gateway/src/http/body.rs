@@ -236,7 +236,7 @@ async fn next(body: &mut Body) -> Result<Option<Bytes>, Failure> {
         Some(Ok(frame)) => Ok(frame.into_data().ok()),
         Some(Err(_)) => Err(Failure::new(
             "incomplete_body",
-            "the body ended before its length, or its chunks are malformed",
+            "the body is shorter than its declared length, or its chunks are malformed",
         )),
     }
 }

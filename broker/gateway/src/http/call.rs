@@ -48,10 +48,13 @@ impl Call {
         let asked = account_header(&self.head.headers)?;
         let named = self.params.take_account(self.head.uri.path());
         if let Some(param) = named.and_then(|_| self.params.with_account(self.head.uri.path())) {
-            return Err(bad_name(param, "a name has at most one account in front"));
+            return Err(bad_name(
+                param,
+                "a name may have at most one account prefix",
+            ));
         }
         if named.is_some() && asked.is_some() && named != asked {
-            let detail = "the path names another account than the header: leave one of them out";
+            let detail = "the path and the header name different accounts: omit one of them";
             return Err(invalid_account(detail).into());
         }
         let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
@@ -84,7 +87,7 @@ impl Call {
     /// 400 `invalid_name`.
     pub(crate) fn name_other_than(&self, name: &str, reserved: &str) -> Result<Name, Failure> {
         if self.param(name) == reserved {
-            let why = format!("the name {reserved:?} is reserved: another route has its path");
+            let why = format!("the name {reserved:?} is reserved: another route uses its path");
             return Err(bad_name(name, &why));
         }
         self.name(name)
@@ -99,7 +102,7 @@ impl Call {
         sequence
             .filter(|sequence| *sequence <= SEQUENCE_MAX)
             .ok_or_else(|| {
-                let detail = "a sequence is a whole number, as the list of events shows it";
+                let detail = "the sequence must be a whole number, as shown in the list of events";
                 Failure::new("invalid_sequence", detail).at("sequence")
             })
     }

@@ -206,7 +206,7 @@ pub(crate) fn too_large(limit: usize, code: &'static str) -> Failure {
 }
 
 fn malformed(error: &io::Error) -> Failure {
-    let detail = format!("the body is not what its Content-Encoding says: {error}");
+    let detail = format!("the body does not match its Content-Encoding: {error}");
     Failure::new("malformed_encoding", detail)
 }
 

@@ -21,9 +21,9 @@ pub(crate) fn check(version: Version, headers: &HeaderMap) -> Result<(), Failure
         (Some(host), None) if is_host(host.as_bytes()) => return Ok(()),
         // HTTP/2 has the host in its request line.
         (None, _) if version != Version::HTTP_11 => return Ok(()),
-        (None, _) => "a request of HTTP/1.1 must have a Host header",
+        (None, _) => "an HTTP/1.1 request must have a Host header",
         (Some(_), None) => "the Host header must be a host, or host:port",
-        (Some(_), Some(_)) => "a request may have one Host header only",
+        (Some(_), Some(_)) => "a request may have only one Host header",
     };
     Err(Failure::new("invalid_host", detail).at(HOST.as_str()))
 }

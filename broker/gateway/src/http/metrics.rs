@@ -56,7 +56,7 @@ impl Metrics {
         registry.register_collector(Box::new(Arc::clone(&problems)));
         registry.register_collector(Box::new(ProviderKeys(providers)));
         let anonymous = Counter::default();
-        let help = "Requests without a token that were let in, since the node wants none";
+        let help = "Requests accepted without a token because the node requires none";
         registry.register("millrace_http_anonymous_requests", help, anonymous.clone());
         Self {
             registry,

@@ -27,7 +27,7 @@ impl<T: ToSchema> PartialSchema for Page<T> {
         let next = ObjectBuilder::new()
             .schema_type(Type::String)
             .description(Some(
-                "What to pass as `after` for the next page; absent on the last.",
+                "The value of `after` for the next page; absent on the last page.",
             ));
         let page = ObjectBuilder::new()
             .property("items", items)

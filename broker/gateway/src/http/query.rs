@@ -35,7 +35,7 @@ pub(crate) enum Kind {
 pub(crate) const LIMIT: Param = Param {
     name: "limit",
     kind: Kind::Number(1, limit::PAGE_ITEMS_MAX as u64),
-    about: "The most items of a page.",
+    about: "Maximum number of items per page.",
 };
 
 /// `?prefix=` of a list by name.
@@ -49,14 +49,14 @@ const PREFIX: Param = Param {
 const AFTER: Param = Param {
     name: "after",
     kind: Kind::Text,
-    about: "Only names after this one: the `next` of the page before.",
+    about: "Only names after this one; use `next` from the previous page.",
 };
 
 /// `?usage=`.
 const USAGE: Param = Param {
     name: "usage",
     kind: Kind::Flag,
-    about: "Add counters; what cannot be counted now has none.",
+    about: "Include counters, where they are currently available.",
 };
 
 /// The parameters of a list by name.
@@ -75,7 +75,7 @@ pub(crate) const SEQUENCE_MAX: u64 = (1 << 53) - 1;
 pub(crate) const AFTER_SEQUENCE: Param = Param {
     name: "after",
     kind: Kind::Number(0, SEQUENCE_MAX),
-    about: "Only larger sequences: the `next` of the page before.",
+    about: "Only larger sequences; use `next` from the previous page.",
 };
 
 /// The parameters of a request, decoded and checked by kind.
@@ -158,7 +158,10 @@ impl Kind {
             Self::Word(words) if word(words, value) => Ok(()),
             Self::Words(words) if value.split(',').all(|one| word(words, one)) => Ok(()),
             Self::Word(words) => Err(format!("must be one of {}", words.join(", "))),
-            Self::Words(words) => Err(format!("must be some of {}, with commas", words.join(", "))),
+            Self::Words(words) => Err(format!(
+                "must be a comma-separated list of {}",
+                words.join(", ")
+            )),
         }
     }
 }
@@ -169,7 +172,7 @@ fn decode(text: &str) -> Result<String, Failure> {
     let decoded = decoded.map_err(|_| {
         Failure::new(
             "invalid_parameter",
-            "the query is not UTF-8, percent-encoded",
+            "the query is not valid percent-encoded UTF-8",
         )
     })?;
     Ok(decoded.into_owned())
@@ -178,9 +181,9 @@ fn decode(text: &str) -> Result<String, Failure> {
 fn unknown(name: &str, known: &[Param]) -> Failure {
     let names: Vec<_> = known.iter().map(|param| param.name).collect();
     let detail = match &names[..] {
-        [] => format!("the route takes no parameters, so leave {name:?} out"),
+        [] => format!("unknown parameter {name:?}: the route takes no parameters"),
         _ => format!(
-            "there is no parameter {name:?}: the route takes {}",
+            "unknown parameter {name:?}: the route takes {}",
             names.join(", ")
         ),
     };

@@ -82,7 +82,7 @@ fn parameters(route: &Route) -> Vec<Parameter> {
         ));
     }
     if matches!(route.takes, Takes::Component) && route.method == Method::PUT {
-        let about = "Signature of the version, in base64, where only signed plugins are taken.";
+        let about = "Signature of the version in base64, for brokers that require signed plugins.";
         parameters.push(header("Plugin-Signature", about, text()));
     }
     parameters
@@ -90,7 +90,7 @@ fn parameters(route: &Route) -> Vec<Parameter> {
 
 /// The header that each request of `/v1` may have, and its name in the document.
 pub(super) fn account() -> (&'static str, Parameter) {
-    let about = "The account that the request is about, unless the path names one.";
+    let about = "The account to work in, unless the path names one.";
     let account = header("Millrace-Account", about, account_number());
     ("Account", account)
 }
@@ -220,7 +220,7 @@ fn responses(route: &Route) -> Vec<(u16, RefOr<Response>)> {
     let built = |(status, response): (u16, ResponseBuilder)| (status, response.build().into());
     let mut responses: Vec<_> = given.map(built).collect();
     if route.has_version && route.method == http::Method::GET {
-        let response = described("The client knows this version.");
+        let response = described("Not modified: the client has this version.");
         responses.push((304, response.build().into()));
     }
     let refuses = route.refuses.iter().chain(&UNREADABLE);
@@ -244,7 +244,7 @@ fn given(route: &Route, gives: Gives) -> Option<(u16, ResponseBuilder)> {
         }
         Gives::Text(media_types) => (200, text_in(media_types)),
         Gives::Bytes => {
-            let bytes = described("The bytes, as they come.");
+            let bytes = described("The bytes, streamed.");
             (200, bytes.content(BYTES, content(anything().into())))
         }
         Gives::Json(status, shape) => {
@@ -282,7 +282,7 @@ fn of_stream() -> ObjectBuilder {
 fn text_in(media_types: &[&str]) -> ResponseBuilder {
     let object = || ObjectBuilder::new().schema_type(Type::Object);
     let content = |schema: ObjectBuilder| ContentBuilder::new().schema(Some(schema)).build();
-    let both = described("The text, in the form that `Accept` asks for.");
+    let both = described("The text, in the format selected by `Accept`.");
     media_types.iter().fold(both, |response, media_type| {
         let schema = match *media_type {
             JSON => object(),
@@ -314,8 +314,8 @@ fn refusal(status: u16) -> ResponseBuilder {
     let content = ContentBuilder::new().schema(Some(schema)).build();
     let refused = described(&about).content(PROBLEM_JSON, content);
     match status {
-        415 => refused.header("Accept-Encoding", told("What bodies may be encoded with.")),
-        429 | 503 => refused.header("Retry-After", told("When to try again, in seconds.")),
+        415 => refused.header("Accept-Encoding", told("The supported request encodings.")),
+        429 | 503 => refused.header("Retry-After", told("Seconds to wait before retrying.")),
         _ => refused,
     }
 }

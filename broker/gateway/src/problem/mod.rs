@@ -42,27 +42,27 @@ struct Cause {
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
-/// The document of an error.
+/// An error response.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ProblemDocument {
-    /// The page that explains the code, from the address of the broker on.
+    /// The page that explains the code, relative to the broker's address.
     #[serde(rename = "type")]
     kind: String,
-    /// The phrase of the HTTP status.
+    /// The reason phrase of the HTTP status.
     title: &'static str,
     /// The HTTP status.
     #[schema(minimum = 400, maximum = 599)]
     status: u16,
-    /// A sentence for people: what is wrong and what to do.
+    /// A human-readable message: what is wrong and what to do.
     detail: String,
     /// Stable code in snake_case; `millrace error CODE` and the page of `type` explain it.
     #[schema(schema_with = code_schema)]
     code: String,
-    /// Where: a JSON Pointer into the request body, or the name of a header or parameter.
+    /// The location: a JSON Pointer into the request body, or the name of a header or parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pointer: Option<String>,
-    /// Each thing that is wrong.
+    /// The individual problems.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     errors: Vec<Problem>,
@@ -89,7 +89,7 @@ impl From<ServiceError> for Failure {
 /// line has the details.
 pub(crate) fn tell(code: &str, request: &HeaderValue) {
     match code {
-        BUG => tracing::error!(?request, "a request was answered with `internal`"),
+        BUG => tracing::error!(?request, "a request failed with an internal error"),
         _ => tracing::debug!(?request, code, "a request was refused"),
     }
 }
@@ -136,7 +136,7 @@ impl Failure {
 
     /// 500: a bug of ours, met where the request can still be answered.
     pub(crate) fn internal(detail: &str) -> Self {
-        tracing::error!(detail, "a request met a bug");
+        tracing::error!(detail, "a request hit a bug");
         Self::bug()
     }
 
@@ -148,8 +148,7 @@ impl Failure {
     }
 
     fn bug() -> Self {
-        let sentence =
-            "the broker met a bug: please report it with the x-request-id of this answer";
+        let sentence = "internal error: please report it with the x-request-id of this response";
         Self::new(BUG, sentence)
     }
 

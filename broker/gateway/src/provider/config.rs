@@ -58,7 +58,7 @@ pub(super) fn read(file: &Path) -> Result<Vec<ProviderConfig>, String> {
 
 fn check(providers: &[ProviderConfig]) -> Result<(), String> {
     if providers.len() > PROVIDERS_MAX {
-        return Err(format!("there may be {PROVIDERS_MAX} providers"));
+        return Err(format!("at most {PROVIDERS_MAX} providers are allowed"));
     }
     for (at, provider) in providers.iter().enumerate() {
         let name = &provider.name;
@@ -93,7 +93,7 @@ impl ProviderConfig {
                 return Err("jwks_token_file needs jwks_url".to_owned());
             }
             (None, Some(_)) => {}
-            _ => return Err("give jwks_url or jwks_file".to_owned()),
+            _ => return Err("set either jwks_url or jwks_file".to_owned()),
         }
         let is_good = |count: usize| (1..=ITEMS_MAX).contains(&count);
         let mut rules = self.rules.iter();
@@ -101,7 +101,8 @@ impl ProviderConfig {
             || !rules.all(|rule| is_good(rule.values.len()) && is_good(rule.policies.len()))
         {
             return Err(format!(
-                "there must be 1 to {ITEMS_MAX} rules, each with as many values and policies"
+                "there must be 1 to {ITEMS_MAX} rules, each with 1 to {ITEMS_MAX} values and \
+                 policies"
             ));
         }
         Ok(())

@@ -182,7 +182,7 @@ impl Keys {
             && self.get().is_none_or(|old| old.ignored() != keys.ignored())
         {
             let (provider, ignored) = (&self.name, keys.ignored());
-            tracing::warn!(provider, ?ignored, "unsupported keys are left out");
+            tracing::warn!(provider, ?ignored, "ignoring unsupported keys");
         }
         self.state.send_modify(|state| {
             state.fetches += 1;

@@ -80,10 +80,10 @@ impl Acceptor {
         self.room.close();
         // Wakes the thread, whose call fails.
         if let Err(error) = shutdown(&*self.listener, Shutdown::Both) {
-            tracing::debug!(%error, "the socket that listens was closed already");
+            tracing::debug!(%error, "the listening socket was already closed");
         }
         if self.thread.join().is_err() {
-            tracing::error!("the thread that takes clients in has panicked");
+            tracing::error!("the acceptor thread panicked");
         }
     }
 }

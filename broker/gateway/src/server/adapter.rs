@@ -263,8 +263,8 @@ pub fn status(denied: &ServiceError) -> StatusCode {
 }
 
 fn unsigned() -> ServiceError {
-    let detail = "the broker wants a signature: `millrace key create USER --access-key` makes the \
-                  key for it";
+    let detail = "a signature is required: create an access key with `millrace key create USER \
+                  --access-key`";
     ServiceError::problem("authorization", "unauthenticated", detail)
 }
 

@@ -138,7 +138,7 @@ impl Connection {
                 let grace = self.gateway.config().unread_max;
                 let pace = pace.get_or_insert_with(|| Box::new(Pace::new(grace)));
                 ready!(pace.poll(cx));
-                tracing::debug!("a client took its answer too slowly");
+                tracing::debug!("a client read its response too slowly");
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
         }
@@ -221,7 +221,7 @@ impl Read for Connection {
             return Poll::Pending;
         }
         ready!(self.poll_head(cx));
-        tracing::debug!("a client sent no whole request in time");
+        tracing::debug!("a client did not send a complete request in time");
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 }

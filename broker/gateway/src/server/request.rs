@@ -315,12 +315,12 @@ fn not_found() -> Failure {
 
 /// A path with a part that cannot be read.
 fn not_text() -> Failure {
-    bad_name("path", "the path is not UTF-8, percent-encoded")
+    bad_name("path", "the path is not valid percent-encoded UTF-8")
 }
 
 /// A path of ours, with another method.
 fn method_not_allowed() -> Failure {
-    let detail = "the path does not take this method: the Allow header names those that it takes";
+    let detail = "the path does not support this method: the Allow header lists the supported ones";
     Failure::new("method_not_allowed", detail)
 }
 
@@ -331,8 +331,8 @@ pub(crate) fn unreadable(config: &GatewayConfig, status: StatusCode) -> Failure 
         StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => {
             let preauth = preauth::HEAD_BYTES_MAX;
             let detail = format!(
-                "a request may have {HEADERS_MAX} headers, and {head} bytes before its body, or \
-                 {preauth} as long as no good token came over its connection: send less"
+                "a request may have at most {HEADERS_MAX} headers and {head} bytes before its \
+                 body ({preauth} until the connection is authenticated): send less"
             );
             Failure::new("headers_too_large", detail)
         }

@@ -62,7 +62,7 @@ async fn run(
     let graceful = Arc::into_inner(graceful).expect("the thread that shared it has ended");
     let finished = tokio::time::timeout(gateway.state.config().stop_max, graceful.shutdown()).await;
     if finished.is_err() {
-        tracing::warn!("requests were still in flight when the time to stop was over");
+        tracing::warn!("requests were still in flight when the shutdown timeout expired");
     }
     Ok(())
 }
@@ -130,7 +130,7 @@ impl Clients {
                 // Boxed: it is larger than what a client of HTTP/1 needs.
                 Ok((stream, true)) => Box::pin(protocols.http2(stream, client, watcher)).await,
                 Err(error) => {
-                    return tracing::debug!(%error, "a client did not begin as it should");
+                    return tracing::debug!(%error, "a client failed the connection handshake");
                 }
             };
             if let Err(error) = ended {

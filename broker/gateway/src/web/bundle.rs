@@ -83,7 +83,7 @@ impl DiagnosticBundle {
     async fn answer(&self, head: &Parts) -> Result<Response, Failure> {
         // Without this check, a foreign page could read the bundle by DNS rebinding.
         if !is_own(host::asked(head)) {
-            let detail = "the console of a bundle is for this machine alone";
+            let detail = "the console of a bundle is served only to this machine";
             return Err(Failure::new("invalid_host", detail));
         }
         match head.uri.path() {
@@ -104,7 +104,7 @@ impl DiagnosticBundle {
     fn tell(&self, head: &Parts, now: Timestamp) -> Result<Value, Failure> {
         if head.method != Method::GET {
             let detail = format!(
-                "this is what a broker looked like at {}: nothing can be changed here",
+                "this is a read-only snapshot of a broker at {}",
                 self.taken_at
             );
             return Err(Failure::new("forbidden", detail));
@@ -136,9 +136,9 @@ impl DiagnosticBundle {
         };
         let missing = match &path[..] {
             ["v1", "queues", _, "messages"] | ["v1", "topics", _, "events", ..] => {
-                "a bundle has no events: only the broker has them"
+                "a bundle contains no events: query the broker for them"
             }
-            _ => "the bundle does not have that",
+            _ => "the bundle does not contain this data",
         };
         found.ok_or_else(|| Failure::new("not_found", missing))
     }

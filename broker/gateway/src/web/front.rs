@@ -27,11 +27,14 @@ const LINKS: [Link; 6] = [
     (docs::PATH, "the documentation, for browsers"),
     (
         "/openapi.json",
-        "every request, with its limits and its errors (OpenAPI 3.1)",
+        "all routes, with their limits and errors (OpenAPI 3.1)",
     ),
     ("/metrics", "the metrics of this node, for Prometheus"),
-    ("/livez", "whether the process runs"),
-    ("/readyz", "whether the node can serve, and if not, why"),
+    ("/livez", "liveness: whether the process is running"),
+    (
+        "/readyz",
+        "readiness: whether the node can serve requests, and if not, why",
+    ),
 ];
 
 /// The first commands. `{}` is the address that the client used.
@@ -108,7 +111,7 @@ fn plain(address: &str, links: &[Link]) -> String {
     for (path, about) in links {
         text.push_str(&format!("{address}{path}  {about}\n"));
     }
-    text.push_str("\nMake a queue and a topic, publish an event, and receive it:\n\n");
+    text.push_str("\nCreate a queue and a topic, publish an event, and receive it:\n\n");
     for command in commands(address) {
         text.push_str(&format!("  {command}\n"));
     }
@@ -126,7 +129,8 @@ fn html(address: &str, links: &[Link]) -> String {
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>Millrace</title>\n\
          <body style=\"font-family: sans-serif; max-width: 50em; margin: 2em auto\">\n\
          <h1>Millrace {version}</h1>\n<p>An event broker.</p>\n<ul>\n{}</ul>\n\
-         <p>Make a queue and a topic, publish an event, and receive it:</p>\n<pre>{}</pre>\n</html>\n",
+         <p>Create a queue and a topic, publish an event, and receive it:</p>\n\
+         <pre>{}</pre>\n</html>\n",
         links,
         commands.join("\n"),
     )

@@ -21,11 +21,11 @@ pub(crate) const LIST: &[Param] = &[
     Param {
         name: "after",
         kind: Kind::Number(0, SEQUENCE_MAX),
-        about: "Only older records than this one: the `next` of the page before.",
+        about: "Return only records older than this one; use `next` from the previous page.",
     },
 ];
 
-/// A change, and who asked for it.
+/// A configuration change and who requested it.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Record)]
 pub(crate) struct RecordView<'a> {
@@ -33,33 +33,35 @@ pub(crate) struct RecordView<'a> {
     sequence: u64,
     #[schema(format = DateTime)]
     at: String,
-    /// The user; null for whoever needed no token, or had one of the node's own file.
+    /// The user; null if no token was required or the token came from the node's token file.
     user: Option<&'a Name>,
     /// The key of the user.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     key: Option<u64>,
-    /// Whom an identity provider knows, if it was no user, as in `github/repo:acme/shop`.
+    /// The identity provider's subject, if the caller was not a user, as in
+    /// `github/repo:acme/shop`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     subject: Option<&'a str>,
-    /// Whether the request had a token of the node's own file.
+    /// Whether the request used a token from the node's token file.
     operator: bool,
     /// The address that the request came from.
     #[schema(value_type = Option<String>)]
     from: Option<IpAddr>,
-    /// The action of another protocol that the request asked for, as in `sqs:CreateQueue`.
+    /// The action requested through another protocol, as in `sqs:CreateQueue`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     via: Option<&'a str>,
     /// The action, as in `queue:put`.
     action: &'a str,
-    /// The thing, as in `queue/orders`.
+    /// The resource, as in `queue/orders`.
     resource: &'a str,
-    /// The version of the thing after the change.
+    /// The version of the resource after the change.
     #[schema(value_type = u64)]
     version: Revision,
-    /// Binds the record to the one before: `millrace check` finds what was changed or dropped.
+    /// Chains the record to the previous one, so `millrace check` can detect altered or missing
+    /// records.
     hash: String,
 }
 

@@ -12,13 +12,14 @@ use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// A session that has begun.
+/// A new session.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Session)]
 pub(crate) struct SessionView {
-    /// What later requests must send as the header `Millrace-Session`, beside the cookie.
+    /// The value that later requests must send in the `Millrace-Session` header, along with the
+    /// cookie.
     session: String,
-    /// When the session ends, unless its token does before.
+    /// When the session expires, unless its token expires first.
     #[schema(format = DateTime)]
     expires_at: String,
 }
@@ -27,11 +28,11 @@ pub(crate) struct SessionView {
 pub(crate) async fn begin(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let token = token::sent_by(&call.head).ok_or_else(|| {
-        let detail = "a session begins with a token: send `Authorization: Bearer TOKEN`";
+        let detail = "creating a session requires a token: send `Authorization: Bearer TOKEN`";
         token::challenged(Failure::new("unauthenticated", detail).at("authorization"))
     })?;
     if token.len() > TOKEN_BYTES_MAX {
-        let detail = format!("a session has room for a token of {TOKEN_BYTES_MAX} bytes");
+        let detail = format!("the token of a session must be at most {TOKEN_BYTES_MAX} bytes");
         return Err(Failure::new("invalid_header", detail).at("authorization"));
     }
     let service = call.service();

@@ -25,10 +25,10 @@ const SIGNATURE: &str = "plugin-signature";
 pub(crate) const SHOW: &[Param] = &[Param {
     name: "format",
     kind: Kind::Word(&["json", "wasm"]),
-    about: "`wasm` gives the component itself.",
+    about: "`wasm` returns the component itself.",
 }];
 
-/// A plugin version as answers show it.
+/// A plugin version.
 #[derive(Serialize, ToSchema)]
 #[schema(as = PluginVersion)]
 pub(crate) struct VersionView<'a> {
@@ -43,23 +43,23 @@ pub(crate) struct VersionView<'a> {
     component: ComponentView<'a>,
 }
 
-/// A version that was stored, with what it may do.
+/// A stored plugin version and its permissions.
 #[derive(Serialize, ToSchema)]
 #[schema(as = StoredPluginVersion)]
 pub(crate) struct StoredView<'a> {
     #[serde(flatten)]
     version: VersionView<'a>,
-    /// What the version may do: in `present`, with the configuration there.
+    /// The permissions that the version would have in `present`, with the configuration used there.
     permissions: &'a Permissions,
-    /// The subscription whose plugin changed last, among those that have a version of this one; or
-    /// the topic to which such a version admits events. Absent if there is none that the client may
-    /// see, or if the version cannot take its place.
+    /// The most recently deployed subscription that uses a version of this plugin, or the topic
+    /// that uses one for admission. Absent if the client may see none, or if this version cannot
+    /// replace the one in use.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     present: Option<PresentView<'a>>,
 }
 
-/// A subscription or topic, and the version of the plugin that it has.
+/// A subscription or topic and the plugin version it uses.
 #[derive(Serialize, ToSchema)]
 #[schema(as = PresentPluginVersion)]
 pub(crate) struct PresentView<'a> {
@@ -69,40 +69,40 @@ pub(crate) struct PresentView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     subscription: Option<&'a Name>,
-    /// The version that it has.
+    /// The version in use.
     version: &'a str,
 }
 
-/// What a component says of itself.
+/// The metadata of a component.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Component)]
 pub(crate) struct ComponentView<'a> {
     /// `sha256:` and the hex digest of its bytes.
     digest: &'a str,
-    /// Its size.
+    /// Size in bytes.
     bytes: u64,
     /// The kind of plugin.
     world: World,
     /// The host interfaces that it imports.
     imports: &'a [String],
-    /// One sentence for people.
+    /// A one-sentence description.
     description: &'a str,
     /// JSON Schema 2020-12 of its configuration.
     #[schema(value_type = Value)]
     config_schema: &'a Value,
-    /// The destinations that it may name; empty when its configuration decides.
+    /// The destinations it may route to; empty if its configuration determines them.
     destinations: &'a [PluginDestination],
-    /// Whether it can make its state of what another version remembers.
+    /// Whether it can migrate the state of another version.
     migrates: bool,
 }
 
-/// What a component is, without being stored.
+/// The metadata of a component that was checked but not stored.
 #[derive(Serialize, ToSchema)]
 #[schema(as = PluginCheck)]
 pub(crate) struct CheckView<'a> {
-    /// The name that it gives itself.
+    /// The name declared by the component.
     name: &'a str,
-    /// The version that it gives itself.
+    /// The version declared by the component.
     version: &'a str,
     #[serde(flatten)]
     component: ComponentView<'a>,
@@ -112,9 +112,9 @@ pub(crate) struct CheckView<'a> {
 #[derive(Serialize, ToSchema)]
 #[schema(as = PluginSummary)]
 pub(crate) struct SummaryView<'a> {
-    /// Its name.
+    /// The name.
     name: &'a Name,
-    /// Its versions, in order of their text.
+    /// The versions, sorted as strings.
     versions: Vec<&'a str>,
 }
 
@@ -122,9 +122,9 @@ pub(crate) struct SummaryView<'a> {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Plugin)]
 pub(crate) struct PluginView<'a> {
-    /// Its name.
+    /// The name.
     name: &'a Name,
-    /// Its versions, in order of their text.
+    /// The versions, sorted as strings.
     versions: Vec<VersionView<'a>>,
 }
 
@@ -272,8 +272,8 @@ async fn check_signature(call: &Call, component: &Bytes) -> Result<(), Failure> 
     if checked.await.unwrap_or(false) {
         return Ok(());
     }
-    let detail = "the broker takes only plugins that are signed with a key of `plugin_keys`, and \
-                  this one is not";
+    let detail = "the plugin is not signed with a key in `plugin_keys`, which this broker \
+                  requires";
     Err(Failure::new("untrusted_plugin", detail).at(SIGNATURE))
 }
 

@@ -19,14 +19,14 @@ pub(crate) enum Counters {
 pub(crate) struct TopicCounters {
     /// Events that the topic has accepted since it was created.
     published: u64,
-    /// Events that the topic keeps.
+    /// Number of events that the topic retains.
     kept: u64,
 }
 
 /// The counters of a subscription.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SubscriptionCounters {
-    /// Events on the parked list; of more than 1,000 the first 1,000 are counted.
+    /// Number of parked events, counted up to 1,000.
     parked: u64,
 }
 

@@ -46,7 +46,7 @@ impl Sending {
         match self.backup.next().await? {
             Ok(piece) => Some(piece),
             Err(fault) => {
-                tracing::error!(%fault, "a backup was broken off");
+                tracing::error!(%fault, "a backup was aborted");
                 None
             }
         }

@@ -15,31 +15,31 @@ use crate::response::Response;
 /// The node and its groups.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Cluster {
-    /// The node that answers.
+    /// The node that served the request.
     node: u64,
-    /// The format version of the cluster, as applied on this node. Features of a newer one are off.
+    /// The cluster format version applied on this node. Features of newer versions are disabled.
     format_version: u16,
-    /// What the members support, as far as this node has heard.
+    /// The format versions that the members support, as known to this node.
     nodes: Vec<Node>,
     /// Its groups.
     groups: Vec<Group>,
 }
 
-/// What the broker of a node supports.
+/// The format versions that a node supports.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Node {
     /// The node.
     node: u64,
-    /// The oldest format that it reads and writes; `null` while it was not heard of.
+    /// The oldest format it reads and writes; `null` until the node has been contacted.
     format_version_min: Option<u16>,
-    /// The newest.
+    /// The newest format it reads and writes.
     format_version_max: Option<u16>,
 }
 
 /// One group.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Group {
-    /// Its number; 0 holds the catalog.
+    /// The group id; group 0 holds the catalog.
     id: u32,
     /// Its leader, if one is known.
     leader: Option<u64>,
@@ -58,9 +58,9 @@ pub(crate) struct Member {
     node: u64,
     /// `leader`, `follower`, `learner` or `candidate`.
     state: String,
-    /// Index of the last entry known to be on it.
+    /// Index of the last entry known to be replicated to it.
     match_index: Option<u64>,
-    /// Whether the leader hears from it; `null` when the leader could not be asked.
+    /// Whether the leader can reach it; `null` if the leader could not be queried.
     reachable: Option<bool>,
 }
 
@@ -68,24 +68,24 @@ pub(crate) struct Member {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AddBody {
-    /// Its number.
+    /// The id.
     #[schema(minimum = 1, maximum = 2147483647)]
     #[serde(deserialize_with = "millrace_model::whole::number")]
     node: u64,
-    /// Where its peers reach it, `HOST:PORT`.
+    /// Its peer address, `HOST:PORT`.
     #[schema(min_length = 3, max_length = 260)]
     address: String,
 }
 
-/// Who is to lead.
+/// A leadership transfer.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TransferBody {
-    /// The node, which has a vote.
+    /// The new leader, which must be a voter.
     #[schema(minimum = 1, maximum = 2147483647)]
     #[serde(deserialize_with = "millrace_model::whole::number")]
     node: u64,
-    /// The group; all groups when there is none.
+    /// The group; all groups when absent.
     #[serde(default, deserialize_with = "millrace_model::whole::optional")]
     group: Option<u32>,
 }
@@ -135,7 +135,11 @@ pub(crate) async fn remove(call: Call) -> Result<Response, Failure> {
     let node = call.param("node").parse().ok();
     let node = node.filter(|node| (1..=NODE_MAX).contains(node));
     let node = node.ok_or_else(|| {
-        Failure::new("invalid_node", "the node must be a whole number from 1").at("node")
+        Failure::new(
+            "invalid_node",
+            "the node id must be a positive whole number",
+        )
+        .at("node")
     })?;
     change(&call, MemberChange::Remove { node }).await?;
     Ok(json::empty(StatusCode::NO_CONTENT))

@@ -12,7 +12,7 @@ use crate::http::json;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// A queue and where it is to be.
+/// A queue and the group to move it to.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MoveBody {
@@ -24,36 +24,35 @@ pub(crate) struct MoveBody {
     group: u32,
 }
 
-/// How a move stands. The same request again asks for it.
+/// The progress of a move. Repeat the request to poll it.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct MoveAnswer<'a> {
     /// The queue.
     queue: &'a Name,
     /// The group that it moves to, or is in.
     group: u32,
-    /// Whether it is still on the way.
+    /// Whether the move is in progress.
     is_moving: bool,
-    /// Where it comes from, while it moves.
+    /// The source group, during the move.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     from: Option<u32>,
-    /// The queues that move together, this one included: dead letters tie them together.
+    /// The queues that move together because of dead-letter links, including this one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     queues: Vec<&'a Name>,
-    /// How many of their entries are not there yet; `null` when that cannot be told now.
+    /// Number of their entries left to move; `null` if currently unknown.
     entries_left: Option<u64>,
 }
 
-/// A move as the queue shows it.
+/// A move of the queue that is in progress.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct MoveView {
-    /// The group that it comes from.
+    /// The source group.
     from: u32,
-    /// The group that it goes to.
+    /// The target group.
     to: u32,
-    /// How many of its entries are not handed over yet; absent in lists, `null` when that cannot be
-    /// told now.
+    /// Number of entries left to move; absent in lists, `null` if currently unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     entries_left: Option<Option<u64>>,
 }

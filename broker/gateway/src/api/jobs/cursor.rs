@@ -11,26 +11,26 @@ use crate::http::json;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// How far a subscription is.
+/// The position of a subscription in its topic.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct CursorView<'a> {
     /// The sequence of the next event.
     next: u64,
     /// The sequence of the last event of the topic.
     last: u64,
-    /// Events that are still to be done.
+    /// Number of events not yet processed.
     lag: u64,
-    /// Events that the topic dropped before the subscription came to them.
+    /// Number of events that the topic dropped before the subscription processed them.
     missed: u64,
-    /// The part of the past that the subscription goes through again.
+    /// The replay in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     replay: Option<ReplayView>,
-    /// How many keys the next version of the plugin has made so far, while it migrates the state.
+    /// Number of keys that the next plugin version has written, during a state migration.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     migrated_keys: Option<u64>,
-    /// Why the next event is not done yet; it is tried again.
+    /// Why the next event could not be processed; it will be retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     obstacle: Option<ObstacleView<'a>>,
@@ -39,20 +39,20 @@ pub(crate) struct CursorView<'a> {
 /// A replay that is running.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ReplayView {
-    /// The last event of it.
+    /// The last event of the replay.
     to: u64,
-    /// The event with which the subscription goes on behind that.
+    /// The event at which the subscription resumes after the replay.
     then: u64,
-    /// The ids of what comes of the events.
+    /// Which ids the resulting messages get.
     ids: Ids,
 }
 
-/// What keeps a subscription or redo from going on.
+/// The error that blocks a subscription or redo.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ObstacleView<'a> {
     /// Stable code.
     code: &'a str,
-    /// A sentence for people.
+    /// A human-readable message.
     detail: &'a str,
     /// The plugin version that failed, as `name@version`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,14 +70,14 @@ impl<'a> From<&'a Obstacle> for ObstacleView<'a> {
     }
 }
 
-/// The ids of what comes of events in a replay.
+/// Which ids the messages of a replay get.
 #[derive(Clone, Copy, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Ids {
-    /// The ids of the first time: a consumer that knows them leaves these events out.
+    /// The original ids, so that deduplicating consumers skip the events.
     #[default]
     Same,
-    /// Other ones: everybody handles the events once more.
+    /// New ids, so that all consumers process the events again.
     New,
 }
 
@@ -85,14 +85,13 @@ pub(crate) enum Ids {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ReplayBody {
-    /// The event to go on with; events before it are passed over.
+    /// The event to resume from; earlier events are skipped.
     from: Start,
-    /// The sequence of the last event that comes again. All that the subscription had done when
-    /// absent.
+    /// The sequence of the last event to replay. Defaults to the last event processed.
     #[serde(default, deserialize_with = "millrace_model::whole::optional")]
     #[schema(minimum = 0, maximum = 9007199254740991_i64)]
     to: Option<u64>,
-    /// The ids of what comes of the events.
+    /// Which ids the resulting messages get.
     #[serde(default)]
     #[schema(required = false)]
     ids: Ids,

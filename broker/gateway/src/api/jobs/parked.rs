@@ -18,17 +18,17 @@ use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// A parked event as answers show it.
+/// A parked event.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ParkedView<'a> {
-    /// Its number in the parked list.
+    /// Its sequence in the parked list.
     sequence: u64,
     /// When it was parked.
     #[schema(format = DateTime)]
     parked_at: String,
     /// Stable code of the reason.
     code: &'a str,
-    /// The reason, for people.
+    /// A human-readable reason.
     reason: &'a str,
     /// The plugin version that failed, as `name@version`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -41,8 +41,7 @@ pub(crate) struct ParkedView<'a> {
     /// The event.
     #[schema(value_type = crate::http::shape::CloudEvent)]
     event: &'a RawValue,
-    /// What the plugin wrote while it ran for the event, as far as the nodes still have it. Only
-    /// for a single event.
+    /// The plugin's log lines for the event, if the nodes still have them. Not included in lists.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     log: Vec<LineView<'a>>,
@@ -53,7 +52,7 @@ pub(crate) const LIST: &[Param] = &[
     Param {
         name: "code",
         kind: Kind::Text,
-        about: "Only events that were parked for a reason with this code.",
+        about: "Only events parked with this reason code.",
     },
     Param {
         name: "plugin",
@@ -68,26 +67,25 @@ pub(crate) const LIST: &[Param] = &[
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct ParkedPurgeBody {
-    /// Only events with larger sequences: the `next` of the answer before.
+    /// Only events with a larger sequence; use `next` from the previous response.
     #[schema(minimum = 0, maximum = 9007199254740991_i64)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     after: Option<u64>,
     /// Only events with these sequences, at most 1,000.
     #[serde(deserialize_with = "millrace_model::whole::list")]
     sequences: Option<Vec<u64>>,
-    /// Only events that were parked for a reason with this code.
+    /// Only events parked with this reason code.
     code: Option<String>,
     /// Only events that this plugin version failed on, `name@version`.
     plugin: Option<String>,
 }
 
-/// The answer to a purge of parked events.
+/// The response to a purge of parked events.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ParkedPurgeAnswer {
-    /// How many were dropped.
+    /// Number of events deleted.
     purged: u64,
-    /// The last sequence that was looked at; absent when none are left. It is the `after` of the
-    /// next purge.
+    /// The last sequence examined, to pass as `after` in the next purge; absent when none remain.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     next: Option<u64>,
@@ -97,18 +95,18 @@ pub(crate) struct ParkedPurgeAnswer {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct ParkedRedriveBody {
-    /// Most events.
+    /// Maximum number of events.
     #[schema(minimum = 1, maximum = 1_000)]
     #[serde(deserialize_with = "millrace_model::whole::number")]
     max: u32,
-    /// Only events with larger sequences: leaves out what fails again and again.
+    /// Only events with a larger sequence; use it to skip events that keep failing.
     #[schema(minimum = 0, maximum = 9007199254740991_i64)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     after: Option<u64>,
     /// Only events with these sequences, at most 1,000.
     #[serde(deserialize_with = "millrace_model::whole::list")]
     sequences: Option<Vec<u64>>,
-    /// Only events that were parked for a reason with this code.
+    /// Only events parked with this reason code.
     code: Option<String>,
     /// Only events that this plugin version failed on, `name@version`.
     plugin: Option<String>,
@@ -126,16 +124,15 @@ impl Default for ParkedRedriveBody {
     }
 }
 
-/// The answer to a redrive of parked events.
+/// The response to a redrive of parked events.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ParkedRedriveAnswer {
-    /// How many left the parked list.
+    /// Number of events that left the parked list.
     redriven: u64,
-    /// How many stay in it, with the new reason: the limit of one request passed over, with the old
-    /// one.
+    /// Number of events that remain parked: with a new reason, or with the old one if the request's
+    /// limit was reached.
     parked: u64,
-    /// The last sequence that was looked at, if there may be more behind: `after` of the next
-    /// redrive.
+    /// The last sequence examined, if more may follow; pass it as `after` in the next redrive.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     next: Option<u64>,

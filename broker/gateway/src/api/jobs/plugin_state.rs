@@ -22,7 +22,7 @@ pub(crate) const LIST: &[Param] = &[
     Param {
         name: "key",
         kind: Kind::Text,
-        about: "This key alone.",
+        about: "Only this key.",
     },
     Param {
         name: "prefix",
@@ -33,7 +33,7 @@ pub(crate) const LIST: &[Param] = &[
     Param {
         name: "after",
         kind: Kind::Text,
-        about: "Only keys after this one: the `next` of the page before.",
+        about: "Only keys after this one; use `next` from the previous page.",
     },
 ];
 
@@ -52,45 +52,45 @@ pub(crate) struct PluginStateItem<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     value_base64: Option<String>,
-    /// Events that are accepted then, or later, do not find the value any more.
+    /// The value is expired for events accepted at or after this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, nullable = false)]
     expires_at: Option<String>,
 }
 
-/// A part of what a plugin remembers.
+/// A page of plugin state.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct PluginStateView<'a> {
     /// Keys with their values, in order.
     items: Vec<PluginStateItem<'a>>,
-    /// What to pass as `after` for the next page; absent on the last.
+    /// The value of `after` for the next page; absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     next: Option<&'a str>,
-    /// How many keys there are in all.
+    /// Total number of keys.
     keys: u64,
     /// Bytes of all keys and values.
     bytes: u64,
 }
 
-/// The body that sets what a plugin remembers.
+/// An update of plugin state.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PluginStateBody {
-    /// Keys with their new values, at most 1,000; one without a value is forgotten.
+    /// Up to 1,000 keys with their new values; a key without a value is deleted.
     #[serde(default)]
     #[schema(required = false)]
     items: Vec<PluginStateItem<'static>>,
-    /// Whether all other keys are forgotten.
+    /// Whether to delete all other keys.
     #[serde(default)]
     #[schema(required = false)]
     reset: bool,
 }
 
-/// How much a plugin remembers.
+/// The size of a plugin's state.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct PluginStateSize {
-    /// Keys.
+    /// Number of keys.
     keys: u64,
     /// Bytes of keys and values.
     bytes: u64,
@@ -161,7 +161,12 @@ fn write(at: usize, item: PluginStateItem<'static>) -> Result<Write, ServiceErro
         ServiceError::problem(&pointer, "invalid_value", detail)
     };
     let bytes = match (item.value, item.value_base64) {
-        (Some(_), Some(_)) => return Err(wrong("value_base64", "give `value` or `value_base64`")),
+        (Some(_), Some(_)) => {
+            return Err(wrong(
+                "value_base64",
+                "set either `value` or `value_base64`",
+            ));
+        }
         (Some(text), None) => Some(text.into_owned().into_bytes()),
         (None, Some(text)) => {
             let bytes = STANDARD.decode(text);

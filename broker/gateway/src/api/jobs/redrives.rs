@@ -13,40 +13,40 @@ use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// What a redrive does.
+/// Options of a redrive.
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct StartRedriveBody {
-    /// Where to, in place of the queues that the dead letters came from.
+    /// The target queue; by default, each dead letter returns to its source queue.
     to: Option<Name>,
-    /// Most messages a second; as fast as it goes when absent.
+    /// Maximum number of messages per second; unlimited when absent.
     #[schema(minimum = 1, maximum = 10_000)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     per_second: Option<u32>,
-    /// Most messages; all that are ready when absent.
+    /// Maximum number of messages; all ready messages when absent.
     #[schema(minimum = 1)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     max: Option<u64>,
 }
 
-/// A redrive that goes on, or went on, by itself.
+/// A background redrive, running or finished.
 #[derive(Serialize, ToSchema)]
 #[schema(as = RedriveTask)]
 pub(crate) struct RedriveView {
-    /// Its number in the queue.
+    /// Its sequence in the queue.
     id: u64,
     /// `redrive`.
     kind: &'static str,
     state: RedriveState,
-    /// How many messages have moved.
+    /// Number of messages moved so far.
     processed: u64,
-    /// How many are to move.
+    /// Number of messages to move.
     total: u64,
-    /// Where they go, in place of the queues that they came from.
+    /// The target queue, if not the source queues of the dead letters.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     to: Option<Name>,
-    /// Most messages a second.
+    /// Maximum number of messages per second.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     per_second: Option<u32>,
@@ -55,15 +55,15 @@ pub(crate) struct RedriveView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
     ended_at: Option<String>,
-    /// Why it has failed.
+    /// Why it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     reason: Option<&'static str>,
 }
 
 /// Why messages stay.
-const STAY: &str = "the target queues of the other messages are gone, full or in another data \
-                    group: name another one with `to`";
+const STAY: &str = "the target queues of the remaining messages are deleted, full or in another \
+                    data group: choose another with `to`";
 
 impl From<RedriveTask> for RedriveView {
     fn from(task: RedriveTask) -> Self {

@@ -6,23 +6,23 @@ use utoipa::ToSchema;
 
 use crate::http::rfc3339;
 
-/// Where a dead letter comes from.
+/// The origin of a dead letter.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Letter)]
 pub(crate) struct LetterView<'a> {
-    /// The queue that it was in.
+    /// The source queue.
     queue: &'a str,
-    /// Its number there.
+    /// Its sequence in the source queue.
     sequence: u64,
-    /// Why it is dead: it was received too often (`receives`), `rejected`, or `expired`.
+    /// Why it was dead-lettered: too many receives (`receives`), `rejected`, or `expired`.
     reason: Death,
     /// The reason that the consumer gave when it rejected the message.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     detail: Option<&'a str>,
-    /// How often it was received there.
+    /// Its receive count in the source queue.
     receives: u32,
-    /// When it was received first, if ever.
+    /// When it was first received, if ever.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
     first_received_at: Option<String>,

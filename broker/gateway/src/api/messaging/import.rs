@@ -16,35 +16,35 @@ use crate::http::json;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// Messages of a queue elsewhere.
+/// Messages to import from another queue.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MessageImport<'a> {
-    /// Names the queue that they come from. The broker keeps one position for each origin.
+    /// Identifies the source queue. The broker keeps one position for each origin.
     #[schema(min_length = 1, max_length = 1_024)]
     origin: String,
-    /// The messages, in ascending order of `sequence`. An empty list asks for the position.
+    /// The messages, in ascending order of `sequence`. Send an empty list to query the position.
     #[schema(max_items = 1_000)]
     #[serde(borrow)]
     items: Vec<ImportedMessage<'a>>,
 }
 
-/// A message of a queue elsewhere.
+/// A message to import.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ImportedMessage<'a> {
-    /// Its number in the origin.
+    /// Its sequence in the origin.
     #[schema(minimum = 1, maximum = 9007199254740991_i64)]
     #[serde(deserialize_with = "millrace_model::whole::number")]
     sequence: u64,
-    /// When it is ready; at once if absent.
+    /// When it becomes ready; immediately if absent.
     #[schema(format = DateTime)]
     deliver_at: Option<String>,
     /// When its lease in the origin ends. If it becomes a dead letter there at that time, the dead
     /// letter is not imported.
     #[schema(format = DateTime)]
     leased_until: Option<String>,
-    /// Where it comes from, if it is a dead letter.
+    /// Its origin, if it is a dead letter.
     dead_letter: Option<ImportedLetter>,
     /// The event.
     #[schema(value_type = crate::http::shape::CloudEvent)]
@@ -52,23 +52,23 @@ pub(crate) struct ImportedMessage<'a> {
     event: &'a RawValue,
 }
 
-/// Where an imported dead letter comes from, in the form that a peek shows.
+/// The origin of an imported dead letter, in the format that peek returns.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ImportedLetter {
     /// The queue that a redrive sends it to.
     queue: String,
-    /// Its number there.
+    /// Its sequence in the source queue.
     #[serde(deserialize_with = "millrace_model::whole::number")]
     sequence: u64,
-    /// Why it is dead.
+    /// Why it was dead-lettered.
     reason: Death,
     /// The reason that the consumer gave when it rejected the message.
     detail: Option<String>,
-    /// How often it was received there.
+    /// Its receive count in the source queue.
     #[serde(deserialize_with = "millrace_model::whole::number")]
     receives: u32,
-    /// When it was received first.
+    /// When it was first received.
     #[schema(format = DateTime)]
     first_received_at: Option<String>,
     /// When it became a dead letter.
@@ -76,24 +76,24 @@ pub(crate) struct ImportedLetter {
     dead_at: String,
 }
 
-/// Parked events of a subscription elsewhere.
+/// Parked events to import from another subscription.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ParkedImport<'a> {
-    /// Names the list that they come from. The broker keeps one position for each origin.
+    /// Identifies the source list. The broker keeps one position for each origin.
     #[schema(min_length = 1, max_length = 1_024)]
     origin: String,
-    /// The events, in ascending order of `sequence`. An empty list asks for the position.
+    /// The events, in ascending order of `sequence`. Send an empty list to query the position.
     #[schema(max_items = 1_000)]
     #[serde(borrow)]
     items: Vec<ImportedParked<'a>>,
 }
 
-/// A parked event of a subscription elsewhere.
+/// A parked event to import.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ImportedParked<'a> {
-    /// Its number in the origin.
+    /// Its sequence in the origin.
     #[schema(minimum = 1, maximum = 9007199254740991_i64)]
     #[serde(deserialize_with = "millrace_model::whole::number")]
     sequence: u64,
@@ -102,7 +102,7 @@ pub(crate) struct ImportedParked<'a> {
     parked_at: String,
     /// Stable code of the reason.
     code: String,
-    /// The reason, for people.
+    /// A human-readable reason.
     reason: String,
     /// The plugin version that failed, as `name@version`.
     plugin: Option<String>,
@@ -115,7 +115,7 @@ pub(crate) struct ImportedParked<'a> {
 /// The response to an import.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ImportResponse {
-    /// The last sequence that was taken from the origin, now or earlier; 0 if none.
+    /// The last sequence imported from the origin, now or earlier; 0 if none.
     position: u64,
     /// Items that this request stored.
     imported: u32,
@@ -127,14 +127,14 @@ pub(crate) struct ImportResponse {
     refusals: Vec<ImportRefusal>,
 }
 
-/// An item that this broker does not take.
+/// An item that the broker rejected.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ImportRefusal {
-    /// Its number in the origin.
+    /// Its sequence in the origin.
     sequence: u64,
     /// The error code.
     code: String,
-    /// The reason, for people.
+    /// A human-readable reason.
     detail: String,
 }
 

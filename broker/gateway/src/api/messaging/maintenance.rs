@@ -15,9 +15,9 @@ use crate::response::Response;
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct RedriveBody {
-    /// Where to, in place of the queues that the dead letters came from.
+    /// The target queue; by default, each dead letter returns to its source queue.
     to: Option<Name>,
-    /// Most messages.
+    /// Maximum number of messages.
     #[schema(minimum = 1, maximum = 1_000)]
     #[serde(deserialize_with = "millrace_model::whole::number")]
     max: u32,
@@ -37,17 +37,17 @@ impl Default for RedriveBody {
 #[serde(deny_unknown_fields)]
 struct NoFields {}
 
-/// The answer to a redrive.
+/// The response to a redrive.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct MovedAnswer {
-    /// How many messages were moved.
+    /// Number of messages moved.
     moved: u64,
 }
 
-/// The answer to a purge.
+/// The response to a purge.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct PurgedAnswer {
-    /// How many messages, or parked events, were dropped.
+    /// Number of messages or parked events deleted.
     pub(crate) purged: u64,
 }
 

@@ -19,25 +19,25 @@ pub(crate) const PEEK: &[Param] = &[
     Param {
         name: "state",
         kind: Kind::Words(&["ready", "delayed", "leased"]),
-        about: "Only entries in these states, with commas; all when absent.",
+        about: "Only entries in these comma-separated states; all when absent.",
     },
     LIMIT,
     AFTER_SEQUENCE,
 ];
 
-/// An entry as peek shows it.
+/// A queue entry, as returned by peek.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct PeekedMessage<'a> {
-    /// Its number in the queue.
+    /// Its sequence in the queue.
     sequence: u64,
     /// `ready`, `delayed` or `leased`.
     state: &'static str,
-    /// When it came into the queue.
+    /// When it was enqueued.
     #[schema(format = DateTime)]
     enqueued_at: String,
-    /// How often it was received.
+    /// Number of times it was received.
     receive_count: u32,
-    /// When it was received first.
+    /// When it was first received.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
     first_received_at: Option<String>,
@@ -45,7 +45,7 @@ pub(crate) struct PeekedMessage<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
     visible_at: Option<String>,
-    /// Where it comes from, if it is a dead letter.
+    /// Its origin, if it is a dead letter.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     dead_letter: Option<LetterView<'a>>,

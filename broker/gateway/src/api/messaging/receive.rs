@@ -22,20 +22,20 @@ use crate::response::Response;
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct ReceiveBody {
-    /// Most messages.
+    /// Maximum number of messages.
     #[schema(minimum = 1, maximum = 1_000)]
     #[serde(deserialize_with = "millrace_model::whole::number")]
     max: u32,
-    /// How long to wait for the first, in seconds; the queue's when absent.
+    /// How long to wait for the first message, in seconds; defaults to the queue's setting.
     #[schema(minimum = 0, maximum = 30)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     wait_seconds: Option<u32>,
-    /// Length of the leases, in seconds; the queue's when absent.
+    /// Lease duration in seconds; defaults to the queue's setting.
     #[schema(minimum = 0, maximum = 43_200)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     visibility_seconds: Option<u32>,
-    /// A name of yours for this attempt, 1 to 128 bytes. When the answer is lost, ask again with
-    /// the same name, and you get the messages that were leased.
+    /// A client-chosen id for this attempt, 1 to 128 bytes. If the response is lost, retry with the
+    /// same id to get the messages that were leased.
     attempt: Option<String>,
 }
 
@@ -50,12 +50,11 @@ impl Default for ReceiveBody {
     }
 }
 
-/// The answer to a receive. It is put together from the stored events as they are; this shows its
-/// form.
+/// The response to a receive.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "documents text that is written by hand")]
 pub(crate) struct ReceiveAnswer {
-    /// The messages; none when nothing came in time.
+    /// The messages; empty if none arrived in time.
     messages: Vec<ReceivedMessage>,
 }
 
@@ -63,22 +62,22 @@ pub(crate) struct ReceiveAnswer {
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "documents text that is written by hand")]
 pub(crate) struct ReceivedMessage {
-    /// The right to settle it, until the lease ends.
+    /// The receipt that settles the message, valid until the lease ends.
     receipt: String,
-    /// How often it was received, this time included.
+    /// Number of times it was received, including this time.
     receive_count: u32,
-    /// Its number in the queue.
+    /// Its sequence in the queue.
     sequence: u64,
-    /// When it came into the queue.
+    /// When it was enqueued.
     #[schema(format = DateTime)]
     enqueued_at: String,
-    /// When it was received first.
+    /// When it was first received.
     #[schema(format = DateTime)]
     first_received_at: String,
     /// When the lease ends.
     #[schema(format = DateTime)]
     visible_at: String,
-    /// Where it comes from, if it is a dead letter.
+    /// Its origin, if it is a dead letter.
     #[schema(required = false, nullable = false)]
     dead_letter: Option<LetterView<'static>>,
     /// The `queue` of `dead_letter`.

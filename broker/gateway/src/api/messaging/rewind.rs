@@ -11,24 +11,24 @@ use crate::http::json;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// Which acked messages come back: one of the two.
+/// Selects the acked messages to restore. Set exactly one field.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 #[derive(Default)]
 pub(crate) struct RewindBody {
-    /// Brings back messages that were accepted at this time or later (RFC 3339).
+    /// Restore messages accepted at or after this time (RFC 3339).
     #[schema(format = DateTime)]
     to: Option<String>,
-    /// Brings back messages with this sequence or a larger one.
+    /// Restore messages with this sequence or a larger one.
     #[schema(minimum = 0)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     sequence: Option<u64>,
 }
 
-/// The answer to a rewind.
+/// The response to a rewind.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct RewindAnswer {
-    /// How many messages are back.
+    /// Number of messages restored.
     rewound: u64,
 }
 
@@ -44,7 +44,7 @@ pub(crate) async fn rewind(mut call: Call) -> Result<Response, Failure> {
         (Some(to), None) => RewindTo::Time(time(to)?),
         (None, Some(sequence)) => RewindTo::Sequence(sequence),
         _ => {
-            let detail = "say how far: either `to` with a time, or `sequence`";
+            let detail = "set either `to` (a time) or `sequence`";
             return Err(Failure::new("out_of_range", detail).at(""));
         }
     };

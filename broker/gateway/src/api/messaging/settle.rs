@@ -13,7 +13,7 @@ use crate::http::json;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// A receipt as it was sent, borrowed from the body.
+/// A receipt.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[schema(value_type = String)]
 pub(crate) struct ReceiptText<'a>(#[serde(borrow)] Cow<'a, str>);
@@ -26,8 +26,8 @@ pub(crate) struct AckBody<'a> {
     #[serde(borrow)]
     #[schema(max_items = 1_000)]
     receipts: Vec<ReceiptText<'a>>,
-    /// Whether the ack counts although a lease has ended, or its message has a newer one. Not in a
-    /// FIFO queue.
+    /// Accept the ack even if the lease has expired or the message has a newer lease. Not for FIFO
+    /// queues.
     #[serde(default)]
     late: bool,
 }
@@ -40,8 +40,7 @@ pub(crate) struct NackBody<'a> {
     #[serde(borrow)]
     #[schema(max_items = 1_000)]
     receipts: Vec<ReceiptText<'a>>,
-    /// How long the messages stay away, in seconds; when absent, what `retry_seconds` of the queue
-    /// says.
+    /// Delay before redelivery, in seconds; defaults to the queue's `retry_seconds`.
     #[serde(default)]
     #[schema(minimum = 0, maximum = 3_162_240_000_u64)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
@@ -56,7 +55,7 @@ pub(crate) struct RejectBody<'a> {
     #[serde(borrow)]
     #[schema(max_items = 1_000)]
     receipts: Vec<ReceiptText<'a>>,
-    /// Why, for whoever looks at the dead letters. At most 256 bytes.
+    /// The reason, stored with the dead letter. At most 256 bytes.
     #[serde(default)]
     reason: Option<String>,
 }
@@ -69,11 +68,11 @@ pub(crate) struct ExtendBody<'a> {
     #[serde(borrow)]
     #[schema(max_items = 1_000)]
     receipts: Vec<ReceiptText<'a>>,
-    /// The new length of the leases, from now, in seconds; 0 ends them.
+    /// The new lease duration in seconds from now; 0 ends the leases.
     #[schema(minimum = 0, maximum = 43_200)]
     #[serde(deserialize_with = "millrace_model::whole::number")]
     visibility_seconds: u32,
-    /// As with an ack: whether the extension counts for a newer lease of the message.
+    /// As for an ack: whether the extension also applies to a newer lease of the message.
     #[serde(default)]
     late: bool,
 }
@@ -83,44 +82,44 @@ pub(crate) struct ExtendBody<'a> {
 pub(crate) struct FailedReceipt<'a> {
     /// The receipt, as it was sent.
     receipt: &'a str,
-    /// `receipt_expired` or `receipt_invalid`; `queue_moving` when the message is still on its way
-    /// to another group: try again.
+    /// `receipt_expired` or `receipt_invalid`; or `queue_moving` if the message is being moved to
+    /// another group, in which case retry.
     code: String,
 }
 
-/// The answer to an ack.
+/// The response to an ack.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct AckAnswer<'a> {
-    /// How many messages are done.
+    /// Number of messages acknowledged.
     acked: u32,
-    /// The other receipts.
+    /// The receipts that failed.
     failed: Vec<FailedReceipt<'a>>,
 }
 
-/// The answer to a nack.
+/// The response to a nack.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct NackAnswer<'a> {
-    /// How many messages went back.
+    /// Number of messages returned to the queue.
     nacked: u32,
-    /// The other receipts.
+    /// The receipts that failed.
     failed: Vec<FailedReceipt<'a>>,
 }
 
-/// The answer to a reject.
+/// The response to a reject.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct RejectAnswer<'a> {
-    /// How many messages were rejected.
+    /// Number of messages rejected.
     rejected: u32,
-    /// The other receipts.
+    /// The receipts that failed.
     failed: Vec<FailedReceipt<'a>>,
 }
 
-/// The answer to an extend.
+/// The response to an extend.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ExtendAnswer<'a> {
-    /// How many leases were set anew.
+    /// Number of leases changed.
     extended: u32,
-    /// The other receipts.
+    /// The receipts that failed.
     failed: Vec<FailedReceipt<'a>>,
 }
 

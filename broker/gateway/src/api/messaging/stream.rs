@@ -25,17 +25,18 @@ pub(crate) const STREAM: &[Param] = &[
     Param {
         name: "max_in_flight",
         kind: Kind::Number(1, limit::RECEIVE_MESSAGES_MAX as u64),
-        about: "The most messages that you have and have not acked, 100 when absent.",
+        about: "Maximum number of unacknowledged messages; 100 when absent.",
     },
     Param {
         name: "visibility_seconds",
         kind: Kind::Number(0, limit::VISIBILITY_SECONDS_MAX as u64),
-        about: "Length of the leases; the queue's when absent.",
+        about: "Lease duration; defaults to the queue's setting.",
     },
     Param {
         name: "auto_ack",
         kind: Kind::Flag,
-        about: "Ack each message once it is on its way to you. You may lose some if you break off.",
+        about: "Acknowledge each message when it is sent. Messages may be lost if the connection \
+                breaks.",
     },
 ];
 

@@ -40,9 +40,9 @@ pub(crate) struct PreparedEvent<'a> {
 /// A transaction that waits for a decision.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct PrepareAnswer {
-    /// The number that commits or rolls back the transaction: its sequence in the queue.
+    /// The id used to commit or roll back the transaction: its sequence in the queue.
     id: u64,
-    /// When somebody can receive the transaction, if nobody has decided before.
+    /// When the transaction becomes available to consumers if it is still undecided.
     #[schema(format = DateTime)]
     first_query_at: String,
 }
@@ -50,16 +50,16 @@ pub(crate) struct PrepareAnswer {
 /// The result of a commit.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct CommitAnswer {
-    /// One result an event, in order.
+    /// One result per event, in order.
     messages: Vec<CommittedEvent>,
 }
 
 /// An event that was accepted.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct CommittedEvent {
-    /// Its number in the topic or queue; 0 if the queue is in another data group.
+    /// Its sequence in the topic or queue; 0 if the queue is in another data group.
     sequence: u64,
-    /// How many messages it became.
+    /// Number of messages created.
     deliveries: u32,
 }
 

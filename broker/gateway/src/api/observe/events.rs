@@ -41,15 +41,15 @@ pub(crate) const LIST: &[Param] = &{
     let after = Param {
         name: "after",
         kind: Kind::Number(0, SEQUENCE_MAX),
-        about: "Only events behind this one in the list: the `next` of the page before.",
+        about: "Only events after this one in the list; use `next` from the previous page.",
     };
     [sequence, time, id, LIMIT, after]
 };
 
-/// An event that a topic keeps, as answers show it.
+/// An event retained by a topic.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct EventView<'a> {
-    /// Its number in the topic.
+    /// Its sequence in the topic.
     sequence: u64,
     /// When the topic accepted it.
     #[schema(format = DateTime)]
@@ -67,7 +67,7 @@ pub(crate) struct EventView<'a> {
 pub(crate) const SHOW: &[Param] = &[Param {
     name: "explain",
     kind: Kind::Flag,
-    about: "Say what each subscription decided, and where the event is now.",
+    about: "Include each subscription's decision and the event's current location.",
 }];
 
 /// Lists events that a topic keeps: oldest first, or those with an id, newest first.
@@ -120,7 +120,7 @@ fn wanted(query: &Query) -> Result<EventSelection<'_>, Failure> {
     let given = BEGINNINGS.iter().map(|param| param.name);
     let mut given = given.filter(|name| query.get(name).is_some());
     if let (Some(first), Some(second)) = (given.next(), given.next()) {
-        let detail = format!("says where the list begins, and so does {first}: give one of them");
+        let detail = format!("cannot be combined with {first}: both set the start of the list");
         return Err(invalid(second, &detail));
     }
     let after = query.number::<u64>("after");

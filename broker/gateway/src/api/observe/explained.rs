@@ -10,16 +10,16 @@ use crate::api::observe::plugin_log::LineView;
 /// What one subscription decided about an event.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct DecisionView<'a> {
-    /// The topic, where it is not the one published to.
+    /// The topic, if it differs from the one published to.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     topic: Option<&'a str>,
-    /// The subscription; absent when it was changed or deleted so long ago that it is forgotten.
+    /// The subscription; absent if it was changed or deleted too long ago.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     name: Option<&'a str>,
-    /// `delivered`, `filtered`, `dropped` or `parked`; `waiting` when a subscription that runs from
-    /// events has not come to it.
+    /// `delivered`, `filtered`, `dropped` or `parked`; `waiting` if a subscription that runs from
+    /// events has not reached it yet.
     outcome: &'static str,
     /// The plugin version that ran, as `name@version`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -29,34 +29,34 @@ pub(crate) struct DecisionView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     fuel: Option<u64>,
-    /// Bytes of the changed forms that the plugin made of the event.
+    /// Total bytes of the edited events that the plugin produced.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     edited_bytes: Option<u32>,
-    /// Why, for people.
+    /// A human-readable reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     reason: Option<&'a str>,
-    /// Where it brought the event.
+    /// Where the event was delivered.
     to: Vec<PlaceView<'a>>,
-    /// What the plugin wrote while it ran for the event, as far as the nodes still have it.
+    /// The plugin's log lines for the event, if the nodes still have them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     log: Vec<LineView<'a>>,
 }
 
-/// Where a subscription brought an event: a queue, a topic, or its own parked list.
+/// A destination of an event: a queue, a topic, or the subscription's parked list.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct PlaceView<'a> {
     /// The queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     queue: Option<&'a str>,
-    /// The topic, whose subscriptions are told of, too.
+    /// The topic, whose subscriptions are also listed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     topic: Option<&'a str>,
-    /// The number of the message in the queue, or of the event in the parked list.
+    /// The sequence of the message in the queue, or of the event in the parked list.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     sequence: Option<u64>,

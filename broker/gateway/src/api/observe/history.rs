@@ -26,28 +26,29 @@ pub(crate) const HISTORY: &[Param] = &[
     Param {
         name: "object",
         kind: Kind::Text,
-        about: "`queue:NAME`, `topic:NAME`, `subscription:TOPIC/NAME`, `plugin:NAME@VERSION`, \
-                `group:NUMBER`, `node:NUMBER`, `queues` or `topics`; up to 20, with commas.",
+        about: "Up to 20 comma-separated objects: `queue:NAME`, `topic:NAME`, \
+                `subscription:TOPIC/NAME`, `plugin:NAME@VERSION`, `group:NUMBER`, `node:NUMBER`, \
+                `queues` or `topics`.",
     },
     Param {
         name: "series",
         kind: Kind::Text,
-        about: "Names of series, with commas; all of them when absent.",
+        about: "Comma-separated series names; all when absent.",
     },
     Param {
         name: "from",
         kind: Kind::Text,
-        about: "Where the past begins (RFC 3339); an hour before `to` when absent.",
+        about: "Start of the range (RFC 3339); an hour before `to` when absent.",
     },
     Param {
         name: "to",
         kind: Kind::Text,
-        about: "Where the past ends (RFC 3339); now when absent.",
+        about: "End of the range (RFC 3339); now when absent.",
     },
     Param {
         name: "step",
         kind: Kind::Number(1, STEP_MAX),
-        about: "Seconds between two points. The answer may have more: the older, the coarser.",
+        about: "Seconds between points. The response may use a larger step for older data.",
     },
 ];
 
@@ -78,11 +79,11 @@ pub(crate) struct SeriesView {
     /// The kind of object that has the series: `queue`, `topic`, `subscription`, `plugin`, `group`
     /// or `node`.
     object: &'static str,
-    /// Its name.
+    /// The name.
     name: &'static str,
-    /// What its values are.
+    /// The type of its values.
     kind: SeriesKind,
-    /// In what it is measured.
+    /// The unit of its values.
     unit: Unit,
     /// The meaning of the series.
     about: &'static str,
@@ -95,7 +96,7 @@ pub(crate) struct SeriesList {
     items: Vec<SeriesView>,
 }
 
-/// What things have looked like.
+/// The metric history of some objects.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct HistoryView {
     /// The time of the first point.
@@ -103,8 +104,8 @@ pub(crate) struct HistoryView {
     from: String,
     /// Seconds between two points.
     step_seconds: u64,
-    /// The series of each object. A value is null where the node knows nothing, since it did not
-    /// run or the object did not exist.
+    /// The series of each object. A value is null if the node was not running or the object did not
+    /// exist.
     #[schema(value_type = BTreeMap<String, BTreeMap<String, Vec<Option<f64>>>>)]
     objects: BTreeMap<String, BTreeMap<&'static str, Vec<Option<Value>>>>,
 }

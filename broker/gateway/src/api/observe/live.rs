@@ -23,8 +23,9 @@ use crate::response::{Body, EVENTS, JSON, Response};
 pub(crate) const LIVE: &[Param] = &[Param {
     name: "watch",
     kind: Kind::Text,
-    about: "`queue:NAME`, `topic:NAME`, `subscription:TOPIC/NAME`, `plugin:NAME@VERSION`, \
-            `group:NUMBER`, `node:NUMBER`, `queues` or `topics`; up to 200, with commas.",
+    about: "Up to 200 comma-separated objects: `queue:NAME`, `topic:NAME`, \
+            `subscription:TOPIC/NAME`, `plugin:NAME@VERSION`, `group:NUMBER`, `node:NUMBER`, \
+            `queues` or `topics`.",
 }];
 
 /// Interval between two messages of a stream.
@@ -36,14 +37,14 @@ const SILENT_MAX: u32 = 7;
 /// The series of an object with their values.
 type Figures = BTreeMap<&'static str, Value>;
 
-/// What things look like.
+/// The current metrics of some objects.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct LiveView {
-    /// When they looked so.
+    /// When they were sampled.
     #[schema(format = DateTime)]
     at: String,
-    /// The series of each object. An event of a stream has those that have changed; null stands for
-    /// an object that was deleted.
+    /// The series of each object. A stream event has only those that changed; null marks a deleted
+    /// object.
     #[schema(value_type = BTreeMap<String, Option<BTreeMap<String, f64>>>)]
     objects: BTreeMap<String, Option<Figures>>,
 }

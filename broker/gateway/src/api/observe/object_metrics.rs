@@ -26,17 +26,18 @@ pub(crate) const OBJECTS_OF: &[Param] = &[
     Param {
         name: "kind",
         kind: Kind::Word(&["queue", "topic", "subscription", "plugin", "group", "node"]),
-        about: "What is shown; queues when absent.",
+        about: "The kind of object; queues when absent.",
     },
     Param {
         name: "match",
         kind: Kind::Text,
-        about: "Only names like this one, in which `*` stands for anything.",
+        about: "Only names that match this pattern, in which `*` is a wildcard.",
     },
     Param {
         name: "limit",
         kind: Kind::Number(1, limit::METRICS_OBJECTS_MAX),
-        about: "The most objects, 1,000 when absent; `millrace_objects_omitted` counts the others.",
+        about: "Maximum number of objects, 1,000 when absent; `millrace_objects_omitted` counts \
+                the rest.",
     },
 ];
 
@@ -91,7 +92,7 @@ impl<F: Figures + fmt::Debug + Send + Sync> Collector for Objects<F> {
         for (family, help) in F::FAMILIES {
             self.family(&mut encoder, family, help)?;
         }
-        let help = "Objects that match and are not shown, since there are more than `limit`.";
+        let help = "Matching objects omitted because of `limit`.";
         let name = "millrace_objects_omitted";
         let mut omitted = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         omitted.encode_gauge(&(self.omitted as u64))

@@ -33,8 +33,8 @@ pub(crate) const READ: &[Param] = &[
     Param {
         name: "since",
         kind: Kind::Text,
-        about: "Only lines from this time (RFC 3339) on, or behind the `next` of an answer, oldest \
-                first. Without it, the newest lines.",
+        about: "Only lines from this time (RFC 3339), or after the `next` of a response, oldest \
+                first. Defaults to the newest lines.",
     },
     Param {
         name: "follow",
@@ -44,15 +44,15 @@ pub(crate) const READ: &[Param] = &[
     LIMIT,
 ];
 
-/// Lines that a plugin version wrote, as far as the nodes still have them.
+/// The log lines of a plugin version that the nodes still have.
 #[derive(Serialize, ToSchema)]
 #[schema(as = PluginLog)]
 pub(crate) struct LogAnswer<'a> {
     /// The lines, oldest first.
     items: Vec<LineView<'a>>,
-    /// The value of `since` that gives the lines after these.
+    /// The value of `since` that returns the following lines.
     next: String,
-    /// Nodes that did not answer: their lines are missing.
+    /// Nodes that did not respond, whose lines are missing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     missing: Vec<u64>,
@@ -67,7 +67,7 @@ pub(crate) struct LineView<'a> {
     at: String,
     /// `trace`, `debug`, `info`, `warn` or `error`.
     level: &'static str,
-    /// The text, cut at 4 KiB.
+    /// The text, truncated to 4 KiB.
     text: &'a str,
     /// The node on which the plugin ran.
     node: u64,
@@ -83,7 +83,7 @@ pub(crate) struct LineView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     event: Option<&'a str>,
-    /// How many events the plugin was called with; 0 while it started.
+    /// Number of events in the call; 0 during initialization.
     events: u32,
 }
 
@@ -132,7 +132,7 @@ pub(crate) async fn read(mut call: Call) -> Result<Response, Failure> {
 
 fn position(text: &str) -> Result<LogPosition, Failure> {
     let time = Timestamp::read(text).map(LogPosition::before);
-    let detail = "must be a time like 2026-01-31T12:00:00Z, or the `next` of an answer";
+    let detail = "must be a time like 2026-01-31T12:00:00Z, or the `next` of a response";
     time.or_else(|| text.parse().ok())
         .ok_or_else(|| invalid("since", detail))
 }

@@ -16,25 +16,25 @@ use crate::http::{accept, json, rfc3339};
 use crate::problem::Failure;
 use crate::response::{EVENTS, JSON, Response};
 
-/// A backtest that goes on, or went on, by itself.
+/// A backtest, running or finished.
 #[derive(Serialize, ToSchema)]
 #[schema(as = BacktestTask)]
 pub(crate) struct BacktestView<'a> {
-    /// Its number.
+    /// The id.
     id: u64,
     /// `backtest`.
     kind: &'static str,
     state: RedriveState,
-    /// How many events of the range are done, with those that a sample leaves out.
+    /// Number of events processed, including those skipped by sampling.
     processed: u64,
-    /// How many there are.
+    /// Total number of events.
     total: u64,
     #[schema(format = DateTime)]
     started_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
     ended_at: Option<String>,
-    /// Why it has failed.
+    /// Why it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     obstacle: Option<ObstacleView<'a>>,

@@ -25,29 +25,29 @@ use crate::response::{EVENTS, JSON, Response};
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct ReasonBody {
-    /// Why, for the history. At most 1,024 bytes.
+    /// The reason, recorded in the history. At most 1,024 bytes.
     reason: Option<String>,
 }
 
-/// A change of the plugin of a subscription, and what became of it.
+/// A change of a subscription's plugin, and its outcome.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Deployment)]
 pub(crate) struct DeploymentView<'a> {
-    /// Its number: the first of a subscription is 1.
+    /// The id, counted from 1 for each subscription.
     id: u64,
-    /// When it was made.
+    /// When it was created.
     #[schema(format = DateTime)]
     at: String,
-    /// Who made it: a user, somebody whom an identity provider knows, `operator` or `broker`.
-    /// Absent when the request needed no token.
+    /// Who created it: a user, an identity provider's subject, `operator` or `broker`. Absent if
+    /// the request required no token.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     by: Option<&'a str>,
-    /// Why.
+    /// The reason given.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     reason: Option<&'a str>,
-    /// The plugin from before; absent if there was none.
+    /// The previous plugin; absent if there was none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     from: Option<&'a PluginBinding>,
@@ -55,38 +55,38 @@ pub(crate) struct DeploymentView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     to: Option<&'a PluginBinding>,
-    /// How it takes the place of the other one.
+    /// How it replaces the previous plugin.
     mode: Mode,
     /// The share of the events that it handles.
     share_percent: u8,
-    /// When the broker takes it back.
+    /// The conditions for an automatic rollback.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     guard: Option<&'a Guard>,
-    /// What became of it.
+    /// Its current state.
     state: State,
     /// How it ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     ended: Option<EndView<'a>>,
-    /// The first event that it held for; absent when the topic does not keep that event any more,
-    /// or the subscription runs from events.
+    /// The first event it applied to; absent if the topic no longer retains that event, or the
+    /// subscription runs from events.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     from_sequence: Option<u64>,
-    /// The last one.
+    /// The last event it applied to.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     to_sequence: Option<u64>,
-    /// What happened to the state of the plugin before.
+    /// What happened to the previous plugin's state.
     #[serde(skip_serializing_if = "OldState::is_kept")]
     #[schema(required = false)]
     old_state: OldState,
-    /// How both versions did on the same events, as all nodes have counted since their start.
+    /// A comparison of both versions on the same events, summed over all nodes since they started.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     score: Option<Figures>,
-    /// What the plugin may do; only in the answer to the deployment.
+    /// The plugin's permissions; only in the response that creates the deployment.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     permissions: Option<&'a Permissions>,
@@ -98,11 +98,11 @@ pub(crate) struct DeploymentView<'a> {
 pub(crate) struct EndView<'a> {
     #[schema(format = DateTime)]
     at: String,
-    /// Who ended it, as `by` of a deployment.
+    /// Who ended it, in the same form as a deployment's `by`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     by: Option<&'a str>,
-    /// Why.
+    /// The reason given.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     reason: Option<&'a str>,
@@ -276,7 +276,7 @@ fn which(call: &Call) -> Result<DeploymentRef, Failure> {
     let number = word.parse().map(DeploymentRef::Number).ok();
     let latest = (word == "latest").then_some(DeploymentRef::Latest);
     number.or(latest).ok_or_else(|| {
-        let detail = "a deployment is a whole number, as the list shows it, or `latest`";
+        let detail = "the deployment must be a number from the list of deployments, or `latest`";
         Failure::new("invalid_sequence", detail).at("deployment")
     })
 }

@@ -17,47 +17,47 @@ use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// What a redo does.
+/// Options of a redo.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RedoBody {
     /// The first event.
     from: Start,
-    /// The sequence of the last event; that of the topic's last one when absent.
+    /// The sequence of the last event; defaults to the topic's last event.
     #[serde(default, deserialize_with = "millrace_model::whole::optional")]
     #[schema(minimum = 1, maximum = 9007199254740991_i64)]
     to: Option<u64>,
-    /// The plugin that decides; the one of the subscription when absent.
+    /// The plugin to run; defaults to the subscription's plugin.
     #[serde(default)]
     with: Option<Candidate>,
-    /// Whether it only tells what it would change.
+    /// Whether to only report what would change.
     #[serde(default)]
     #[schema(required = false)]
     dry_run: bool,
 }
 
-/// Events that go through a subscription once more, with another plugin version.
+/// A job that reprocesses retained events with another plugin version.
 #[derive(Serialize, ToSchema)]
 #[schema(as = RedoTask)]
 pub(crate) struct RedoView<'a> {
-    /// Its number in the subscription.
+    /// The id of the redo within the subscription.
     id: u64,
     /// `redo`.
     kind: &'static str,
     state: RedriveState,
-    /// Whether it only tells what it would change.
+    /// Whether to only report what would change.
     dry_run: bool,
-    /// The plugin that decides, as `name@version`.
+    /// The plugin that runs, as `name@version`.
     plugin: String,
     /// The sequence of the first event.
     from: u64,
     /// The sequence of the last event.
     to: u64,
-    /// How many events are done.
+    /// Number of events processed.
     processed: u64,
-    /// How many there are.
+    /// Total number of events.
     total: u64,
-    /// Events of which something has changed.
+    /// Number of events whose outcome changed.
     changed: u64,
     /// Sequences of the first ten of them.
     examples: &'a [u64],
@@ -65,18 +65,18 @@ pub(crate) struct RedoView<'a> {
     queues: Vec<RedoQueueView<'a>>,
     /// Events that have left the parked list.
     unparked: u64,
-    /// Events that the plugin fails on: they stay as they are.
+    /// Number of events on which the plugin failed; they are left unchanged.
     failed: u64,
     /// Why it failed on the first of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     failure: Option<ObstacleView<'a>>,
-    /// Events that stay as they are because they go on to a topic, or have more than 1,000
+    /// Number of events left unchanged because they are routed to a topic or have more than 1,000
     /// deliveries.
     passed_over: u64,
-    /// Events that the topic dropped before their turn came.
+    /// Number of events that the topic dropped before they were processed.
     gone: u64,
-    /// Why the next event is not done yet, or why the redo has failed.
+    /// Why the next event could not be processed, or why the redo failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     obstacle: Option<ObstacleView<'a>>,
@@ -87,7 +87,7 @@ pub(crate) struct RedoView<'a> {
     ended_at: Option<String>,
 }
 
-/// Messages of one queue that a redo was about.
+/// The effect of a redo on one queue.
 #[derive(Serialize, ToSchema)]
 #[schema(as = RedoQueue)]
 pub(crate) struct RedoQueueView<'a> {
@@ -95,9 +95,9 @@ pub(crate) struct RedoQueueView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     queue: Option<&'a str>,
-    /// Wrong messages that waited, and were taken back.
+    /// Incorrect messages that were still waiting and were retracted.
     recalled: u64,
-    /// Wrong messages that a consumer had already, or has now.
+    /// Incorrect messages that a consumer had already received.
     consumed: u64,
     /// Missing messages that were sent.
     sent: u64,

@@ -11,18 +11,18 @@ use crate::http::json;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// What a plugin made of the events of a trial.
+/// The results of a plugin trial.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct TrialAnswer<'a> {
-    /// Events whose answer is the expected one.
+    /// Number of events with the expected result.
     passed: usize,
-    /// Events whose answer is another one.
+    /// Number of events with an unexpected result.
     failed: usize,
     /// Each event, in order.
     results: Vec<TrialResultView<'a>>,
 }
 
-/// What a plugin made of one event of a trial.
+/// The result of a plugin trial for one event.
 #[derive(Serialize, ToSchema)]
 #[schema(as = TrialResult)]
 pub(crate) struct TrialResultView<'a> {
@@ -32,16 +32,15 @@ pub(crate) struct TrialResultView<'a> {
     name: Option<&'a str>,
     /// The `id` of the event.
     event: &'a str,
-    /// The answer.
+    /// The plugin's result.
     answer: &'a PluginAnswer,
-    /// The answer when the event was given to the plugin alone, if that is another one: then the
-    /// plugin is not fit for use.
+    /// The result when the event was passed alone, if it differs. Such a plugin cannot be used.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     alone: Option<&'a PluginAnswer>,
     /// WebAssembly instructions that the plugin used for the event.
     fuel: u64,
-    /// Whether the answer is the expected one; absent when nothing is expected.
+    /// Whether the result is as expected; absent if the case has no expectation.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     is_expected: Option<bool>,

@@ -34,7 +34,7 @@ impl ZstdReader {
             self.decoder.get_calculated_checksum(),
         ) && told != found
         {
-            return Err(io::Error::other("a frame has another checksum"));
+            return Err(io::Error::other("a frame has an invalid checksum"));
         }
         while self.frames.ration()? > 0 {
             match self.decoder.init((&mut self.frames.rest).reader()) {

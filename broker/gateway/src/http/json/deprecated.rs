@@ -79,7 +79,8 @@ pub(crate) fn describe(schemas: &mut BTreeMap<String, RefOr<Schema>>) {
         .schema_type(Type::Boolean)
         .deprecated(Some(Deprecated::True))
         .description(Some(
-            "Whether `kind` is `fifo`. A request may have false, or any value beside `kind`.",
+            "Whether `kind` is `fifo`. A request may send false, or any value together with \
+             `kind`.",
         ))
         .build();
     for (name, schema) in schemas {

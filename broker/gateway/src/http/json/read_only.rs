@@ -38,7 +38,7 @@ pub(super) fn without(
 
 fn other_name(name: &Name) -> Failure {
     let detail = format!(
-        "must be {:?}, the name in the path: or leave it out",
+        "must be omitted or be {:?}, the name in the path",
         name.as_str()
     );
     let problem = Problem::new("/name", "invalid_value", detail);

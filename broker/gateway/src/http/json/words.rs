@@ -15,13 +15,13 @@ pub(super) fn plain(sentence: &str) -> String {
     }
     let choice = rest("unknown variant ").and_then(|rest| rest.split_once(", expected "));
     if let Some((found, known)) = choice {
-        return format!("{found} is not there to choose: use {}", one_of(known));
+        return format!("unknown value {found}: expected {}", one_of(known));
     }
     let field = rest("unknown field ").and_then(|rest| rest.split_once(", "));
     if let Some((found, known)) = field {
         return match known.strip_prefix("expected ") {
-            Some(known) => format!("there is no field {found}: use {}", one_of(known)),
-            None => format!("there is no field {found}, and no other one"),
+            Some(known) => format!("unknown field {found}: expected {}", one_of(known)),
+            None => format!("unknown field {found}: no fields are allowed"),
         };
     }
     match sentence {
@@ -109,15 +109,15 @@ mod tests {
             ),
             (
                 "unknown variant `q`, expected one of `a`, `b`",
-                "`q` is not there to choose: use `a`, `b`",
+                "unknown value `q`: expected `a`, `b`",
             ),
             (
                 "unknown field `q`, expected `a`",
-                "there is no field `q`: use `a`",
+                "unknown field `q`: expected `a`",
             ),
             (
                 "unknown field `q`, there are no fields",
-                "there is no field `q`, and no other one",
+                "unknown field `q`: no fields are allowed",
             ),
             (
                 "expected value",

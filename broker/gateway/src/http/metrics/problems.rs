@@ -37,7 +37,7 @@ fn is_for_alerts(code: &Code) -> bool {
 impl Collector for Problems {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let name = "millrace_http_problems";
-        let help = "Requests refused, by the code of the problem.";
+        let help = "Rejected requests, by error code.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for (code, count) in CODES.iter().zip(&self.0) {
             let count = count.load(Ordering::Relaxed);

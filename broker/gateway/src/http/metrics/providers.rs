@@ -18,7 +18,7 @@ impl Collector for ProviderKeys {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut family = encoder.encode_descriptor(
             "millrace_identity_provider_keys_timestamp_seconds",
-            "When the keys of an identity provider were fetched last, in seconds since 1970; 0 if never.",
+            "Unix time in seconds of the last key fetch from an identity provider; 0 if never.",
             None,
             MetricType::Gauge,
         )?;

@@ -85,7 +85,7 @@ impl Routes {
 impl Collector for Routes {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let name = "millrace_http_requests";
-        let help = "Requests answered, by route and by class of the status.";
+        let help = "Completed requests, by route and status class.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for ([method, route], metrics) in self.shown() {
             for (class, count) in CLASSES.into_iter().zip(&metrics.answers) {
@@ -96,7 +96,7 @@ impl Collector for Routes {
             }
         }
         let name = "millrace_http_request_seconds";
-        let help = "Time from the head of a request to its answer, by route; long polls included.";
+        let help = "Time from the request headers to the response, by route, including long polls.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for (labels, metrics) in self.shown() {
             let (times, mut samples) = (metrics.seconds.read(), family.encode_family(&labels)?);

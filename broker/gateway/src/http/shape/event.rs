@@ -21,7 +21,7 @@ impl PartialSchema for CloudEvent {
             .content_encoding("base64");
         ObjectBuilder::new()
             .description(Some(
-                "A CloudEvent 1.0. Extension attributes stand beside those named here.",
+                "A CloudEvent 1.0. Extension attributes appear alongside those listed here.",
             ))
             .property("specversion", version)
             .property("id", text())

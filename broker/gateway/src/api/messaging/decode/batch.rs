@@ -23,7 +23,7 @@ pub(super) fn read(
     let texts = Texts { events_max }.deserialize(&mut reader);
     let texts = texts.and_then(|texts| reader.end().map(|()| texts));
     let texts = texts.map_err(|error| {
-        let detail = format!("a batch is a JSON array of events: {error}");
+        let detail = format!("a batch must be a JSON array of events: {error}");
         Failure::new("malformed_json", detail)
     })?;
     if texts.len() > events_max {

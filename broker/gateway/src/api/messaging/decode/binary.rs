@@ -134,7 +134,7 @@ fn check_once(headers: &HeaderMap) -> Result<(), ServiceError> {
         Some(name) => Err(refused(
             name.as_str(),
             "duplicate_attribute",
-            "must be given once: leave the others out",
+            "must be given only once",
         )),
     }
 }
@@ -145,12 +145,13 @@ fn check_specversion(specversion: Option<&str>) -> Result<(), ServiceError> {
         Some(_) => Err(refused(
             "ce-specversion",
             "unsupported_specversion",
-            "must be 1.0: no other version of CloudEvents is read",
+            "must be 1.0, the only supported CloudEvents version",
         )),
         None => Err(refused(
             "ce-specversion",
             "missing_attribute",
-            "must be present: 1.0; without any ce- header the broker fills the attributes",
+            "is required and must be 1.0; omit all ce- headers to have the broker set the \
+             attributes",
         )),
     }
 }
@@ -165,12 +166,12 @@ fn point_to_header(problem: &mut Problem) {
 }
 
 fn undecodable(header: &str) -> ServiceError {
-    let detail = "must be percent-encoded UTF-8, as the CloudEvents HTTP binding says";
+    let detail = "must be percent-encoded UTF-8, as the CloudEvents HTTP binding requires";
     refused(header, "invalid_attribute", detail)
 }
 
 fn misplaced(header: &str) -> ServiceError {
-    let detail = "is not a header of the binary mode: use Content-Type and the body in its place";
+    let detail = "is not allowed in binary mode: use Content-Type and the body instead";
     refused(header, "invalid_attribute", detail)
 }
 

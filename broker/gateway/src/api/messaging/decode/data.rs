@@ -51,6 +51,7 @@ pub(super) fn is_too_deep(bytes: &[u8]) -> bool {
 /// 400: the data at `pointer` is nested too deeply.
 pub(super) fn too_deep(pointer: &str) -> ServiceError {
     let most = limit::DATA_LEVELS_MAX;
-    let detail = format!("JSON data may be nested {most} levels deep: send deeper data as bytes");
+    let detail =
+        format!("JSON data may be nested at most {most} levels deep: send deeper data as bytes");
     ServiceError::problem(pointer, "invalid_data", detail)
 }

@@ -104,8 +104,8 @@ fn form(call: &Call) -> Result<Form, Failure> {
     } else if family.is_some_and(|family| family.eq_ignore_ascii_case(FAMILY)) {
         Err(Failure::new(
             "unsupported_media_type",
-            "of the CloudEvents formats only application/cloudevents+json and \
-             application/cloudevents-batch+json are read",
+            "the supported CloudEvents formats are application/cloudevents+json and \
+             application/cloudevents-batch+json",
         ))
     } else if call
         .head

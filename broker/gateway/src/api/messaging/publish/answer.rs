@@ -13,10 +13,10 @@ use crate::http::json;
 use crate::problem::{Failure, ProblemDocument};
 use crate::response::Response;
 
-/// The answer to a publish.
+/// The response to a publish.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct PublishAnswer<'a> {
-    /// One result an event, in order.
+    /// One result per event, in order.
     messages: Vec<MessageResult<'a>>,
 }
 
@@ -27,16 +27,16 @@ pub(crate) struct MessageResult<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     id: Option<&'a str>,
-    /// Its number in the topic or queue.
+    /// Its sequence in the topic or queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     sequence: Option<u64>,
-    /// How many entries it became; only for topics.
+    /// Number of queue entries created; only for topics.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     deliveries: Option<u32>,
-    /// Whether the same event was accepted before, by its `deduplicationid` or its data. Then the
-    /// numbers are those of the first one.
+    /// Whether the event is a duplicate, by its `deduplicationid` or its data. If so, the numbers
+    /// are those of the original.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     duplicate: bool,
@@ -50,10 +50,10 @@ pub(crate) struct MessageResult<'a> {
     error: Option<ProblemDocument>,
 }
 
-/// What one subscription did with one event.
+/// The outcome of one subscription for one event.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SubscriptionResult<'a> {
-    /// The topic, where it is not the one published to.
+    /// The topic, if it differs from the one published to.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     topic: Option<&'a str>,
@@ -61,13 +61,13 @@ pub(crate) struct SubscriptionResult<'a> {
     name: &'a str,
     /// `delivered`, `filtered`, `dropped`, `parked` or `rejected`.
     outcome: &'static str,
-    /// The queues and topics that it went to.
+    /// The queues and topics it was delivered to.
     to: &'a [String],
     /// The plugin version that ran, as `name@version`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     plugin: Option<&'a str>,
-    /// Why, for people.
+    /// A human-readable reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     reason: Option<Cow<'a, str>>,

@@ -34,7 +34,7 @@ pub(crate) const STATES_OF: &[Param] = &[
     Param {
         name: "after",
         kind: Kind::Text,
-        about: "Only states behind this one: the `next` of the page before.",
+        about: "Only states after this one; use `next` from the previous page.",
     },
 ];
 
@@ -45,22 +45,22 @@ pub(crate) const LOG: &[Param] = &[
     Param {
         name: "after",
         kind: Kind::Number(0, SEQUENCE_MAX),
-        about: "Only older records than this one: the `next` of the page before.",
+        about: "Return only records older than this one; use `next` from the previous page.",
     },
 ];
 
-/// The word for a state.
+/// The state of an alarm.
 #[derive(Clone, Copy, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = AlarmStateName)]
 pub(crate) enum StateName {
-    /// All is well.
+    /// The condition is not met.
     Ok,
-    /// The rule holds, and not for long enough yet.
+    /// The condition is met, but not yet for long enough.
     Pending,
-    /// The alarm fires.
+    /// The alarm is firing.
     Firing,
-    /// It fires, and nobody is told.
+    /// The alarm is firing, but notifications are silenced.
     Silenced,
 }
 
@@ -75,7 +75,7 @@ impl From<AlarmState> for StateName {
     }
 }
 
-/// How an alarm stands for an object.
+/// The state of an alarm for one object.
 #[derive(Serialize, ToSchema)]
 #[schema(as = AlarmState)]
 pub(crate) struct StateView<'a> {
@@ -84,19 +84,19 @@ pub(crate) struct StateView<'a> {
     /// The name of the object.
     object: &'a str,
     state: StateName,
-    /// How bad it is.
+    /// The severity of the alarm.
     severity: Severity,
     /// The series that the alarm watches.
     metric: &'a str,
-    /// The value of the last period; of an alarm that fires the one that was told last.
+    /// The value of the last period; for a firing alarm, the last value notified.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<f64>, nullable = false)]
     value: Option<Value>,
-    /// Since when it fires.
+    /// When it started firing.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, nullable = false)]
     since: Option<String>,
-    /// For when notifiers were told last.
+    /// The time of the last notification.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, nullable = false)]
     notified_at: Option<String>,
@@ -125,11 +125,11 @@ impl<'a> From<&'a AlarmView> for StateView<'a> {
 pub(crate) struct StatesPage<'a> {
     /// The states, by alarm and object.
     items: Vec<StateView<'a>>,
-    /// What to pass as `after` for the next page; absent on the last.
+    /// The value of `after` for the next page; absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     next: Option<String>,
-    /// Whether alarms leave objects out: all rules together look at a million at most.
+    /// Whether objects were omitted: all rules together evaluate at most a million.
     partial: bool,
 }
 
@@ -166,76 +166,76 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     Ok(json::answer(StatusCode::OK, &page))
 }
 
-/// What an alarm has said at one time.
+/// A record of the alarm log.
 #[derive(Serialize, ToSchema)]
 #[schema(as = AlarmRecord)]
 pub(crate) struct AlarmRecordView<'a> {
-    /// The number of the record: larger than those before.
+    /// The sequence of the record, in increasing order.
     sequence: u64,
-    /// The end of the period that it is about.
+    /// The end of the period it covers.
     #[schema(format = DateTime)]
     at: String,
     /// The kind of the change.
     kind: NewsKind,
-    /// The alarm; of a test the notifier.
+    /// The alarm, or the notifier for a test notification.
     alarm: &'a Name,
-    /// How bad it is.
+    /// The severity of the alarm.
     severity: Severity,
     /// The series that the alarm watches.
     metric: &'a str,
-    /// Up to 100 of the objects that it is about.
+    /// Up to 100 of the affected objects.
     objects: Vec<SeenView<'a>>,
-    /// How many others there are.
+    /// Number of further objects.
     more: u64,
-    /// Whether nobody is told, because of a silence.
+    /// Whether a silence suppressed the notifications.
     silenced: bool,
-    /// The notifiers that are told.
+    /// The notifications for this record.
     notified: Vec<TellingView<'a>>,
 }
 
-/// An object as an alarm saw it.
+/// An object as evaluated by an alarm.
 #[derive(Serialize, ToSchema)]
 #[schema(as = AlarmObject)]
 pub(crate) struct SeenView<'a> {
-    /// Its name.
+    /// The name.
     name: &'a str,
     /// The value of the period.
     #[schema(value_type = f64)]
     value: &'a Number,
-    /// Since when the alarm fires, or had fired, for it.
+    /// When the alarm started firing for it.
     #[schema(format = DateTime)]
     since: String,
-    /// Why a queue was as it was.
+    /// The diagnosis, for a queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     diagnosis: Option<&'a str>,
 }
 
-/// Whether a notifier knows of a record.
+/// The delivery state of a notification.
 #[derive(Clone, Copy, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = AlarmTellingState)]
 pub(crate) enum TellingState {
-    /// Not yet.
+    /// Not yet delivered.
     Waiting,
-    /// It does.
+    /// Delivered.
     Told,
-    /// It was not told, and will not be.
+    /// Not delivered, and no longer retried.
     GivenUp,
 }
 
-/// A notifier that is told of a record.
+/// The notification of one notifier about a record.
 #[derive(Serialize, ToSchema)]
 #[schema(as = AlarmTelling)]
 pub(crate) struct TellingView<'a> {
     /// The notifier.
     notifier: &'a Name,
     state: TellingState,
-    /// When it was told, or given up.
+    /// When it was delivered or abandoned.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, nullable = false)]
     at: Option<String>,
-    /// Why it was given up.
+    /// Why it was abandoned.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     reason: Option<&'a str>,
