@@ -1,7 +1,6 @@
-//! Deletes queues from which nobody receives any more, if they are configured so.
+//! Deletes queues that have had no receive for their `idle_seconds`.
 //!
-//! The node that leads the group of a queue does that. It grants each queue its full time from the
-//! moment on when it begins to lead.
+//! This runs on the leader of the queue's group. A new leader restarts each queue's timer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +38,7 @@ impl Jobs<'_> {
                 if *until <= now {
                     *until = self.end_if_idle(queue, now).await.unwrap_or_else(|denied| {
                         let (queue, code) = (&queue.name, denied.code());
-                        tracing::debug!(%queue, code, "an idle queue stays");
+                        tracing::debug!(%queue, code, "cannot delete idle queue");
                         now.plus_ms(TRY_AGAIN_MS)
                     });
                 }
@@ -94,7 +93,7 @@ impl Jobs<'_> {
             .delete(Principal::BROKER, closed.guard(deletion))
             .await?;
         let seconds = queue.settings.config.idle_seconds;
-        tracing::info!(queue = %queue.name, seconds, "deleted: nobody received from the queue");
+        tracing::info!(queue = %queue.name, seconds, "deleted idle queue");
         Ok(now.plus_ms(TRY_AGAIN_MS))
     }
 }

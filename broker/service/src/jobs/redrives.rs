@@ -1,4 +1,4 @@
-//! Redrives that go on by themselves.
+//! Starts, cancels and lists redrive tasks. The state machine runs them, on the leader's ticks.
 
 use millrace_model::command::{StartRedrive, StopRedrive};
 use millrace_model::redrive::RedriveTask;
@@ -71,8 +71,8 @@ impl Jobs<'_> {
             }
             if let Some(far) = to.filter(|to| to.group != queue.group) {
                 let reason = format!(
-                    "queue {:?} is in another data group: leave `per_second` out, or move it with \
-                     `millrace cluster move`",
+                    "queue {:?} is in another data group: omit `per_second`, or move the queue \
+                     with `millrace cluster move`",
                     far.name
                 );
                 return Err(Refusal::CannotRedrive(reason).into());

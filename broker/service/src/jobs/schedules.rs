@@ -1,9 +1,8 @@
 //! Publishes the events of schedules when they are due.
 //!
-//! The node that leads the catalog does that, with one task for each schedule. No progress is
-//! stored: an event is published under a key made of its schedule and its time, which its topic or
-//! queue accepts once. A new leader searches these keys for the place where it goes on, and
-//! nothing comes twice.
+//! This runs on the leader of the catalog, with one task for each schedule. No progress is stored:
+//! each event has an idempotency key made of its schedule and time. A new leader searches these
+//! keys to find where to resume, so no event is published twice.
 
 mod resume;
 
@@ -139,7 +138,7 @@ impl Jobs<'_> {
 fn accepted(published: &Published) -> Result<(), ServiceError> {
     let mut results = published.events().map(|(_, event)| event.result.clone());
     let result = results.next();
-    result.ok_or_else(|| ServiceError::bug("a publish has a result"))??;
+    result.ok_or_else(|| ServiceError::bug("a publish returned no result"))??;
     Ok(())
 }
 
@@ -149,7 +148,7 @@ async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>) {
     let config = &schedule.settings.config;
     let account = Account::split(schedule.name.as_str()).0;
     let Ok(times) = Times::read(account.unwrap_or_default(), config).await else {
-        return tracing::error!(schedule = %schedule.name, "a schedule cannot be read");
+        return tracing::error!(schedule = %schedule.name, "cannot read schedule");
     };
     let (mut done, began) = (schedule.settings.updated_at, jobs.context.clock().now());
     loop {
@@ -201,12 +200,12 @@ async fn publish_one(jobs: Jobs<'_>, schedule: &Schedule, times: &Times, at: Tim
         let is_away = matches!(denied, ServiceError::Unavailable(_));
         if !is_told && !is_away {
             let (schedule, code) = (&schedule.name, denied.code());
-            tracing::warn!(%schedule, %at, code, %denied, "an event of a schedule is refused");
+            tracing::warn!(%schedule, %at, code, %denied, "scheduled event was rejected; retrying");
             is_told = true;
         }
         if jobs.context.clock().now() >= if is_away { until_reached } else { until } {
             let (schedule, code) = (&schedule.name, denied.code());
-            tracing::warn!(%schedule, %at, code, %denied, "an event of a schedule was given up");
+            tracing::warn!(%schedule, %at, code, %denied, "gave up on a scheduled event");
             return jobs.state.metrics.scheduled(false);
         }
         tokio::time::sleep(pause).await;

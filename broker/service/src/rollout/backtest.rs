@@ -1,6 +1,6 @@
-//! Compares a plugin version with that of a subscription, on events that the topic keeps. Nothing
-//! is delivered, and the broker stores nothing of a backtest: each is in the memory of the node
-//! that was asked for it, and any node tells of it.
+//! Backtests compare a plugin version with a subscription's current one, on retained events.
+//! Nothing is delivered or stored: a backtest lives in the memory of the node that started it, and
+//! can be queried through any node.
 
 mod comparison;
 pub(crate) mod registry;
@@ -80,7 +80,7 @@ impl Rollout<'_> {
         let task = tasks
             .begin(begins, present.id, report)
             .ok_or(ServiceError::Overloaded(
-                "this node runs too many backtests: wait for the end of one, or cancel it",
+                "too many backtests on this node: wait for one to finish, or cancel one",
             ))?;
         let run = Run {
             catalog: Arc::clone(&catalog),
@@ -229,7 +229,7 @@ impl Rollout<'_> {
         let from_sequence = asked.max(first);
         if from_sequence > to_sequence {
             let name = &topic.name;
-            let detail = format!("topic {name} keeps none of the events that are asked for");
+            let detail = format!("topic {name} retains none of the requested events");
             return Err(ServiceError::problem("", "event_not_kept", detail));
         }
         Ok(BacktestReport {
@@ -251,12 +251,11 @@ fn one(
         return Ok(task);
     }
     if let Some(node) = silent {
-        let detail = format!("node {node} does not answer, and may have the backtest");
+        let detail = format!("node {node} is not responding and may have the backtest");
         return Err(Unavailable::NotReady(detail).into());
     }
     let detail = format!(
-        "there is no backtest {id}: a node remembers the last ones that have ended, until it \
-         restarts"
+        "backtest {id} not found: a node keeps only its latest backtests, until it restarts"
     );
     Err(ServiceError::problem("", "backtest_not_found", detail))
 }
@@ -280,7 +279,7 @@ fn check_worlds(catalog: &Catalog, versions: &Versions) -> Result<(), ServiceErr
         .flat_map(|one| one.settings.config.plugins());
     let mut found = plugins.filter_map(|(_, it)| catalog.plugin(&it.name, &it.version));
     if found.any(|version| version.description.world == World::Stateful) {
-        let detail = "a plugin of the world stateful cannot be compared: try it with `millrace \
+        let detail = "a stateful plugin cannot be compared: try it with `millrace \
                       plugin try`, or in another subscription";
         return Err(ServiceError::problem("/plugin", "wrong_world", detail));
     }

@@ -1,5 +1,5 @@
-//! Changes of the plugin of a subscription: at once, for a share of the events or beside the
-//! present one first, and the way back.
+//! Deploys a plugin version to a subscription (switch, canary or shadow), and promotes it or rolls
+//! it back.
 
 mod guard;
 mod history;
@@ -117,7 +117,7 @@ impl Rollout<'_> {
         let canary = present.settings.config.canary.clone();
         let Some(canary) = canary.filter(|_| is_last) else {
             let number = present.deployments[place].number;
-            let detail = format!("deployment {number} does not run any more");
+            let detail = format!("deployment {number} is no longer active");
             return Err(ServiceError::problem("", "deployment_ended", detail));
         };
         let plugins = (Some(canary.plugin), None);
@@ -205,19 +205,18 @@ fn check_state(
     let is_tried = wanted.mode != Mode::Switch || wanted.guard.is_some();
     let detail = match wanted.state {
         OldState::Keep => return Ok(()),
-        _ if may.world != World::Stateful => {
-            "the plugin has no state: it is not of the world stateful"
-        }
+        _ if may.world != World::Stateful => "the plugin has no state: it is not a stateful plugin",
         OldState::Reset if is_same => {
-            "the subscription has this plugin already: `millrace plugin state reset` resets the state"
+            "the subscription already has this plugin: `millrace plugin state reset` resets the \
+             state"
         }
         OldState::Reset if is_tried => {
-            "a version that begins with nothing takes over at once: without a guard, and for all \
+            "a version that resets the state takes over at once: without a guard, and for all \
              events"
         }
         OldState::Migrate if !may.migrates => {
-            "the version has no `migrate`: it can go on with the state (`keep`), or begin with \
-             nothing (`reset`)"
+            "the version has no `migrate`: keep the state (`keep`), or start with an empty one \
+             (`reset`)"
         }
         OldState::Migrate if present.is_none() => {
             "the subscription has no plugin whose state could be migrated"
@@ -259,7 +258,7 @@ fn check_no_other_canary(
         return Ok(());
     };
     let (name, version) = (&plugin.name, &plugin.version);
-    let detail = format!("{name}@{version} is being tried: promote it, or roll back, first");
+    let detail = format!("{name}@{version} is being tried: promote it or roll it back first");
     Err(ServiceError::problem("", "deployment_open", detail))
 }
 
@@ -278,7 +277,7 @@ fn before(all: &[Deployment], which: DeploymentRef) -> Result<Option<PluginBindi
         .map(|before| all[before].plugin.clone());
     before.ok_or_else(|| {
         let number = all[place].number;
-        let detail = format!("no plugin is remembered from before deployment {number}");
+        let detail = format!("the history has no plugin from before deployment {number}");
         ServiceError::problem("/deployment", "deployment_not_found", detail)
     })
 }

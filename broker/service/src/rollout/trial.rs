@@ -1,4 +1,4 @@
-//! Runs a plugin version on events, and delivers nothing.
+//! Runs a plugin version on sample or stored events without delivering them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -87,7 +87,7 @@ impl Rollout<'_> {
             old_state,
         };
         let tried = tokio::time::timeout(TRIAL_MAX, router.trial(request)).await;
-        let too_long = "the events took the plugin longer than 5 seconds: give fewer";
+        let too_long = "the plugin took longer than 5 seconds: use fewer events";
         let tried =
             tried.map_err(|_| ServiceError::problem("/cases", "out_of_range", too_long))??;
         let results = tried.into_iter().zip(events).zip(cases);
@@ -116,7 +116,7 @@ impl Rollout<'_> {
                 Ok((given.or(accepted_at).unwrap_or(now), events, Some(charge)))
             }
             Some(_) => {
-                let detail = "a trial has cases or stored events, and not both";
+                let detail = "a trial takes either cases or stored events, not both";
                 Err(ServiceError::problem("/stored", "invalid_value", detail))
             }
             None => {
@@ -199,7 +199,7 @@ fn read_case((at, case): (usize, TrialCase)) -> Result<(Event, Option<TrialCase>
     let pointer = format!("/cases/{at}/event");
     let text = lossless::compact(case.event.get());
     let Ok(mut event) = serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(&text) else {
-        let detail = "an event is a JSON object, with its data as the member `data`";
+        let detail = "an event must be a JSON object, with its data in the member `data`";
         return Err(ServiceError::problem(&pointer, "invalid_value", detail));
     };
     let id = at.to_string();

@@ -1,8 +1,8 @@
-//! State migration: the next plugin of a subscription builds its state from the present plugin's.
+//! State migration: a subscription's next plugin builds its state from that of the current one.
 //!
-//! The leader of the topic hands the keys over, part by part, and the group stores the new state
-//! beside the present one. Then the next plugin takes over. If it fails, it is rolled back, and the
-//! present plugin goes on unaffected.
+//! The topic's leader passes the keys to the plugin page by page, and the group stores the new
+//! state beside the old one. Then the next plugin takes over. If it fails, it is rolled back, and
+//! the current plugin continues unaffected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -141,7 +141,7 @@ impl Jobs<'_> {
         if migrated.keys < keys.len() {
             keys.truncate(migrated.keys);
             let last = keys.pop();
-            let last = last.ok_or_else(|| ServiceError::bug("a plugin got no key to migrate"))?;
+            let last = last.ok_or_else(|| ServiceError::bug("no key was migrated"))?;
             part.upto = Some(last);
         }
         part.writes = migrated.writes;

@@ -1,4 +1,4 @@
-//! Subscriptions that run over the events which their topic keeps: their cursors, and replays.
+//! Cursors and replays of subscriptions that read their topic's retained events.
 
 mod migrate;
 mod run;
@@ -156,7 +156,7 @@ fn check_run(subscription: &Subscription) -> Result<(), ServiceError> {
     if subscription.is_follower() {
         return Ok(());
     }
-    let detail = "the subscription runs while events are published: only one with `run: from_events` \
-                  has a place in the past";
+    let detail = "the subscription runs at publish time: only one with `run: from_events` \
+                  has a cursor";
     Err(ServiceError::problem("", "cursor_not_found", detail))
 }

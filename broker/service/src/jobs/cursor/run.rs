@@ -1,9 +1,8 @@
 //! Runs the `from_events` subscriptions of the topics whose group this node leads.
 //!
-//! Each has a task of its own, which reads the next events, plans them, and commits what they lead
-//! to with the new place of the cursor. Nothing in memory matters: the group refuses what was
-//! planned for another place, so a new leader goes on from there, and two that both think they lead
-//! do nothing twice.
+//! Each has a task that reads the next events, plans them, and commits the deliveries together with
+//! the new cursor position. The group rejects a step that was planned for another position, so a
+//! new leader resumes from the stored cursor and overlapping leaders cause no duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -279,7 +278,7 @@ async fn run(
             Ok(Some(most)) => most,
             Err(denied) => {
                 let code = denied.code();
-                tracing::debug!(%topic, subscription = %name, code, %denied, "it waits");
+                tracing::debug!(%topic, subscription = %name, code, %denied, "cursor step failed");
                 PAUSE_MAX
             }
         };

@@ -1,4 +1,4 @@
-//! What a plugin remembers, as people see and set it.
+//! Reads and edits the state of a stateful plugin.
 
 use millrace_model::command::SetState;
 use millrace_model::cursor::Cursor;

@@ -1,5 +1,4 @@
-//! The next step of a subscription over the events of its topic: their plans, and the command that
-//! follows these.
+//! One step of a cursor: plans the next events, and builds the command that commits them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

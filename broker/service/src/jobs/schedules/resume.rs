@@ -1,4 +1,4 @@
-//! Finds where a schedule was when its task began, by the keys that its destination remembers.
+//! Finds where a schedule resumes, from the idempotency keys that its destination has stored.
 
 use millrace_model::catalog::Schedule;
 use millrace_model::subscription::Destination;

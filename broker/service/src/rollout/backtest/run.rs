@@ -1,4 +1,4 @@
-//! A backtest that goes on by itself, page by page.
+//! Runs a backtest in the background, page by page.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -185,7 +185,7 @@ impl Rollout<'_> {
         };
         let compared = self.context.router().backtest(request).await?;
         if compared.len() != count {
-            return Err(ServiceError::bug("there is not one answer for each event"));
+            return Err(ServiceError::bug("expected one result for each event"));
         }
         Ok(compared)
     }

@@ -1,8 +1,7 @@
-//! Ends deployments by themselves, as their guards say.
+//! Promotes or rolls back deployments automatically, according to their guards.
 //!
-//! The node that leads the catalog judges, by what all nodes have counted since their start. A new
-//! leader goes on with the same figures, and the entry that ends a deployment names the version of
-//! the subscription: so it ends once.
+//! This runs on the leader of the catalog, using the scores that all nodes have counted since they
+//! started. The command names the subscription's version, so a deployment ends only once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,7 +90,7 @@ impl Rollout<'_> {
 }
 
 fn unchanged(topic: &Name, subscription: &Name, error: &ServiceError) {
-    tracing::debug!(%topic, %subscription, %error, "a deployment goes on");
+    tracing::debug!(%topic, %subscription, %error, "cannot end deployment");
 }
 
 fn all_open(catalog: &Catalog) -> Vec<Open> {
@@ -120,7 +119,7 @@ fn sentence(subscription: &Subscription, score: &Score, now: Timestamp) -> Optio
         return Some(GuardDecision::Promote(reason));
     }
     (seconds >= SECONDS_MAX.into())
-        .then(|| GuardDecision::RollBack("nobody has promoted it for a week".to_owned()))
+        .then(|| GuardDecision::RollBack("it was not promoted within a week".to_owned()))
 }
 
 /// The command that ends a deployment.

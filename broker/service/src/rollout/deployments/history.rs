@@ -1,4 +1,4 @@
-//! What became of each deployment, and from which event on it held.
+//! The deployment history of a subscription: the outcome and first event of each deployment.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -202,7 +202,7 @@ pub(super) fn place(all: &[Deployment], which: DeploymentRef) -> Result<usize, S
         ),
         DeploymentRef::Number(number) => (
             all.iter().position(|one| one.number == number),
-            format!("deployment {number} is not remembered"),
+            format!("deployment {number} is not in the history"),
         ),
     };
     found.ok_or_else(|| ServiceError::problem("/deployment", "deployment_not_found", detail))

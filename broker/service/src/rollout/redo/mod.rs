@@ -179,7 +179,7 @@ impl Rollout<'_> {
             None => config.plugin.clone(),
         };
         let plugin = plugin.ok_or_else(|| {
-            let detail = "the subscription has no plugin: say which one is to decide";
+            let detail = "the subscription has no plugin: specify the plugin for the redo";
             ServiceError::problem("/plugin", "missing_field", detail)
         })?;
         self.catalog()
@@ -187,8 +187,8 @@ impl Rollout<'_> {
             .await?;
         let version = catalog.plugin(&plugin.name, &plugin.version);
         if version.is_some_and(|own| own.description.world == World::Stateful) {
-            let detail = "what a plugin of the world stateful says depends on all that it has \
-                          handled: have the subscription replay the events";
+            let detail = "the output of a stateful plugin depends on all earlier events: replay \
+                          the subscription instead";
             return Err(ServiceError::problem("/plugin", "wrong_world", detail));
         }
         // An impure plugin would send new messages in every redo. The subscription's own plugin is
@@ -212,8 +212,8 @@ impl Rollout<'_> {
         if !(first..=last).contains(&from) {
             let name = &route.topic.name;
             let detail = match first <= last {
-                true => format!("topic {name} keeps the events from {first} to {last}"),
-                false => format!("topic {name} keeps no events"),
+                true => format!("topic {name} retains events {first} to {last}"),
+                false => format!("topic {name} retains no events"),
             };
             return Err(ServiceError::problem("/from", "event_not_kept", detail));
         }

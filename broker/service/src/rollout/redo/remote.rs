@@ -1,6 +1,5 @@
-//! Wrong messages in queues of other data groups. Those groups assign the sequences, which the
-//! topic's group does not know. So a message is found by its content, among the messages that
-//! arrived at about its time.
+//! Retracts wrong messages from queues in other data groups. The topic's group does not know their
+//! sequences, so it finds a message by its content, among those that arrived at about its time.
 
 use std::collections::BTreeMap;
 

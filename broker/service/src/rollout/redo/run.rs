@@ -1,9 +1,8 @@
 //! Runs the redos of the topics whose group this node leads.
 //!
-//! A step reads what was made of the next events, runs the plugin on them, and commits what differs
-//! with the new place of the redo. Nothing in memory matters: the group refuses what was planned
-//! for another place, so a new leader goes on from there, and two that both think they lead do
-//! nothing twice.
+//! A step reads the recorded decisions for the next events, runs the plugin on them, and commits
+//! the differences together with the redo's new position. The group rejects a step that was planned
+//! for another position, so a new leader resumes there and overlapping leaders cause no duplicates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -118,7 +117,7 @@ impl Rollout<'_> {
                     Ok(moved) => has_moved |= moved,
                     Err(denied) => {
                         let code = denied.code();
-                        tracing::debug!(%subscription, code, %denied, "a redo waits");
+                        tracing::debug!(%subscription, code, %denied, "redo step failed");
                     }
                 }
             }
@@ -437,7 +436,7 @@ fn check_account(here: Here<'_>, taken: &Taken, now: &Replanned) -> Result<(), S
         return Ok(());
     }
     let detail = format!(
-        "event {} went to a queue of another account, where a redo takes nothing back",
+        "event {} went to a queue of another account, where a redo cannot retract messages",
         event.sequence
     );
     Err(Refusal::OtherAccount(detail).into())
