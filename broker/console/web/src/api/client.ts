@@ -62,6 +62,10 @@ export async function call<M extends Method, P extends Known<M>>(
   return options.isExact ? parseExact(await response.text()) : await response.json()
 }
 
+/** Headers that make a PUT fail unless the resource is still `before`, or still does not exist. */
+export const precondition = (before?: { version?: number } | null): Record<string, string> =>
+  before ? { 'if-match': `"${before.version}"` } : { 'if-none-match': '*' }
+
 /** A token of JSON text: a string, a number or word, or punctuation. */
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[^\s"{}[\],:]+|\S/g
 

@@ -6,9 +6,7 @@
   import { attention, live, SELDOM } from '../live.svelte'
   import { link, router } from '../route.svelte'
   import { configOf } from '../settings'
-  import Icon from '../ui/Icon.svelte'
-  import Refusal from '../ui/Refusal.svelte'
-  import State from '../ui/State.svelte'
+  import ResourceList from '../ui/ResourceList.svelte'
   import Edit from './schedule/Edit.svelte'
 
   type Schedule = Schemas['Schedule']
@@ -20,10 +18,6 @@
     SELDOM,
   )
   const deed = new Deed()
-  let isNew = $state(false)
-  const chosen = $derived(
-    all.data?.items.find((one) => one.name === router.now.query.get('schedule')),
-  )
 
   const place = (to: { queue?: string; topic?: string }) =>
     to.queue ? link(['queues', to.queue]) : link(['topics', to.topic!])
@@ -40,96 +34,68 @@
     const path = { schedule: one.name }
     void deed.run(() => call('put', '/v1/schedules/{schedule}', { path, body }))
   }
-
-  function close() {
-    isNew = false
-    router.set({ schedule: '' })
-  }
 </script>
 
-<div class="row spread wrap head">
-  <h1>{language.text.nav.schedules}</h1>
-  <button class="button main" onclick={() => (isNew = true)}>
-    <Icon name="plus" size={14} />{text.create}
-  </button>
-</div>
-
-{#if deed.problem}<Refusal problem={deed.problem} />{/if}
-<State of={all} height={200}>
-  {#snippet children({ items })}
-    {#if items.length === 0}
-      <div class="panel none">
-        <h2>{text.none}</h2>
-        <p class="muted">{text.noneWhy}</p>
-      </div>
-    {:else}
-      <div class="panel">
-        <table class="list">
-          <thead>
-            <tr>
-              <th>{language.text.queues.name}</th>
-              <th>{text.when}</th>
-              <th class="mid">{text.to}</th>
-              <th class="right mid">{text.next}</th>
-              <th>{text.on}</th>
-            </tr>
-          </thead>
-          <tbody>
-            {#each items as one (one.name)}
-              {@const to = one.to as { queue?: string; topic?: string }}
-              <tr class:off={one.enabled === false}>
-                <td class="lead cut">
-                  <button class="row-link" onclick={() => router.set({ schedule: one.name })}>
-                    {one.name}
-                  </button>
-                  <span class="narrow small muted cut">{to.queue ?? to.topic} · {next(one)}</span>
-                </td>
-                <td>
-                  {#if one.every_seconds}
-                    {text.every(duration(one.every_seconds))}
-                  {:else}
-                    <code>{one.cron}</code>
-                    <span class="muted small wide">{one.time_zone}</span>
-                  {/if}
-                </td>
-                <td class="grow cut mid">
-                  <a class="link" href={place(to)}>{to.queue ?? to.topic}</a>
-                </td>
-                <td class="right mid muted" title={one.next_at && time(one.next_at)}>
-                  {next(one)}
-                </td>
-                <td>
-                  <input
-                    type="checkbox"
-                    aria-label={text.onLabel(one.name)}
-                    checked={one.enabled !== false}
-                    onchange={() => toggle(one)}
-                  />
-                </td>
-              </tr>
-            {/each}
-          </tbody>
-        </table>
-      </div>
-    {/if}
+<ResourceList
+  of={all}
+  heading={language.text.nav.schedules}
+  create={text.create}
+  parameter="schedule"
+  empty={{ title: text.none, why: text.noneWhy }}
+  {deed}
+>
+  {#snippet children(items)}
+    <table class="list">
+      <thead>
+        <tr>
+          <th>{language.text.queues.name}</th>
+          <th>{text.when}</th>
+          <th class="mid">{text.to}</th>
+          <th class="right mid">{text.next}</th>
+          <th>{text.on}</th>
+        </tr>
+      </thead>
+      <tbody>
+        {#each items as one (one.name)}
+          {@const to = one.to as { queue?: string; topic?: string }}
+          <tr class:off={one.enabled === false}>
+            <td class="lead cut">
+              <button class="row-link" onclick={() => router.set({ schedule: one.name })}>
+                {one.name}
+              </button>
+              <span class="narrow small muted cut">{to.queue ?? to.topic} · {next(one)}</span>
+            </td>
+            <td>
+              {#if one.every_seconds}
+                {text.every(duration(one.every_seconds))}
+              {:else}
+                <code>{one.cron}</code>
+                <span class="muted small wide">{one.time_zone}</span>
+              {/if}
+            </td>
+            <td class="grow cut mid">
+              <a class="link" href={place(to)}>{to.queue ?? to.topic}</a>
+            </td>
+            <td class="right mid muted" title={one.next_at && time(one.next_at)}>
+              {next(one)}
+            </td>
+            <td>
+              <input
+                type="checkbox"
+                aria-label={text.onLabel(one.name)}
+                checked={one.enabled !== false}
+                onchange={() => toggle(one)}
+              />
+            </td>
+          </tr>
+        {/each}
+      </tbody>
+    </table>
   {/snippet}
-</State>
-
-{#if isNew}
-  <Edit onclose={close} />
-{:else if chosen}
-  <Edit schedule={chosen} onclose={close} />
-{/if}
+  {#snippet editor(schedule, onclose)}<Edit {schedule} {onclose} />{/snippet}
+</ResourceList>
 
 <style>
-  .head {
-    margin-bottom: 18px;
-  }
-
-  .panel {
-    overflow: hidden;
-  }
-
   .off {
     color: var(--muted);
   }
@@ -137,13 +103,5 @@
   input[type='checkbox'] {
     position: relative;
     z-index: 1;
-  }
-
-  .none {
-    display: grid;
-    justify-items: center;
-    gap: 8px;
-    padding: 56px 20px;
-    text-align: center;
   }
 </style>

@@ -5,8 +5,7 @@
   import { live, SELDOM } from '../../live.svelte'
   import { router } from '../../route.svelte'
   import { DEFAULT_ACCOUNT, session } from '../../session.svelte'
-  import Icon from '../../ui/Icon.svelte'
-  import State from '../../ui/State.svelte'
+  import ResourceList from '../../ui/ResourceList.svelte'
   import EditAccount from './EditAccount.svelte'
 
   type Limits = NonNullable<Schemas['Account']['limits']>
@@ -16,87 +15,62 @@
   const all = live((signal) => call('get', '/v1/accounts', { query, signal }), SELDOM)
   const me = live((signal) => call('get', '/v1/me', { signal }), SELDOM)
   const present = $derived(session.account || me.data?.account)
-  let isNew = $state(false)
-  const chosen = $derived(all.data?.items.find((one) => one.name === router.now.query.get('edit')))
 
   const limits = (all: Partial<Limits>) =>
     Object.entries(all)
       .map(([name, most]) => text.most[name as keyof Limits](most))
       .join(', ')
-
-  function close() {
-    isNew = false
-    router.set({ edit: '' })
-  }
 </script>
 
-<div class="row spread bar">
-  <p class="muted small">{text.accountsWhat}</p>
-  <button class="button main" onclick={() => (isNew = true)}>
-    <Icon name="plus" size={14} />{text.newAccount}
-  </button>
-</div>
-
-<State of={all} height={200}>
-  {#snippet children({ items })}
-    <div class="panel">
-      <table class="list">
-        <thead>
+<ResourceList of={all} about={text.accountsWhat} create={text.newAccount} parameter="edit">
+  {#snippet children(items)}
+    <table class="list">
+      <thead>
+        <tr>
+          <th>{text.account}</th>
+          <th class="mid">{language.text.queues.name}</th>
+          <th class="mid">{text.limits}</th>
+          <th><span class="hidden">{text.workHere}</span></th>
+        </tr>
+      </thead>
+      <tbody>
+        {#each [{ name: DEFAULT_ACCOUNT, display_name: text.defaultAccount, disabled: false, limits: {} }, ...items] as one (one.name)}
           <tr>
-            <th>{text.account}</th>
-            <th class="mid">{language.text.queues.name}</th>
-            <th class="mid">{text.limits}</th>
-            <th><span class="hidden">{text.workHere}</span></th>
-          </tr>
-        </thead>
-        <tbody>
-          {#each [{ name: DEFAULT_ACCOUNT, display_name: text.defaultAccount, disabled: false, limits: {} }, ...items] as one (one.name)}
-            <tr>
-              <td class="number lead">
-                {#if one.name === DEFAULT_ACCOUNT}
+            <td class="number lead">
+              {#if one.name === DEFAULT_ACCOUNT}
+                {one.name}
+              {:else}
+                <button class="row-link" onclick={() => router.set({ edit: one.name })}>
                   {one.name}
-                {:else}
-                  <button class="row-link" onclick={() => router.set({ edit: one.name })}>
-                    {one.name}
-                  </button>
-                {/if}
-                <span class="narrow small muted cut">{one.display_name}</span>
-              </td>
-              <td class="grow cut mid">
-                {one.display_name}
-                {#if one.disabled}<span class="tag bad">{text.disabled}</span>{/if}
-              </td>
-              <td class="small muted mid limits">
-                {limits(one.limits ?? {})}
-              </td>
-              <td class="right">
-                {#if one.name === present}
-                  <span class="tag">{text.youAreHere}</span>
-                {:else}
-                  <button class="button small" onclick={() => session.enter(one.name)}>
-                    {text.workHere}
-                  </button>
-                {/if}
-              </td>
-            </tr>
-          {/each}
-        </tbody>
-      </table>
-    </div>
+                </button>
+              {/if}
+              <span class="narrow small muted cut">{one.display_name}</span>
+            </td>
+            <td class="grow cut mid">
+              {one.display_name}
+              {#if one.disabled}<span class="tag bad">{text.disabled}</span>{/if}
+            </td>
+            <td class="small muted mid limits">
+              {limits(one.limits ?? {})}
+            </td>
+            <td class="right">
+              {#if one.name === present}
+                <span class="tag">{text.youAreHere}</span>
+              {:else}
+                <button class="button small" onclick={() => session.enter(one.name)}>
+                  {text.workHere}
+                </button>
+              {/if}
+            </td>
+          </tr>
+        {/each}
+      </tbody>
+    </table>
   {/snippet}
-</State>
-
-{#if isNew}
-  <EditAccount onclose={close} />
-{:else if chosen}
-  <EditAccount account={chosen} onclose={close} />
-{/if}
+  {#snippet editor(account, onclose)}<EditAccount {account} {onclose} />{/snippet}
+</ResourceList>
 
 <style>
-  .bar {
-    margin-bottom: 12px;
-  }
-
   table.list td.limits {
     min-width: 240px;
     padding-block: 7px;

@@ -1,15 +1,11 @@
 <script lang="ts">
   // A user: what they may do, and the keys that prove who asks.
   import { call, type Schemas } from '../../api/client'
-  import { Deed } from '../../deed.svelte'
   import { SHOWN_MAX } from '../../figures'
   import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
   import { router } from '../../route.svelte'
-  import { told } from '../../told.svelte'
-  import Confirm from '../../ui/Confirm.svelte'
-  import Dialog from '../../ui/Dialog.svelte'
-  import Field from '../../ui/Field.svelte'
+  import ResourceDialog from '../../ui/ResourceDialog.svelte'
   import Choice from './Choice.svelte'
   import Keys from './Keys.svelte'
   import { given, REQUEST_LIMITS } from './limits'
@@ -19,7 +15,6 @@
   let { user, onclose }: { user?: Schemas['User']; onclose: () => void } = $props()
 
   const text = $derived(language.text.access)
-  const deed = new Deed()
   const query = { limit: SHOWN_MAX }
   const policies = live((signal) => call('get', '/v1/policies', { query, signal }), ONCE)
   const teams = live((signal) => call('get', '/v1/teams', { query, signal }), ONCE)
@@ -33,48 +28,31 @@
   let own = $state(before?.teams ?? [])
   let limits = $state({ ...before?.limits })
   let isDisabled = $state(before?.disabled ?? false)
-  let isLeaving = $state(false)
 
-  async function save() {
+  function put(headers: Record<string, string>) {
     const body = { policies: chosen, teams: own, disabled: isDisabled, limits: given(limits) }
-    const headers: Record<string, string> = before
-      ? { 'if-match': `"${before.version}"` }
-      : { 'if-none-match': '*' }
-    const path = { user: name }
-    if (!(await deed.run(() => call('put', '/v1/users/{user}', { path, body, headers })))) return
-    told.say(language.text.settings.saved)
-    // A new user needs a key next.
-    if (before) onclose()
-    else router.set({ user: name })
+    return call('put', '/v1/users/{user}', { path: { user: name }, body, headers })
   }
 
-  async function remove() {
-    await call('delete', '/v1/users/{user}', { path: { user: name } })
-    onclose()
-    return language.text.queues.deleted(name)
-  }
+  const remove = () => call('delete', '/v1/users/{user}', { path: { user: name } })
+
+  // A new user needs a key next, so the dialog stays open.
+  const onsaved = () => (before ? onclose() : router.set({ user: name }))
 </script>
 
-<Dialog
-  title={before?.name ?? text.newUser}
+<ResourceDialog
+  {before}
+  bind:name
+  nameField={{ input: { placeholder: 'billing' } }}
+  create={text.newUser}
+  {put}
+  removal={{ title: text.deleteUser, why: text.deleteUserWhy, run: remove }}
   submit={before ? language.text.actions.save : language.text.actions.create}
-  {deed}
-  isReady={name !== ''}
   isWide={before !== undefined}
+  actions={before && disable}
+  {onsaved}
   {onclose}
-  onsubmit={save}
 >
-  {#if !before}
-    <Field label={language.text.queues.name}>
-      <input
-        bind:value={name}
-        required
-        autocomplete="off"
-        spellcheck="false"
-        placeholder="billing"
-      />
-    </Field>
-  {/if}
   <Choice title={text.policies} names={names(policies.data)} bind:chosen />
   {#if teams.data?.items.length}
     <Choice title={text.teams} names={names(teams.data)} bind:chosen={own} />
@@ -83,22 +61,9 @@
   {#if before}
     <Keys user={before.name} />
     <May user={before.name} />
-    <div class="row spread">
-      <label class="row"><input type="checkbox" bind:checked={isDisabled} />{text.disable}</label>
-      <button type="button" class="button small danger" onclick={() => (isLeaving = true)}>
-        {text.deleteUser}
-      </button>
-    </div>
   {/if}
-</Dialog>
+</ResourceDialog>
 
-{#if isLeaving}
-  <Confirm
-    title={text.deleteUser}
-    why={text.deleteUserWhy}
-    {name}
-    submit={language.text.actions.remove}
-    run={remove}
-    onclose={() => (isLeaving = false)}
-  />
-{/if}
+{#snippet disable()}
+  <label class="row"><input type="checkbox" bind:checked={isDisabled} />{text.disable}</label>
+{/snippet}

@@ -1,6 +1,6 @@
 <script lang="ts">
   // The policy that a queue or topic has itself: who may do what with it.
-  import { call, type Schemas } from '../../api/client'
+  import { call, precondition, type Schemas } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { language } from '../../language.svelte'
   import { live, SELDOM } from '../../live.svelte'
@@ -52,9 +52,7 @@
   }
 
   async function save() {
-    const headers: Record<string, string> = edited
-      ? { 'if-match': `"${edited.version}"` }
-      : { 'if-none-match': '*' }
+    const headers = precondition(edited)
     const body = JSON.parse(json)
     const isDone = await deed.run(() =>
       kind === 'queue'

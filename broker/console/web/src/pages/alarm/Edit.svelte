@@ -7,10 +7,8 @@
   import { live, ONCE } from '../../live.svelte'
   import { DEFAULT_ACCOUNT, session } from '../../session.svelte'
   import { configOf } from '../../settings'
-  import { told } from '../../told.svelte'
-  import Confirm from '../../ui/Confirm.svelte'
-  import Dialog from '../../ui/Dialog.svelte'
   import Field from '../../ui/Field.svelte'
+  import ResourceDialog from '../../ui/ResourceDialog.svelte'
 
   let { alarm, onclose }: { alarm?: Schemas['Alarm']; onclose: () => void } = $props()
 
@@ -33,7 +31,6 @@
   let severity = $state(before?.severity ?? 'warning')
   let notify = $state(before?.notify ?? [])
   let note = $state(before?.note ?? '')
-  let isLeaving = $state(false)
   let tried = $state('')
 
   // Nodes are the broker's, which is a thing of the default account.
@@ -54,15 +51,8 @@
     return { ...kept, metric, comparison, threshold, match, severity, notify, note, ...when }
   }
 
-  async function save() {
-    const headers: Record<string, string> = before
-      ? { 'if-match': `"${before.version}"` }
-      : { 'if-none-match': '*' }
-    const put = { path: { alarm: name }, body: body(), headers }
-    if (!(await deed.run(() => call('put', '/v1/alarms/{alarm}', put)))) return
-    told.say(language.text.settings.saved)
-    onclose()
-  }
+  const put = (headers: Record<string, string>) =>
+    call('put', '/v1/alarms/{alarm}', { path: { alarm: name }, body: body(), headers })
 
   async function check() {
     await deed.run(async () => {
@@ -71,25 +61,19 @@
     })
   }
 
-  async function remove() {
-    await call('delete', '/v1/alarms/{alarm}', { path: { alarm: name } })
-    onclose()
-    return language.text.queues.deleted(name)
-  }
+  const remove = () => call('delete', '/v1/alarms/{alarm}', { path: { alarm: name } })
 </script>
 
-<Dialog title={before?.name ?? text.create} {deed} isReady={name !== ''} {onclose} onsubmit={save}>
-  {#if !before}
-    <Field label={language.text.queues.name}>
-      <input
-        bind:value={name}
-        required
-        autocomplete="off"
-        spellcheck="false"
-        placeholder="backlog"
-      />
-    </Field>
-  {/if}
+<ResourceDialog
+  {before}
+  bind:name
+  nameField={{ input: { placeholder: 'backlog' } }}
+  create={text.create}
+  {put}
+  removal={before?.version ? { title: text.delete, why: text.deleteWhy, run: remove } : undefined}
+  {deed}
+  {onclose}
+>
   <Field label={text.series}>
     <select bind:value={metric}>
       {#each new Set(names) as one (one)}<option>{one}</option>{/each}
@@ -136,29 +120,13 @@
   <Field label={text.note}>
     <input bind:value={note} autocomplete="off" />
   </Field>
-  <div class="row spread wrap">
+  {#snippet actions()}
     <span class="row">
       <button type="button" class="button small" onclick={check}>{text.try}</button>
       <span class="small muted" role="status">{tried}</span>
     </span>
-    {#if before && before.version > 0}
-      <button type="button" class="button small danger" onclick={() => (isLeaving = true)}>
-        {text.delete}
-      </button>
-    {/if}
-  </div>
-</Dialog>
-
-{#if isLeaving}
-  <Confirm
-    title={text.delete}
-    why={text.deleteWhy}
-    {name}
-    submit={language.text.actions.remove}
-    run={remove}
-    onclose={() => (isLeaving = false)}
-  />
-{/if}
+  {/snippet}
+</ResourceDialog>
 
 <style>
   .pair {

@@ -3,9 +3,8 @@
   import { call, type Schemas } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { language } from '../../language.svelte'
-  import { told } from '../../told.svelte'
-  import Dialog from '../../ui/Dialog.svelte'
   import Field from '../../ui/Field.svelte'
+  import ResourceDialog from '../../ui/ResourceDialog.svelte'
 
   let { notifier, onclose }: { notifier?: Schemas['Notifier']; onclose: () => void } = $props()
 
@@ -48,15 +47,10 @@
     return { webhook: { url: place, ...(secret && { secrets: [secret] }) } }
   }
 
+  // Unconditional, because a test also saves the notifier and changes its version.
   const put = () => {
     const path = { notifier: name }
     return call('put', '/v1/notifiers/{notifier}', { path, body: body() })
-  }
-
-  async function save() {
-    if (!(await deed.run(put))) return
-    told.say(language.text.settings.saved)
-    onclose()
   }
 
   async function test() {
@@ -70,26 +64,20 @@
     if (!isDone) tried = ''
   }
 
-  async function remove() {
-    const path = { notifier: name }
-    if (!(await deed.run(() => call('delete', '/v1/notifiers/{notifier}', { path })))) return
-    told.say(language.text.queues.deleted(name))
-    onclose()
-  }
+  const remove = () => call('delete', '/v1/notifiers/{notifier}', { path: { notifier: name } })
 </script>
 
-<Dialog
-  title={before?.name ?? text.newNotifier}
+<ResourceDialog
+  {before}
+  bind:name
+  nameField={{ input: { placeholder: 'ops' } }}
+  create={text.newNotifier}
+  {put}
+  removal={{ title: language.text.actions.remove, run: remove }}
   {deed}
-  isReady={name !== '' && (place !== '' || isKept)}
+  isReady={place !== '' || isKept}
   {onclose}
-  onsubmit={save}
 >
-  {#if !before}
-    <Field label={language.text.queues.name}>
-      <input bind:value={name} required autocomplete="off" spellcheck="false" placeholder="ops" />
-    </Field>
-  {/if}
   <div class="pair">
     <Field label={text.kind}>
       <select bind:value={kind} onchange={() => (place = '')}>
@@ -108,20 +96,15 @@
       <input bind:value={secret} autocomplete="off" spellcheck="false" placeholder="whsec_…" />
     </Field>
   {/if}
-  <div class="row spread wrap">
+  {#snippet actions()}
     <span class="row">
       <button type="button" class="button small" disabled={!name || deed.isBusy} onclick={test}>
         {text.test}
       </button>
       <span class="small muted" role="status">{tried}</span>
     </span>
-    {#if before}
-      <button type="button" class="button small danger" onclick={remove}>
-        {language.text.actions.remove}
-      </button>
-    {/if}
-  </div>
-</Dialog>
+  {/snippet}
+</ResourceDialog>
 
 <style>
   .pair {

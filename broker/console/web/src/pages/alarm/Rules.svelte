@@ -6,9 +6,7 @@
   import { live, SELDOM } from '../../live.svelte'
   import { router } from '../../route.svelte'
   import { configOf } from '../../settings'
-  import Icon from '../../ui/Icon.svelte'
-  import Refusal from '../../ui/Refusal.svelte'
-  import State from '../../ui/State.svelte'
+  import ResourceList from '../../ui/ResourceList.svelte'
   import Edit from './Edit.svelte'
   import { amount, called } from './words'
 
@@ -18,8 +16,6 @@
   const query = { limit: SHOWN_MAX }
   const all = live((signal) => call('get', '/v1/alarms', { query, signal }), SELDOM)
   const deed = new Deed()
-  let isNew = $state(false)
-  const chosen = $derived(all.data?.items.find((one) => one.name === router.now.query.get('alarm')))
 
   const rule = (one: Alarm) =>
     `${one.metric} ${one.comparison ?? '>'} ${amount(one.metric, one.threshold)}`
@@ -28,82 +24,54 @@
     const body = { ...(configOf(one) as Alarm), enabled: one.enabled === false }
     void deed.run(() => call('put', '/v1/alarms/{alarm}', { path: { alarm: one.name }, body }))
   }
-
-  function close() {
-    isNew = false
-    router.set({ alarm: '' })
-  }
 </script>
 
-<div class="row spread bar">
-  <p class="muted small">{text.rulesWhat}</p>
-  <button class="button main" onclick={() => (isNew = true)}>
-    <Icon name="plus" size={14} />{text.create}
-  </button>
-</div>
-
-{#if deed.problem}<Refusal problem={deed.problem} />{/if}
-<State of={all} height={200}>
-  {#snippet children({ items })}
-    <div class="panel">
-      <table class="list">
-        <thead>
-          <tr>
-            <th>{language.text.queues.name}</th>
-            <th class="mid">{text.rule}</th>
-            <th class="mid">{text.tells}</th>
-            <th>{text.on}</th>
+<ResourceList of={all} about={text.rulesWhat} create={text.create} parameter="alarm" {deed}>
+  {#snippet children(items)}
+    <table class="list">
+      <thead>
+        <tr>
+          <th>{language.text.queues.name}</th>
+          <th class="mid">{text.rule}</th>
+          <th class="mid">{text.tells}</th>
+          <th>{text.on}</th>
+        </tr>
+      </thead>
+      <tbody>
+        {#each items as one (one.name)}
+          <tr class:off={one.enabled === false}>
+            <td class="lead cut">
+              <button class="row-link" onclick={() => router.set({ alarm: one.name })}>
+                {one.name}
+              </button>
+              <code class="narrow muted cut">{rule(one)}</code>
+            </td>
+            <td class="grow mid">
+              <code>{rule(one)}</code>
+              {#if one.match && one.match !== '*'}
+                <span class="muted small wide">{called(one.metric, one.match)}</span>
+              {/if}
+            </td>
+            <td class="mid" class:muted={!one.notify?.length}>
+              {one.notify?.join(', ') || text.nobody}
+            </td>
+            <td>
+              <input
+                type="checkbox"
+                aria-label={text.onLabel(one.name)}
+                checked={one.enabled !== false}
+                onchange={() => toggle(one)}
+              />
+            </td>
           </tr>
-        </thead>
-        <tbody>
-          {#each items as one (one.name)}
-            <tr class:off={one.enabled === false}>
-              <td class="lead cut">
-                <button class="row-link" onclick={() => router.set({ alarm: one.name })}>
-                  {one.name}
-                </button>
-                <code class="narrow muted cut">{rule(one)}</code>
-              </td>
-              <td class="grow mid">
-                <code>{rule(one)}</code>
-                {#if one.match && one.match !== '*'}
-                  <span class="muted small wide">{called(one.metric, one.match)}</span>
-                {/if}
-              </td>
-              <td class="mid" class:muted={!one.notify?.length}>
-                {one.notify?.join(', ') || text.nobody}
-              </td>
-              <td>
-                <input
-                  type="checkbox"
-                  aria-label={text.onLabel(one.name)}
-                  checked={one.enabled !== false}
-                  onchange={() => toggle(one)}
-                />
-              </td>
-            </tr>
-          {/each}
-        </tbody>
-      </table>
-    </div>
+        {/each}
+      </tbody>
+    </table>
   {/snippet}
-</State>
-
-{#if isNew}
-  <Edit onclose={close} />
-{:else if chosen}
-  <Edit alarm={chosen} onclose={close} />
-{/if}
+  {#snippet editor(alarm, onclose)}<Edit {alarm} {onclose} />{/snippet}
+</ResourceList>
 
 <style>
-  .bar {
-    margin-bottom: 12px;
-  }
-
-  .panel {
-    overflow: hidden;
-  }
-
   .off {
     color: var(--muted);
   }

@@ -4,9 +4,7 @@
   import { SHOWN_MAX } from '../../figures'
   import { language, time } from '../../language.svelte'
   import { attention, live, SELDOM } from '../../live.svelte'
-  import Icon from '../../ui/Icon.svelte'
-  import Refusal from '../../ui/Refusal.svelte'
-  import State from '../../ui/State.svelte'
+  import ResourceList from '../../ui/ResourceList.svelte'
   import EditSilence from './EditSilence.svelte'
 
   const text = $derived(language.text.alarms)
@@ -14,75 +12,52 @@
   const shown = live((signal) => call('get', '/v1/silences', { query, signal }), SELDOM)
   const all = (pattern = '*') => (pattern === '*' ? language.text.actions.all : pattern)
   const deed = new Deed()
-  let isNew = $state(false)
 
   const end = (silence: string) =>
     deed.run(() => call('delete', '/v1/silences/{silence}', { path: { silence } }))
 </script>
 
-<div class="row spread bar">
-  <p class="muted small">{text.silencesWhat}</p>
-  <button class="button main" onclick={() => (isNew = true)}>
-    <Icon name="plus" size={14} />{text.newSilence}
-  </button>
-</div>
-
-{#if deed.problem}<Refusal problem={deed.problem} />{/if}
-<State of={shown} height={200}>
-  {#snippet children({ items })}
-    {#if items.length === 0}
-      <div class="panel none"><h2>{text.noSilences}</h2></div>
-    {:else}
-      <div class="panel">
-        <table class="list">
-          <thead>
-            <tr>
-              <th>{text.object}</th>
-              <th class="mid">{text.alarm}</th>
-              <th class="mid">{text.reason}</th>
-              <th class="right">{text.ends}</th>
-              <th><span class="hidden">{text.end}</span></th>
-            </tr>
-          </thead>
-          <tbody>
-            {#each items as one (one.name)}
-              <tr class:off={Date.parse(one.to) < attention.now}>
-                <td class="lead cut" title={one.name}>
-                  {all(one.object)}
-                  <span class="narrow small muted cut">{all(one.alarm)} {one.reason}</span>
-                </td>
-                <td class="mid">{all(one.alarm)}</td>
-                <td class="grow cut mid muted">{one.reason}</td>
-                <td class="right number">{time(one.to)}</td>
-                <td class="right">
-                  <button class="button small" onclick={() => end(one.name)}>{text.end}</button>
-                </td>
-              </tr>
-            {/each}
-          </tbody>
-        </table>
-      </div>
-    {/if}
+<ResourceList
+  of={shown}
+  about={text.silencesWhat}
+  create={text.newSilence}
+  empty={{ title: text.noSilences }}
+  {deed}
+>
+  {#snippet children(items)}
+    <table class="list">
+      <thead>
+        <tr>
+          <th>{text.object}</th>
+          <th class="mid">{text.alarm}</th>
+          <th class="mid">{text.reason}</th>
+          <th class="right">{text.ends}</th>
+          <th><span class="hidden">{text.end}</span></th>
+        </tr>
+      </thead>
+      <tbody>
+        {#each items as one (one.name)}
+          <tr class:off={Date.parse(one.to) < attention.now}>
+            <td class="lead cut" title={one.name}>
+              {all(one.object)}
+              <span class="narrow small muted cut">{all(one.alarm)} {one.reason}</span>
+            </td>
+            <td class="mid">{all(one.alarm)}</td>
+            <td class="grow cut mid muted">{one.reason}</td>
+            <td class="right number">{time(one.to)}</td>
+            <td class="right">
+              <button class="button small" onclick={() => end(one.name)}>{text.end}</button>
+            </td>
+          </tr>
+        {/each}
+      </tbody>
+    </table>
   {/snippet}
-</State>
-
-{#if isNew}<EditSilence onclose={() => (isNew = false)} />{/if}
+  {#snippet editor(_, onclose)}<EditSilence {onclose} />{/snippet}
+</ResourceList>
 
 <style>
-  .bar {
-    margin-bottom: 12px;
-  }
-
-  .panel {
-    overflow: hidden;
-  }
-
   .off {
     color: var(--muted);
-  }
-
-  .none {
-    padding: 56px 20px;
-    text-align: center;
   }
 </style>

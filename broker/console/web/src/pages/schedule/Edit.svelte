@@ -1,13 +1,10 @@
 <script lang="ts">
   import { call, indented, RawJson, type Schemas } from '../../api/client'
-  import { Deed } from '../../deed.svelte'
   import { language } from '../../language.svelte'
   import { configOf } from '../../settings'
-  import { told } from '../../told.svelte'
   import { isJson } from '../../ui/Compose.svelte'
-  import Confirm from '../../ui/Confirm.svelte'
-  import Dialog from '../../ui/Dialog.svelte'
   import Field from '../../ui/Field.svelte'
+  import ResourceDialog from '../../ui/ResourceDialog.svelte'
 
   interface Props {
     schedule?: Schemas['Schedule']
@@ -17,7 +14,6 @@
   let { schedule, onclose }: Props = $props()
 
   const text = $derived(language.text.schedules)
-  const deed = new Deed()
 
   // The form begins with the schedule as it is, and then belongs to whoever types.
   // svelte-ignore state_referenced_locally
@@ -33,43 +29,26 @@
   let kind = $state<'queue' | 'topic'>(to.queue ? 'queue' : 'topic')
   let place = $state(to.queue ?? to.topic ?? '')
   let json = $state(indented(event))
-  let isLeaving = $state(false)
 
-  async function save() {
+  function put(headers: Record<string, string>) {
     const time = way === 'cron' ? { cron, time_zone: zone } : { every_seconds: seconds }
     const { cron: _, every_seconds: __, ...kept } = before ? configOf(before) : {}
     const body = { ...kept, ...time, to: { [kind]: place }, event: new RawJson(json) }
-    const headers: Record<string, string> = before
-      ? { 'if-match': `"${before.version}"` }
-      : { 'if-none-match': '*' }
-    const path = { schedule: name }
-    const isDone = await deed.run(() =>
-      call('put', '/v1/schedules/{schedule}', { path, body, headers }),
-    )
-    if (!isDone) return
-    told.say(language.text.settings.saved)
-    onclose()
+    return call('put', '/v1/schedules/{schedule}', { path: { schedule: name }, body, headers })
   }
 
-  async function remove() {
-    await call('delete', '/v1/schedules/{schedule}', { path: { schedule: name } })
-    onclose()
-    return language.text.queues.deleted(name)
-  }
+  const remove = () => call('delete', '/v1/schedules/{schedule}', { path: { schedule: name } })
 </script>
 
-<Dialog
-  title={before?.name ?? text.create}
-  {deed}
-  isReady={name !== '' && place !== '' && isJson(json)}
+<ResourceDialog
+  {before}
+  bind:name
+  create={text.create}
+  {put}
+  removal={{ title: text.delete, why: text.deleteWhy, run: remove }}
+  isReady={place !== '' && isJson(json)}
   {onclose}
-  onsubmit={save}
 >
-  {#if !before}
-    <Field label={language.text.queues.name}>
-      <input bind:value={name} required autocomplete="off" spellcheck="false" />
-    </Field>
-  {/if}
   <div class="row" role="radiogroup" aria-label={text.when}>
     <label class="row"><input type="radio" bind:group={way} value="cron" />{text.atTimes}</label>
     <label class="row"><input type="radio" bind:group={way} value="every" />{text.again}</label>
@@ -108,25 +87,7 @@
   <Field label={text.event} help={isJson(json) ? text.eventHelp : language.text.settings.broken}>
     <textarea bind:value={json} rows="6" spellcheck="false"></textarea>
   </Field>
-  {#if before}
-    <div>
-      <button type="button" class="button small danger" onclick={() => (isLeaving = true)}>
-        {text.delete}
-      </button>
-    </div>
-  {/if}
-</Dialog>
-
-{#if isLeaving}
-  <Confirm
-    title={text.delete}
-    why={text.deleteWhy}
-    {name}
-    submit={language.text.actions.remove}
-    run={remove}
-    onclose={() => (isLeaving = false)}
-  />
-{/if}
+</ResourceDialog>
 
 <style>
   .pair {

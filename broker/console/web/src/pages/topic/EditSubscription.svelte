@@ -1,6 +1,6 @@
 <script lang="ts">
   // Makes or changes a subscription: which events, through which plugin, to where.
-  import { call } from '../../api/client'
+  import { call, precondition } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { destinations, type Subscription } from '../../figures'
   import { filterOf, isScope, wayOf, WAYS } from '../../filter'
@@ -110,9 +110,7 @@
       on_failure: onFailure,
       paused: isPaused,
     }
-    const headers: Record<string, string> = before
-      ? { 'if-match': `"${before.version}"` }
-      : { 'if-none-match': '*' }
+    const headers = precondition(before)
     const path = { topic, subscription: name }
     const isDone = await deed.run(() =>
       call('put', '/v1/topics/{topic}/subscriptions/{subscription}', { path, body, headers }),

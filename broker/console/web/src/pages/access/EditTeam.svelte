@@ -1,0 +1,42 @@
+<script lang="ts">
+  import { call, type Schemas } from '../../api/client'
+  import { SHOWN_MAX } from '../../figures'
+  import { language } from '../../language.svelte'
+  import { live, ONCE } from '../../live.svelte'
+  import ResourceDialog from '../../ui/ResourceDialog.svelte'
+  import Choice from './Choice.svelte'
+
+  let { team, onclose }: { team?: Schemas['Team']; onclose: () => void } = $props()
+
+  const text = $derived(language.text.access)
+  const query = { limit: SHOWN_MAX }
+  const policies = live((signal) => call('get', '/v1/policies', { query, signal }), ONCE)
+
+  // A refresh of the list must not overwrite the form.
+  // svelte-ignore state_referenced_locally
+  const before = team
+  let name = $state(before?.name ?? '')
+  let chosen = $state(before?.policies ?? [])
+  const path = $derived({ team: name })
+
+  const put = (headers: Record<string, string>) =>
+    call('put', '/v1/teams/{team}', { path, body: { policies: chosen }, headers })
+  // Needs no confirmation: the broker refuses to delete a team that has users.
+  const remove = () => call('delete', '/v1/teams/{team}', { path })
+</script>
+
+<ResourceDialog
+  {before}
+  bind:name
+  nameField={{ input: { placeholder: 'sales' } }}
+  create={text.newTeam}
+  {put}
+  removal={{ title: text.deleteTeam, run: remove }}
+  {onclose}
+>
+  <Choice
+    title={text.policies}
+    names={policies.data?.items.map((one) => one.name) ?? []}
+    bind:chosen
+  />
+</ResourceDialog>

@@ -1,0 +1,116 @@
+<script lang="ts">
+  // Creates, edits or deletes a named resource. `children` are the fields other than its name.
+  import type { Snippet } from 'svelte'
+  import type { HTMLInputAttributes } from 'svelte/elements'
+
+  import { precondition } from '../api/client'
+  import { Deed } from '../deed.svelte'
+  import { language } from '../language.svelte'
+  import { told } from '../told.svelte'
+  import Confirm from './Confirm.svelte'
+  import Dialog from './Dialog.svelte'
+  import Field from './Field.svelte'
+
+  interface Props {
+    /** The resource as it was when the dialog opened; `undefined` for a new one. */
+    before?: { name: string; version?: number }
+    name: string
+    nameField?: { label?: string; help?: string; input?: HTMLInputAttributes }
+    /** The title while the resource is new. */
+    create: string
+    /** Stores the resource. The headers make the request fail after a concurrent change. */
+    put: (headers: Record<string, string>) => Promise<unknown>
+    /** With `why`, deleting needs a confirmation. */
+    removal?: { title: string; why?: string; run: () => Promise<unknown> }
+    submit?: string
+    deed?: Deed
+    isReady?: boolean
+    isWide?: boolean
+    onclose: () => void
+    onsaved?: () => void
+    children: Snippet
+    /** Controls beside the delete button. */
+    actions?: Snippet
+  }
+
+  let {
+    before,
+    name = $bindable(),
+    nameField,
+    create,
+    put,
+    removal,
+    submit,
+    deed = new Deed(),
+    isReady = true,
+    isWide,
+    onclose,
+    onsaved = onclose,
+    children,
+    actions,
+  }: Props = $props()
+
+  let isConfirming = $state(false)
+
+  async function save() {
+    if (!(await deed.run(() => put(precondition(before))))) return
+    told.say(language.text.settings.saved)
+    onsaved()
+  }
+
+  async function remove() {
+    const [message, close] = [language.text.queues.deleted(name), onclose]
+    await removal?.run()
+    close()
+    return message
+  }
+
+  function askToRemove() {
+    if (removal?.why) isConfirming = true
+    else void deed.run(async () => told.say(await remove()))
+  }
+</script>
+
+<Dialog
+  title={before?.name ?? create}
+  {submit}
+  {deed}
+  isReady={name !== '' && isReady}
+  {isWide}
+  {onclose}
+  onsubmit={save}
+>
+  {#if !before}
+    <Field label={nameField?.label ?? language.text.queues.name} help={nameField?.help}>
+      <input
+        bind:value={name}
+        required
+        autocomplete="off"
+        spellcheck="false"
+        {...nameField?.input}
+      />
+    </Field>
+  {/if}
+  {@render children()}
+  {#if actions || (before && removal)}
+    <div class="row spread wrap">
+      {@render actions?.()}
+      {#if before && removal}
+        <button type="button" class="button small danger" onclick={askToRemove}>
+          {removal.title}
+        </button>
+      {/if}
+    </div>
+  {/if}
+</Dialog>
+
+{#if isConfirming && removal?.why}
+  <Confirm
+    title={removal.title}
+    why={removal.why}
+    {name}
+    submit={language.text.actions.remove}
+    run={remove}
+    onclose={() => (isConfirming = false)}
+  />
+{/if}
