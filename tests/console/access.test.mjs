@@ -28,12 +28,12 @@ async function signIn(token) {
 
 test('nobody sees anything without a token, and everybody comes back to where they were', async () => {
   await page.goto(`${server}/console/#/queues/orders`)
-  await shows('This broker wants a token')
+  await shows('This broker requires a user token')
   await tab.assertAccessible()
   await tab.assertFits(390)
   await page.setViewportSize({ width: 1280, height: 900 })
   await signIn('wrong-token-0123456789')
-  await shows('The broker does not know this token')
+  await shows('The token is invalid or has expired')
   await signIn(operator)
   await page.getByRole('heading', { name: 'orders' }).waitFor()
   await page.reload()
@@ -50,20 +50,20 @@ test('nobody sees anything without a token, and everybody comes back to where th
 test('a queue gets a policy of its own, which says what is wrong with it, and loses it', async () => {
   await page.goto(`${server}/console/#/queues/orders?tab=access`)
   await shows('No policy yet')
-  await button('Set a policy').click()
+  await button('Set policy').click()
   const statement = (action) =>
     JSON.stringify({
       statements: [{ principals: ['team/sales'], actions: [action] }],
     })
   await page.getByLabel('Statements').fill(statement('topic:publish'))
   await button('Save').click()
-  await shows('topic:publish is no action of a queue')
+  await shows('topic:publish is not an action of a queue')
   await page.getByLabel('Statements').fill(statement('queue:purge'))
   await button('Save').click()
   await shows('team/sales')
   await tab.assertAccessible()
-  await button('Remove the policy').click()
-  await page.getByRole('dialog').getByRole('button', { name: 'Remove the policy' }).click()
+  await button('Remove policy').click()
+  await page.getByRole('dialog').getByRole('button', { name: 'Remove policy' }).click()
   await shows('No policy yet')
 })
 
@@ -75,7 +75,7 @@ test('an operator makes a team, and deletes it', async () => {
   await button('Save').click()
   await button('sales').click()
   assert.ok(await page.getByLabel('viewer').isChecked())
-  await button('Delete the team').click()
+  await button('Delete team').click()
   await shows('No teams yet')
 })
 
@@ -90,12 +90,12 @@ test('an operator makes a user with a key, whose token is shown once', async () 
   await page.keyboard.press('Escape')
   await button('Sign out').click()
   await signIn(token)
-  await shows('You are ann.')
+  await shows('Signed in as ann.')
 })
 
 test('whoever lacks a right reads which one, in the words of policies', async () => {
   await page.goto(`${server}/console/#/queues/orders`)
-  await shows('You have no right to this')
+  await shows('Permission denied')
   await shows('{"actions": ["queue:peek"], "resources": ["queue/orders"]}')
   // The figures are there all the same.
   await page.getByText('Leased').first().waitFor()
@@ -116,7 +116,7 @@ test('a login that ends under an open page is asked for, and the page is there a
   await button('Sign out').click()
   await signIn(key.token)
   await page.getByRole('heading', { name: 'orders' }).waitFor()
-  await shows('The broker does not know this token')
+  await shows('The token is invalid or has expired')
   const { token } = await ask('POST', '/v1/users/ann/keys', {}, authorization)
   await signIn(token)
   await page.getByRole('heading', { name: 'orders' }).waitFor()
@@ -125,7 +125,7 @@ test('a login that ends under an open page is asked for, and the page is there a
 test('a user who is disabled is asked for another token', async () => {
   const config = { policies: ['viewer'], disabled: true }
   await ask('PUT', '/v1/users/ann', config, authorization)
-  await shows('The broker does not know this token')
+  await shows('The token is invalid or has expired')
   await signIn(operator)
   await page.getByRole('heading', { name: 'orders' }).waitFor()
   await tab.assertClean()

@@ -93,12 +93,12 @@ async function find(name) {
 
 test('a first look', async () => {
   await task('a first look', async () => {
-    await button('Make an example').click()
+    await button('Create an example').click()
     await page.getByRole('link', { name: /^example-large/ }).waitFor()
     await page.locator('path.flow').first().waitFor()
   })
   await button('Remove the example').click()
-  await shows('Nothing flows here yet')
+  await shows('No topics or queues yet')
 })
 
 test('why does a queue grow?', async () => {
@@ -106,7 +106,7 @@ test('why does a queue grow?', async () => {
   await ask('POST', '/v1/queues/mails/messages', {})
   await task('why does a queue grow', async () => {
     await find('mails')
-    await shows('The queue refuses new events')
+    await shows('The queue rejects new events')
   })
 })
 
@@ -120,8 +120,8 @@ test('why did an event not arrive?', async () => {
     await page.keyboard.press('/')
     await page.keyboard.type(messages[0].id)
     await page.keyboard.press('Enter')
-    await shows('What became of event 1')
-    await shows('not wanted')
+    await shows('Routing of event 1')
+    await shows('filtered out')
   })
 })
 
@@ -141,9 +141,9 @@ test('a version is deployed safely', async () => {
     await find('content-router')
     await button('Deploy a version').click()
     await button('Compare').click()
-    await page.getByRole('dialog').getByText(/\d same/).waitFor()
+    await page.getByRole('dialog').getByText(/\d unchanged/).waitFor()
     await button('Switch').click()
-    await shows('The version handles all events from now on')
+    await shows('The version now handles all events')
   })
   const deployed = await ask('GET', '/v1/topics/orders/subscriptions/route')
   assert.equal(deployed.plugin.version, '1.1.0')
@@ -155,9 +155,9 @@ test('a node is sick', async () => {
   await page.goto(`${server}/console/#/`)
   nodes[2].kill('SIGKILL')
   await task('a node is sick', async () => {
-    await page.getByRole('link', { name: 'Node 3 does not answer' }).click()
+    await page.getByRole('link', { name: 'Node 3 is unreachable' }).click()
     await page.getByRole('heading', { name: 'Cluster' }).waitFor()
     await button('Make leader').first().click()
-    await shows('Node 1 takes the lead')
+    await shows('Transferring leadership to node 1')
   })
 })

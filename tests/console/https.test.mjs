@@ -45,7 +45,7 @@ test('a browser warns of the certificate, and whoever accepts it can sign in', a
   const token = readFileSync(`${folder}/token`, 'utf8').trim().split('\n').at(-1)
   await page.getByLabel('Token').fill(token)
   await page.getByRole('button', { name: 'Sign in', exact: true }).click()
-  await page.getByText('Nothing flows here yet').waitFor()
+  await page.getByText('No topics or queues yet').waitFor()
   const cookies = await page.context().cookies()
   assert.deepEqual(
     cookies.map(({ secure, httpOnly }) => [secure, httpOnly]),

@@ -6,81 +6,81 @@ type Words = (it: Evidence) => { title: string; why: string }
 
 export const findings: Record<Cause, Words> = {
   no_leader: (it) => ({
-    title: 'No majority of the nodes answers',
-    why: `Group ${names(it)}, which has the queue, takes nothing and gives nothing.`,
+    title: 'No quorum',
+    why: `Group ${names(it)}, which holds the queue, cannot accept or deliver messages.`,
   }),
   full: (it) => ({
     title: 'Full',
-    why: `The queue refuses new events${it.names?.length ? `, and so do the topics that lead here (${names(it)})` : ''}. Consume messages, or raise its limit.`,
+    why: `The queue rejects new events${it.names?.length ? `, and so do the topics that deliver to it (${names(it)})` : ''}. Consume messages, or raise its limit.`,
   }),
   drops_oldest: () => ({
     title: 'Full: the oldest messages are dropped',
-    why: 'Each new event deletes the oldest message, as the settings say.',
+    why: 'Each new event deletes the oldest message, as configured.',
   }),
   push_fails: (it) => ({
-    title: 'Push fails',
-    why: `${some(it.messages ?? 0, 'message')} held back. The log of the broker tells what the endpoint answers.`,
+    title: 'Push is failing',
+    why: `${some(it.messages ?? 0, 'message')} waiting. The broker's log shows the endpoint's responses.`,
   }),
   no_receivers: (it) => ({
-    title: 'Nobody receives',
+    title: 'No active consumers',
     why: `${some(it.messages ?? 0, 'message')} ready, none leased. The oldest has waited ${age(it)}.`,
   }),
   leased_limit: (it) => ({
-    title: 'Consumers hold as many messages as they may',
-    why: `${some(it.messages ?? 0, 'message')} leased. Nobody gets another one until some are acknowledged.`,
+    title: 'Lease limit reached',
+    why: `${some(it.messages ?? 0, 'message')} leased. No more are delivered until some are acknowledged.`,
   }),
   push_paused: (it) => ({
     title: 'Push is paused',
-    why: `${some(it.messages ?? 0, 'message')} held back from the endpoint. Resume the push in the settings.`,
+    why: `${some(it.messages ?? 0, 'message')} waiting for the endpoint. Resume push in the settings.`,
   }),
   dead_letters: (it) => ({
     title: some(it.messages ?? 0, 'dead letter'),
-    why: `From ${names(it)}. Find out why they failed, then send them back.`,
+    why: `From ${names(it)}. Find out why they failed, then redrive them.`,
   }),
   leases_end_too_soon: (it) => ({
-    title: 'Leases end too soon',
-    why: `${percent(it.ratio ?? 0)} of the messages received lately came again. Raise the visibility timeout, or let consumers take fewer at once.`,
+    title: 'Leases expire before messages are acknowledged',
+    why: `${percent(it.ratio ?? 0)} of recently received messages were redeliveries. Raise the visibility timeout, extend leases, or receive fewer messages at once.`,
   }),
   poison: (it) => ({
-    title: 'The oldest message keeps failing',
-    why: `It was received ${some(it.messages ?? 0, 'time')} and never acknowledged. Either its lease is too short, or no consumer can handle it.`,
+    title: `The oldest message was received ${some(it.messages ?? 0, 'time')} and never acknowledged`,
+    why: 'Inspect the message, and make sure that the queue has a dead-letter queue.',
   }),
   dead_letters_grow: (it) => ({
-    title: 'Messages fail for good',
+    title: 'Messages are being dead-lettered',
     why: `${some(it.messages ?? 0, 'message')} became dead letters within ${age(it)}. They are in ${names(it)}.`,
   }),
   receivers_slower: (it) => ({
-    title: 'Consumers are slower than the feed',
-    why: `The queue grows by ${pace(it.per_second ?? 0)} messages a second, though messages are being received.`,
+    title: 'Consumers are falling behind',
+    why: `The queue is growing by ${pace(it.per_second ?? 0)} messages per second, although consumers are active.`,
   }),
   feed_jumped: (it) => ({
-    title: 'Far more events arrive than before',
+    title: 'Incoming traffic has spiked',
     why: `From ${names(it)}.`,
   }),
   nearly_full: (it) => ({
     title: `${percent(it.ratio ?? 0)} full`,
-    why: 'At the limit the queue refuses new events, or drops the oldest ones.',
+    why: 'At its limit, the queue rejects new events or drops the oldest ones.',
   }),
   moving: (it) => ({
     title: 'The queue is moving',
-    why: `Group ${it.names?.join(' → ')}. It can be used meanwhile.`,
+    why: `Group ${it.names?.join(' → ')}. It remains available during the move.`,
   }),
   all_delayed: (it) => ({
-    title: 'All messages wait for their time',
+    title: 'All messages are delayed',
     why: `${some(it.messages ?? 0, 'message')} delayed.`,
   }),
   grows: (it) => ({
     title: 'Growing',
-    why: `By ${pace(it.per_second ?? 0)} messages a second. The oldest has waited ${age(it)}.`,
+    why: `By ${pace(it.per_second ?? 0)} messages per second. The oldest has waited ${age(it)}.`,
   }),
   drains: (it) => ({
     title: `Empty in about ${age(it)}`,
-    why: `The queue shrinks by ${pace(-(it.per_second ?? 0))} messages a second.`,
+    why: `The queue is shrinking by ${pace(-(it.per_second ?? 0))} messages per second.`,
   }),
-  empty: () => ({ title: 'Empty', why: 'No message waits.' }),
+  empty: () => ({ title: 'Empty', why: 'No messages are waiting.' }),
   steady: (it) => ({
     title: 'Steady',
-    why: `The number of messages hardly changes. The oldest has waited ${age(it)}.`,
+    why: `The number of messages is stable. The oldest has waited ${age(it)}.`,
   }),
 }
 

@@ -4,7 +4,7 @@ export const units = { day: 'd', hour: 'h', minute: 'min', second: 's' }
 
 export const perSecond: string = '/s'
 
-export const range: string = 'How far back the charts show'
+export const range: string = 'Time range of the charts'
 
 export const nav = {
   main: 'Main',
@@ -17,46 +17,46 @@ export const nav = {
   plugins: 'Plugins',
   cluster: 'Cluster',
   access: 'Access',
-  firing: 'Alarms that fire now',
-  find: 'Find…',
+  firing: 'Firing alarms',
+  find: 'Search…',
   menu: 'Menu',
   live: 'Live',
   paused: 'Paused',
-  pause: 'Pause the figures (p)',
-  resume: 'Resume the figures (p)',
+  pause: 'Pause live updates (p)',
+  resume: 'Resume live updates (p)',
   dark: 'Dark theme',
   light: 'Light theme',
   signOut: 'Sign out',
   docs: 'Documentation',
   account: (number: string) => `Account ${number}`,
-  skip: 'Skip to the content',
+  skip: 'Skip to content',
 }
 
 export const state = {
   loading: 'Loading',
-  stale: (age: string) => `These figures are ${age} old. The broker refuses newer ones:`,
-  silent: 'The broker does not answer',
-  silentWhy: 'It may be restarting, or the network is down. The page tries again by itself.',
-  forbidden: 'You have no right to this',
-  gone: 'This does not exist',
-  failed: 'The broker refused this',
-  askFor: 'Whoever manages access can add this statement to one of your policies:',
+  stale: (age: string) => `This data is ${age} old. Refreshing it failed:`,
+  silent: 'The broker is not responding',
+  silentWhy: 'It may be restarting, or the network may be down. The page retries automatically.',
+  forbidden: 'Permission denied',
+  gone: 'Not found',
+  failed: 'The request failed',
+  askFor: 'An administrator can add this statement to one of your policies:',
   request: 'request',
-  again: 'Try again',
+  again: 'Retry',
   outdated: 'This part of the console could not be loaded',
-  outdatedWhy: 'The broker may run another version by now.',
+  outdatedWhy: 'The broker may have been upgraded since this page was opened.',
   reload: 'Reload the page',
 }
 
 export const signIn = {
   title: 'Sign in',
-  why: 'This broker wants a token: that of a user, or one of its operators.',
-  refused: 'The broker does not know this token, or the token has expired.',
+  why: 'This broker requires a user token or an operator token.',
+  refused: 'The token is invalid or has expired.',
   token: 'Token',
   go: 'Sign in',
-  without: 'Go on without a token',
-  plain: 'This connection is not encrypted: whoever listens on the network can read the token.',
-  how: 'An operator makes one for you:',
+  without: 'Continue without a token',
+  plain: 'This connection is not encrypted: anyone on the network path can read the token.',
+  how: 'An operator can create a token for you:',
 }
 
 export const actions = {
