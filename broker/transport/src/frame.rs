@@ -95,7 +95,7 @@ impl Kind {
 
     fn number(self) -> u8 {
         if let Self::Request(verb) = self {
-            assert!(verb <= VERB_MAX, "there is no verb {verb}");
+            assert!(verb <= VERB_MAX, "unknown verb {verb}");
             return REQUEST + verb;
         }
         let mut numbers = Self::NUMBERS.iter();

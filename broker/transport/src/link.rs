@@ -84,7 +84,7 @@ async fn keep<F>(
                 tracing::info!(peer, "connected to a peer");
                 connection.closed().await;
                 connected.send_replace(None);
-                tracing::warn!(peer, "lost a peer");
+                tracing::warn!(peer, "lost the connection to a peer");
                 retry = RETRY_MIN;
             }
             Err(NoConnection::Io(error)) => {

@@ -120,7 +120,7 @@ fn receives_and_acks_go_on_when_btrfs_is_full() {
     consume_on_a_full_disk(&broker, &disk);
     let log = broker.log();
     assert!(
-        !log.contains("frees a spare"),
+        !log.contains("removing a spare"),
         "overwrites needed space: {log}"
     );
 }
@@ -142,5 +142,9 @@ fn receives_and_acks_go_on_when_the_log_is_copied_on_write() {
     broker.keep_data_in(data);
     broker.restart();
     consume_on_a_full_disk(&broker, &disk);
-    assert!(broker.log().contains("frees a spare"), "{}", broker.log());
+    assert!(
+        broker.log().contains("removing a spare"),
+        "{}",
+        broker.log()
+    );
 }

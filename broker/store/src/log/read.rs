@@ -101,7 +101,7 @@ fn check_header(
         damaged(
             file,
             place,
-            "the header of the record is not the one written",
+            "the header of the record does not match the index",
         )
     })
 }

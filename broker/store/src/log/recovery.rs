@@ -96,7 +96,7 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<Opened, LogError>
                 return Err(Damage::new(
                     dir.join("watermark"),
                     0,
-                    format!("missing beside {}", path.display()),
+                    format!("the file is missing, but {} exists", path.display()),
                 )
                 .into());
             }
@@ -346,7 +346,7 @@ impl Files {
                 continue;
             }
             let free = path.with_file_name(format!("{}.free", live_name(id)));
-            disk::rename(&path, &free).map_err(IoFault::at("give back", &path))?;
+            disk::rename(&path, &free).map_err(IoFault::at("recycle", &path))?;
             self.keep_free(free, options)?;
         }
         Ok(())
@@ -366,7 +366,7 @@ fn check_log(file: &SegmentFile, mark: &Mark) -> Result<(), Damage> {
     Err(Damage::new(
         &file.path,
         0,
-        "the segment belongs to another log than the watermark beside it",
+        "the segment and the watermark belong to different logs",
     ))
 }
 
@@ -404,7 +404,7 @@ fn refuse_damage(
     let behind = look_behind(file, buffer, bad);
     if let Some((at, synced)) = behind.proof {
         let reason = format!(
-            "{}, yet the record at {at} says that all before {synced} was on disk",
+            "{}, but the record at {at} shows that data before {synced} was synced",
             scan.reason
         );
         return Err(Damage::new(&file.path, bad.into(), reason).into());
@@ -435,7 +435,7 @@ fn lost(mark: &Mark, missing: &str) -> LogError {
     });
     let reached: Vec<_> = reached.collect();
     LogError::Lost(format!(
-        "{missing} is missing; the watermark says that {} was on disk up to offset {}; {}",
+        "{missing} is missing; the watermark shows that {} was synced up to offset {}; {}",
         live_name(mark.segment),
         mark.offset,
         if reached.is_empty() {

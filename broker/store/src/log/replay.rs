@@ -92,7 +92,7 @@ impl Replay {
         let written = decode_checkpoint(file, found)?;
         self.stream.set_live(written.live.clone());
         if follows && !self.agrees_with(&written) {
-            let reason = "a checkpoint does not agree with the records before it";
+            let reason = "a checkpoint does not match the preceding records";
             return Err(Damage::new(&file.path, found.offset.into(), reason).into());
         }
         for (id, point) in &written.groups {

@@ -64,7 +64,7 @@ impl SegmentFile {
             .parent()
             .expect("a free segment lies in the log's folder");
         let path = dir.join(live_name(id));
-        disk::rename(free, &path).map_err(IoFault::at("take into use", free))?;
+        disk::rename(free, &path).map_err(IoFault::at("activate", free))?;
         let file = OpenOptions::new()
             .read(true)
             .write(true)

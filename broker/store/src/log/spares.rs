@@ -52,7 +52,7 @@ pub(crate) fn run(shared: &Arc<Shared>, mut number: u64) {
                 }
                 Err(fault) => {
                     if !state.starved {
-                        tracing::warn!(%fault, "no further log segment can be had; trying again until it can");
+                        tracing::warn!(%fault, "cannot allocate a log segment; retrying");
                     }
                     state = starve(shared, state);
                 }
@@ -92,15 +92,15 @@ impl Shared {
             let free = state.free.len() as u64;
             self.metrics.segments_free.store(free, Relaxed);
             drop(state);
-            tracing::warn!(%fault, "the disk is full; the log frees a spare segment");
+            tracing::warn!(%fault, "the disk is full; removing a spare log segment");
             if let Err(error) = disk::remove_file(&path) {
-                tracing::warn!(path = %path.display(), %error, "a spare segment cannot be removed");
+                tracing::warn!(path = %path.display(), %error, "cannot remove a spare segment");
             }
             self.spares.notify_all();
             return Ok(());
         }
         drop(state);
-        tracing::warn!(%fault, "the disk is full; the log waits");
+        tracing::warn!(%fault, "the disk is full; log writes are blocked");
         let mut state = self.lock();
         state.stuck = true;
         self.tell_full(&state);
@@ -143,7 +143,7 @@ fn rest<'a>(
         if let Some(Spare { path, .. }) = state.take_smallest(0)
             && let Err(error) = disk::remove_file(&path)
         {
-            tracing::warn!(path = %path.display(), %error, "a segment that is not needed cannot be removed");
+            tracing::warn!(path = %path.display(), %error, "cannot remove an unused segment");
         }
     }
     let free = state.free.len() as u64;
@@ -159,13 +159,14 @@ pub(crate) fn has_room(shared: &Shared, size: u32, stranded: bool) -> Result<(),
     if reserve == 0 || stranded {
         return Ok(());
     }
-    let stat = disk::statvfs(&shared.dir).map_err(IoFault::at("ask for room in", &shared.dir))?;
+    let stat =
+        disk::statvfs(&shared.dir).map_err(IoFault::at("check free space in", &shared.dir))?;
     let free = stat.f_bavail.saturating_mul(stat.f_frsize);
     if free >= reserve + u64::from(size) {
         return Ok(());
     }
     let full = std::io::Error::from(std::io::ErrorKind::StorageFull);
-    Err(IoFault::at("leave room to others in", &shared.dir)(full))
+    Err(IoFault::at("keep the disk reserve in", &shared.dir)(full))
 }
 
 fn is_at_limit(shared: &Shared, state: &State) -> bool {

@@ -62,7 +62,7 @@ fn go_first() {
     /// Niceness is -20 to 19.
     const BEFORE_OTHERS: i32 = -15;
     if let Err(error) = rustix::process::nice(BEFORE_OTHERS) {
-        tracing::debug!(%error, "the log writer runs at the priority of all threads");
+        tracing::debug!(%error, "cannot raise the log writer's priority");
     }
 }
 

@@ -441,7 +441,7 @@ impl Writer {
                 .shared
                 .dir
                 .join(format!("{}.free", live_name(live.file.id)));
-            disk::rename(path, &free).map_err(IoFault::at("give back", path))?;
+            disk::rename(path, &free).map_err(IoFault::at("recycle", path))?;
             state.free.push(Spare { path: free, size });
         } else {
             disk::remove_file(path).map_err(IoFault::at("remove", path))?;

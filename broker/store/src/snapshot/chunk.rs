@@ -132,9 +132,7 @@ impl Header {
             2 => Kind::Middle,
             3 => Kind::Last,
             other => {
-                return Err(bad(format!(
-                    "chunk {sequence} is of the unknown kind {other}"
-                )));
+                return Err(bad(format!("chunk {sequence} has unknown kind {other}")));
             }
         };
         let stream = u64::from_le_bytes([s0, s1, s2, s3, s4, s5, s6, s7]);

@@ -123,7 +123,7 @@ impl Reader {
         }
         if sequence != self.sequence {
             let expected = self.sequence;
-            let reason = format!("chunk {sequence} came where {expected} was expected");
+            let reason = format!("expected chunk {expected}, got {sequence}");
             return Err(bad(reason));
         }
         if *self.stream.get_or_insert(header.stream) != header.stream {
@@ -196,11 +196,12 @@ fn record(kind: u8, key: Bytes, value: Bytes) -> Result<Record, Fault> {
             let place = rows::read_payload_key(&key);
             let count = value.first_chunk().map(|count| u64::from_le_bytes(*count));
             let found = place.zip(count);
-            let (place, count) = found.ok_or_else(|| bad("a payload has no place or count"))?;
+            let (place, count) =
+                found.ok_or_else(|| bad("a payload has no location or reference count"))?;
             Ok(Record::Payload(place, count, value.slice(8..)))
         }
         RECORD_ROW => Ok(Record::Row(key, value)),
-        other => Err(bad(format!("a record is of the unknown kind {other}"))),
+        other => Err(bad(format!("a record has unknown kind {other}"))),
     }
 }
 

@@ -161,14 +161,14 @@ fn damaged_chunks_and_wrong_orders_are_refused_and_change_nothing() {
     };
     let middle = good.len() / 2;
     refused(&good[..good.len() - 1], "without the last");
-    refused(&good[1..], "where 0 was expected");
+    refused(&good[1..], "expected chunk 0, got 1");
     refused(
         &[&good[..=middle], &good[middle..]].concat(),
-        "was expected",
+        "expected chunk",
     );
     refused(
         &[&good[..middle], &good[middle + 1..]].concat(),
-        "was expected",
+        "expected chunk",
     );
     refused(&[&good[..], &good[..1]].concat(), "after the last");
     refused(&changed(middle, &|chunk| chunk.truncate(1_000)), "bytes of");

@@ -97,7 +97,10 @@ impl<'a> Audit<'a> {
         let PayloadRef { index, offset, .. } = place;
         if counted != Some(count) {
             let counted = counted.unwrap_or(0);
-            self.tell(format!("the payload at {offset} of entry {index} has {count} references, {counted} are counted outside the log"));
+            self.tell(format!(
+                "the payload at {offset} of entry {index} has {count} references, but its count \
+                 outside the log is {counted}"
+            ));
         }
         match self.snapshot.payload(place) {
             Ok(Some(_)) => {}
@@ -125,7 +128,10 @@ impl<'a> Audit<'a> {
     fn orphan(&mut self, place: PayloadRef) {
         let PayloadRef { index, offset, .. } = place;
         if !self.spilled.copying {
-            self.tell(format!("the payload at {offset} of entry {index} is kept outside the log, and no row refers to it"));
+            self.tell(format!(
+                "the payload at {offset} of entry {index} is stored outside the log, but no row \
+                 refers to it"
+            ));
         }
     }
 
@@ -139,21 +145,21 @@ impl<'a> Audit<'a> {
             if found != live.references {
                 let counted = live.references;
                 self.tell(format!(
-                    "rows refer {found} times to segment {}, {counted} are counted",
+                    "rows have {found} references to segment {}, but its count is {counted}",
                     segment.0
                 ));
             }
         }
         for (segment, found) in std::mem::take(&mut self.inside) {
             self.tell(format!(
-                "rows refer {found} times to segment {}, none are counted",
+                "rows have {found} references to segment {}, but it has no count",
                 segment.0
             ));
         }
         if self.outside != (self.spilled.payloads, self.spilled.bytes) {
             let ((payloads, bytes), spilled) = (self.outside, &self.spilled);
             let finding = format!(
-                "{payloads} payloads of {bytes} bytes lie outside the log, the sums say {} of {}",
+                "{payloads} payloads of {bytes} bytes are outside the log; expected {} of {}",
                 spilled.payloads, spilled.bytes
             );
             self.tell(finding);

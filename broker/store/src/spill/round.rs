@@ -265,7 +265,7 @@ impl Round {
 
     fn persist(&self) -> Result<(), Fault> {
         let synced = self.store.db.persist(PersistMode::SyncAll);
-        synced.map_err(fault("sync what was moved out of the log"))
+        synced.map_err(fault("sync payloads moved out of the log"))
     }
 }
 
@@ -288,7 +288,7 @@ fn failed(reason: &str) -> Fault {
 }
 
 fn uneven(of: u64) -> Fault {
-    let reason = format!("the references of rows to {of} are not those that were counted");
+    let reason = format!("the references to {of} do not match their count");
     Fault::new("move payloads out of the log", reason)
 }
 

@@ -111,8 +111,8 @@ impl Cell {
         let view = found.filter(|_| same && done);
         let none = || {
             Fault::new(
-                "look at rows",
-                "they cannot be written now, or were replaced",
+                "read rows",
+                "the tables cannot be flushed now, or were replaced",
             )
         };
         view.map(|view| (view, state.home.clone())).ok_or_else(none)

@@ -63,7 +63,7 @@ impl Desk {
             return Err(fault.clone());
         }
         if signal.cells.iter().any(|other| other.id == cell.id) {
-            let reason = format!("group {} has an owner", cell.id);
+            let reason = format!("group {} is already open", cell.id);
             return Err(Fault::new("open tables", reason));
         }
         self.engine.serve(cell.changes());

@@ -35,7 +35,7 @@ pub(crate) fn sweep(
         Ok(payload) => match home.rows.contains_key(rows::payload_count_key(payload)) {
             Ok(true) => None,
             Ok(false) => Some(Ok(payload)),
-            Err(error) => Some(Err(fault("look for orphans")(error))),
+            Err(error) => Some(Err(fault("find orphaned payloads")(error))),
         },
         Err(fault) => Some(Err(fault)),
     });
@@ -43,7 +43,7 @@ pub(crate) fn sweep(
     spilled.copying = false;
     let mut batch = store.db.batch().durability(Some(PersistMode::SyncAll));
     batch.insert(&home.rows, rows::SPILLED, spilled.encode());
-    batch.commit().map_err(fault("remove orphans"))?;
+    batch.commit().map_err(fault("remove orphaned payloads"))?;
     tracing::info!(
         %group, counts, payloads = bytes,
         "removed data left by an interrupted move out of the log"
@@ -84,9 +84,9 @@ pub(crate) fn remove(
         removed += 1;
         if batch.len() >= BATCH_ROWS {
             let full = std::mem::replace(&mut batch, store.db.batch());
-            full.commit().map_err(fault("remove orphans"))?;
+            full.commit().map_err(fault("remove orphaned payloads"))?;
         }
     }
-    batch.commit().map_err(fault("remove orphans"))?;
+    batch.commit().map_err(fault("remove orphaned payloads"))?;
     Ok(removed)
 }

@@ -49,7 +49,7 @@ impl Spilled {
     /// # Errors
     /// Damage, or a newer form.
     pub(crate) fn decode(row: &[u8]) -> Result<Self, Fault> {
-        let bad = |reason: String| Fault::new("read what was moved out of the log", reason);
+        let bad = |reason: String| Fault::new("read the state of payloads outside the log", reason);
         let (version, rest) = row
             .split_first()
             .ok_or_else(|| bad("an empty row".into()))?;

@@ -44,7 +44,7 @@ impl Staging {
         let mut state = cell.lock();
         state.check()?;
         if state.staging {
-            let reason = format!("group {}: another one is being received", cell.id);
+            let reason = format!("group {}: another snapshot is being received", cell.id);
             return Err(Fault::new("receive a snapshot", reason));
         }
         state.staging = true;
@@ -85,7 +85,7 @@ impl Staging {
             let ordered = self.last_payload.is_none_or(|last| last < *place);
             let sound = bytes.as_ref().len() == place.len as usize && *references > 0;
             if !ordered || !sound || !self.last_row.is_empty() {
-                return Err(refused(format!("payload {place:?} does not belong here")));
+                return Err(refused(format!("unexpected payload {place:?}")));
             }
             self.last_payload = Some(*place);
             self.spilled.payloads += 1;
@@ -116,7 +116,7 @@ impl Staging {
                 || (key.first().is_some_and(|first| *first != rows::RESERVED)
                     && PageKey::fits(key));
             if !ours || *key <= self.last_row {
-                return Err(refused(format!("row {key:02x?} does not belong here")));
+                return Err(refused(format!("unexpected row {key:02x?}")));
             }
             self.last_row.clone_from(key);
         }
@@ -188,7 +188,7 @@ impl Staging {
         }
         self.home
             .clone()
-            .ok_or_else(|| refused("it was installed".to_owned()))
+            .ok_or_else(|| refused("it is already installed".to_owned()))
     }
 }
 

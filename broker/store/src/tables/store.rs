@@ -82,7 +82,7 @@ impl TableStore {
         let dir = dir.as_ref();
         if disk::exists(dir) {
             tracing::info!(dir = %dir.display(), "removing tables that were never used");
-            let failed = |error| Fault::new("remove what an interrupted start left", error);
+            let failed = |error| Fault::new("clean up after an interrupted start", error);
             disk::remove_dir_all(dir).map_err(failed)?;
         }
         Self::open(dir, options)
@@ -249,9 +249,9 @@ impl StoreInner {
         let rows = self.keyspace(Part::Rows, group, generation)?;
         let payloads = self.keyspace(Part::Payloads, group, generation)?;
         for keyspace in [&rows, &payloads] {
-            if !keyspace.is_empty().map_err(fault("make a keyspace"))? {
+            if !keyspace.is_empty().map_err(fault("create a keyspace"))? {
                 let reason = format!("group {group}: generation {generation} is not empty");
-                return Err(Fault::new("make a keyspace", reason));
+                return Err(Fault::new("create a keyspace", reason));
             }
         }
         Ok(Home {
@@ -382,7 +382,7 @@ pub(crate) fn read_count(guard: crate::kv::Guard) -> Result<(SegmentId, Live), F
 
 fn read_spilled(keyspace: &Keyspace) -> Result<Spilled, Fault> {
     let row = keyspace.get(rows::SPILLED);
-    let row = row.map_err(fault("read what was moved out of the log"))?;
+    let row = row.map_err(fault("read the state of payloads outside the log"))?;
     row.map_or(Ok(Spilled::default()), |row| Spilled::decode(&row))
 }
 

@@ -64,7 +64,7 @@ fn run_behind_others() {
     /// at full speed.
     const BEHIND_OTHERS: i32 = 5;
     if let Err(error) = rustix::process::nice(BEHIND_OTHERS) {
-        tracing::debug!(%error, "tables are written at the priority of all threads");
+        tracing::debug!(%error, "cannot lower the table writer's priority");
     }
 }
 

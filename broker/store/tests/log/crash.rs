@@ -201,7 +201,7 @@ fn damage_in_the_last_batch_is_told_from_a_torn_tail_once_the_writer_was_idle() 
         (damage.offset, &damage.file),
         (before as u64, &segment_files(crashed.path())[0])
     );
-    assert!(damage.reason.contains("was on disk"), "{damage}");
+    assert!(damage.reason.contains("was synced"), "{damage}");
 }
 
 #[test]
