@@ -1,4 +1,4 @@
-# Three nodes, each with a disk of its own. README.md beside this folder says how to make the secret that they need.
+# Three nodes, each with its own volume. See broker/docs/operate/install.md for the Secret.
 
 # The nodes find each other by it, also before they are ready: a cluster forms when all of them have met.
 apiVersion: v1
