@@ -9,7 +9,7 @@ scrape_configs:
   - job_name: millrace
     static_configs:
       - targets: ["one:7440", "two:7440", "three:7440"]
-    # The key of a user who may read the metrics, if the brokers want tokens: README.md shows how to make one.
+    # If the brokers require authentication: see broker/docs/operate/monitoring.md.
     #authorization:
     #  credentials_file: /etc/prometheus/millrace-key
 
