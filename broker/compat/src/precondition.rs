@@ -4,7 +4,28 @@ use millrace_model::Revision;
 use millrace_service::{Precondition, Tag};
 
 /// The maximum number of attempts at an update that conflicts with concurrent updates.
-pub(crate) const ATTEMPTS_MAX: usize = 8;
+const ATTEMPTS_MAX: usize = 8;
+
+/// An error in the form of a protocol.
+pub(crate) trait ProtocolError {
+    /// The broker's own code for the error.
+    fn problem(&self) -> &str;
+}
+
+/// Runs a read-modify-write update, and repeats it while it conflicts with concurrent updates.
+pub(crate) async fn retry_conflicts<T, E, F>(attempt: impl Fn() -> F) -> Result<T, E>
+where
+    E: ProtocolError,
+    F: Future<Output = Result<T, E>>,
+{
+    for _ in 1..ATTEMPTS_MAX {
+        match attempt().await {
+            Err(error) if error.problem() == "precondition_failed" => {}
+            done => return done,
+        }
+    }
+    attempt().await
+}
 
 /// The resource must not exist yet.
 pub(crate) fn absent() -> Precondition {

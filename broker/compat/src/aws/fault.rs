@@ -5,6 +5,7 @@ use millrace_model::problem::excerpt;
 use millrace_service::ServiceError;
 
 use super::wording;
+use crate::precondition::ProtocolError;
 
 /// A kind of error: SDKs make an exception class of each.
 #[derive(Debug, PartialEq, Eq)]
@@ -183,6 +184,12 @@ impl Fault {
             "Receiver"
         };
         format!("{};{whose}", self.kind.code)
+    }
+}
+
+impl ProtocolError for Fault {
+    fn problem(&self) -> &str {
+        &self.problem
     }
 }
 

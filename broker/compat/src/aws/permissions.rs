@@ -7,19 +7,17 @@
 use millrace_model::access::{PolicyOwner, ResourcePolicyConfig, clouds};
 use millrace_model::catalog::ResourcePolicy;
 use millrace_model::{document, limit};
-use millrace_service::{Precondition, Tag};
+use millrace_service::Precondition;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::call::Call;
 use super::fault::Fault;
 use super::list;
+use crate::precondition::{absent, retry_conflicts, unchanged};
 
 /// The attribute with the policy.
 pub(crate) const POLICY: &str = "Policy";
-
-/// Most attempts at a change that conflicts with concurrent changes.
-const ATTEMPTS_MAX: usize = 8;
 
 /// What `AddPermission` and `RemovePermission` ask for.
 #[derive(Default, Deserialize)]
@@ -168,9 +166,7 @@ impl Guarded<'_> {
         change: impl Fn(&mut Vec<Value>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         let (service, principal) = (self.call.service(), self.call.principal);
-        let mut attempt = 0;
-        loop {
-            attempt += 1;
+        retry_conflicts(|| async {
             let present = match service.auth().resource_policy(principal, &self.owner).await {
                 Ok(policy) => Some(policy),
                 Err(denied) if denied.code() == "policy_not_found" => None,
@@ -182,7 +178,8 @@ impl Guarded<'_> {
                 one => vec![one],
             };
             change(&mut statements)?;
-            let unchanged = unchanged(present.as_deref());
+            let unchanged =
+                present.map_or_else(absent, |policy| unchanged(policy.settings.version));
             let owner = self.owner.clone();
             let changed = if statements.is_empty() {
                 let deleted = service
@@ -197,13 +194,9 @@ impl Guarded<'_> {
                     .put_resource_policy(principal, owner, config, &unchanged);
                 put.await.map(drop)
             };
-            match changed {
-                Ok(()) => return Ok(()),
-                Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {
-                }
-                Err(denied) => return Err(denied.into()),
-            }
-        }
+            Ok(changed?)
+        })
+        .await
     }
 
     fn document(&self, present: Option<&ResourcePolicy>) -> Result<Value, Fault> {
@@ -231,16 +224,6 @@ impl Guarded<'_> {
             "Action": one_or_all(actions.collect()),
             "Resource": self.arn,
         })
-    }
-}
-
-/// The condition for replacing a policy: it is still the one that was read.
-fn unchanged(present: Option<&ResourcePolicy>) -> Precondition {
-    let version = present.map(|policy| Tag::Version(policy.settings.version));
-    let none = version.is_none().then_some(Tag::Any);
-    Precondition {
-        matches: version.into_iter().collect(),
-        matches_none: none.into_iter().collect(),
     }
 }
 

@@ -10,7 +10,6 @@ use serde::Serialize;
 
 use super::fault::{Fault, Kind};
 use super::parameters::Parameters;
-use crate::precondition::ATTEMPTS_MAX;
 use crate::settings::Settings;
 
 /// Longest name of a queue, a topic or a subscription, in bytes.
@@ -134,17 +133,4 @@ impl Call {
 /// Whole seconds since 1970.
 pub(super) fn seconds(time: Timestamp) -> u64 {
     time.0 / 1_000
-}
-
-/// Makes a change, and retries after a conflict with a concurrent change.
-pub(super) async fn persistently<'a, T>(
-    attempt: impl Fn() -> BoxFuture<'a, Result<T, Fault>>,
-) -> Result<T, Fault> {
-    for _ in 1..ATTEMPTS_MAX {
-        match attempt().await {
-            Err(fault) if fault.problem == "precondition_failed" => {}
-            done => return done,
-        }
-    }
-    attempt().await
 }

@@ -4,6 +4,8 @@ use millrace_model::problem::excerpt;
 use millrace_service::ServiceError;
 use serde::Serialize;
 
+use crate::precondition::ProtocolError;
+
 /// A kind of error (<https://cloud.tencent.com/document/product/406/5903>).
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Kind {
@@ -202,6 +204,12 @@ impl Fault {
     /// The message of the older API.
     pub(super) fn message(&self) -> String {
         format!("({}){}", self.kind.module, self.text())
+    }
+}
+
+impl ProtocolError for Fault {
+    fn problem(&self) -> &str {
+        &self.problem
     }
 }
 

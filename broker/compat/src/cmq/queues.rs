@@ -8,9 +8,9 @@ use millrace_service::{Precondition, RewindTo, Tag};
 use serde_json::json;
 
 use super::attributes::{self, queue_id};
-use super::call::{Call, Output, persistently, seconds};
+use super::call::{Call, Output, seconds};
 use super::fault::{Fault, Kind};
-use crate::precondition::unchanged;
+use crate::precondition::{retry_conflicts, unchanged};
 
 /// `CreateQueue`.
 pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
@@ -52,7 +52,7 @@ pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
 
 /// `SetQueueAttributes`.
 pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
-    persistently(|| Box::pin(change_once(call))).await
+    retry_conflicts(|| change_once(call)).await
 }
 
 async fn change_once(call: &Call) -> Result<Output, Fault> {
@@ -64,7 +64,7 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
 
 /// `UnbindDeadLetter`: removes the dead-letter policy of a queue.
 pub(super) async fn unbind(call: &Call) -> Result<Output, Fault> {
-    persistently(|| Box::pin(unbind_once(call))).await
+    retry_conflicts(|| unbind_once(call)).await
 }
 
 async fn unbind_once(call: &Call) -> Result<Output, Fault> {
@@ -86,7 +86,7 @@ async fn queue(call: &Call, parameter: &str) -> Result<Arc<Queue>, Fault> {
 }
 
 /// Changes a queue that nobody has changed since it was read.
-async fn put(call: &Call, queue: &Queue, config: QueueConfig) -> Result<Output, Fault> {
+pub(super) async fn put(call: &Call, queue: &Queue, config: QueueConfig) -> Result<Output, Fault> {
     let (service, name) = (call.service(), queue.name.clone());
     let unchanged = unchanged(queue.settings.version);
     service

@@ -9,12 +9,13 @@ use millrace_service::{Precondition, ServiceError};
 use serde_json::{Value, json};
 
 use super::attributes::label;
-use super::call::{Call, Output, persistently};
+use super::call::{Call, Output};
 use super::endpoint::{self, Content, Strategy};
 use super::fault::{Fault, Kind};
 use super::message::{TAGS_MAX, check_key, check_tags};
+use super::queues;
 use super::topics::{Filtering, filtering, topic};
-use crate::precondition::{absent, unchanged};
+use crate::precondition::{absent, retry_conflicts, unchanged};
 
 /// The label with the strategy of a subscription to a queue, which has no use for one.
 const STRATEGY: &str = "notifyStrategy";
@@ -184,7 +185,7 @@ pub(super) async fn of(call: &Call, subscription: &Subscription) -> Result<Value
 
 /// `SetSubscriptionAttributes`.
 pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
-    persistently(|| Box::pin(change_once(call))).await
+    retry_conflicts(|| change_once(call)).await
 }
 
 async fn change_once(call: &Call) -> Result<Output, Fault> {
@@ -222,18 +223,13 @@ async fn change_endpoint(call: &Call, queue: &millrace_model::catalog::Queue) ->
     if config == queue.settings.config {
         return Ok(());
     }
-    let (service, name) = (call.service(), queue.name.clone());
-    let unchanged = unchanged(queue.settings.version);
-    service
-        .catalog()
-        .put_queue(call.principal, name, config, &unchanged)
-        .await?;
+    queues::put(call, queue, config).await?;
     Ok(())
 }
 
 /// `ClearSubscriptionFilterTags`.
 pub(super) async fn clear_tags(call: &Call) -> Result<Output, Fault> {
-    persistently(|| Box::pin(clear_tags_once(call))).await
+    retry_conflicts(|| clear_tags_once(call)).await
 }
 
 async fn clear_tags_once(call: &Call) -> Result<Output, Fault> {

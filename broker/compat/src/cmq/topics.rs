@@ -8,9 +8,9 @@ use millrace_service::Precondition;
 use serde_json::{Value, json};
 
 use super::attributes::{QPS, SIZE_DEFAULT, SIZE_MIN, label, set_labels, tags, trace};
-use super::call::{Call, Output, persistently};
+use super::call::{Call, Output};
 use super::fault::{Fault, Kind};
-use crate::precondition::{absent, unchanged};
+use crate::precondition::{absent, retry_conflicts, unchanged};
 
 /// The label that says what the subscriptions of a topic filter by.
 const FILTER_TYPE: &str = "filterType";
@@ -88,7 +88,7 @@ pub(super) async fn topic(call: &Call) -> Result<Arc<Topic>, Fault> {
 
 /// `SetTopicAttributes`.
 pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
-    persistently(|| Box::pin(change_once(call))).await
+    retry_conflicts(|| change_once(call)).await
 }
 
 async fn change_once(call: &Call) -> Result<Output, Fault> {

@@ -9,7 +9,7 @@ use millrace_service::{Principal, Span};
 use super::fault;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
-use crate::precondition::{ATTEMPTS_MAX, unchanged};
+use crate::precondition::{retry_conflicts, unchanged};
 
 /// The name of a subscription: a digest of topic, protocol and consumer. So concurrent requests to
 /// subscribe one consumer create only one subscription.
@@ -49,9 +49,7 @@ pub(super) async fn edit_topic(
     change: impl Fn(&mut TopicConfig) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
     let service = call.service();
-    let mut attempt = 0;
-    loop {
-        attempt += 1;
+    retry_conflicts(|| async {
         let topic = service.catalog().topic(call.principal, name).await?;
         let mut config = topic.settings.config.clone();
         change(&mut config)?;
@@ -60,10 +58,8 @@ pub(super) async fn edit_topic(
             service
                 .catalog()
                 .put_topic(call.principal, topic.name.clone(), config, &unchanged);
-        match put.await {
-            Ok(_) => return Ok(()),
-            Err(error) if error.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
+        put.await?;
+        Ok(())
+    })
+    .await
 }

@@ -23,7 +23,7 @@ use super::credentials::EndpointUrl;
 use super::{catalog, certificate, delivery, fault, settings};
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
-use crate::precondition::{ATTEMPTS_MAX, absent, unchanged};
+use crate::precondition::{absent, retry_conflicts, unchanged};
 
 /// The prefix of the names of these queues.
 const QUEUE: &str = "sns-";
@@ -181,9 +181,7 @@ async fn edit(
     change: impl Fn(&mut QueueConfig),
 ) -> Result<(), Fault> {
     let (service, own) = (call.service(), queue_name(subscription)?);
-    let mut attempt = 0;
-    loop {
-        attempt += 1;
+    retry_conflicts(|| async {
         let (present, unchanged) = match service.context().known_queue(own.as_str()) {
             Some(queue) => (
                 queue.settings.config.clone(),
@@ -199,12 +197,10 @@ async fn edit(
         let put = service
             .catalog()
             .put_queue(principal, own.clone(), config, &unchanged);
-        match put.await {
-            Ok(_) => return Ok(()),
-            Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
-            Err(denied) => return Err(denied.into()),
-        }
-    }
+        put.await?;
+        Ok(())
+    })
+    .await
 }
 
 /// Sets the settings of a queue that its subscription decides. The others stay.

@@ -14,7 +14,7 @@ use super::{endpoint, fault, list, settings};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
-use crate::precondition::{ATTEMPTS_MAX, unchanged};
+use crate::precondition::{retry_conflicts, unchanged};
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -87,9 +87,7 @@ pub(super) async fn edit(
     (topic, name): &(Name, Name),
     change: impl Fn(&Topic, &mut SubscriptionConfig) -> Result<(), Fault>,
 ) -> Result<(Arc<Topic>, Arc<Subscription>), Fault> {
-    let mut attempt = 0;
-    loop {
-        attempt += 1;
+    retry_conflicts(|| async {
         let (found, subscription) = find(call, principal, topic, name).await?;
         let mut config = subscription.settings.config.clone();
         change(&found, &mut config)?;
@@ -99,12 +97,9 @@ pub(super) async fn edit(
             service
                 .catalog()
                 .put_subscription(principal, own, name.clone(), config, &unchanged);
-        match put.await {
-            Ok(put) => return Ok((found, put.thing)),
-            Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
-            Err(denied) => return Err(gone(denied)),
-        }
-    }
+        Ok((found, put.await.map_err(gone)?.thing))
+    })
+    .await
 }
 
 fn shown(call: &Call, topic: &str, subscription: &Subscription) -> Value {

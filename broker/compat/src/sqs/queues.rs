@@ -21,7 +21,7 @@ use crate::aws::call::{Call, missing_queue};
 use crate::aws::fault::{Fault, Kind};
 use crate::aws::permissions::POLICY;
 use crate::aws::{list, number};
-use crate::precondition::{ATTEMPTS_MAX, absent, unchanged};
+use crate::precondition::{absent, retry_conflicts, unchanged};
 
 /// Longest name of a queue, in bytes.
 const NAME_BYTES_MAX: usize = 80;
@@ -268,9 +268,7 @@ pub(super) async fn edit(
     change: impl Fn(&mut QueueConfig) -> Result<(), Fault>,
 ) -> Result<Arc<Queue>, Fault> {
     let service = call.service();
-    let mut attempt = 0;
-    loop {
-        attempt += 1;
+    retry_conflicts(|| async {
         let queue = service
             .catalog()
             .queue(call.principal, name)
@@ -283,12 +281,12 @@ pub(super) async fn edit(
             service
                 .catalog()
                 .put_queue(call.principal, queue.name.clone(), config, &unchanged);
-        match put.await {
-            Ok(put) => return Ok(put.thing),
-            Err(denied) if denied.code() == "precondition_failed" && attempt < ATTEMPTS_MAX => {}
-            Err(denied) => return Err(config_fault(denied, name, attributes)),
-        }
-    }
+        let put = put
+            .await
+            .map_err(|error| config_fault(error, name, attributes));
+        Ok(put?.thing)
+    })
+    .await
 }
 
 /// `ListQueues`.
