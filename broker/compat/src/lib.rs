@@ -1,16 +1,17 @@
-//! Other protocols on the port of the broker, so that SDKs of other services work unmodified.
+//! Protocol adapters that let the SDKs of Amazon SQS and SNS, Tencent CMQ and Azure Event Grid use
+//! the broker unmodified, on the same port as the native API.
 //!
-//! A request that no route of ours takes comes here (`recognise`). Its protocol is read into the
-//! same JSON shapes, whichever form it has (`aws/form`), an action of a table answers it (`sqs`,
-//! `sns`), and the answer is written in the form of the request (`aws/xml`).
+//! The gateway passes requests that match no native route to [`CompatAdapter`]. For AWS,
+//! `recognise` identifies the service, `aws::form` converts query parameters to the shapes of the
+//! JSON protocol, a handler in `sqs` or `sns` runs the action, and the response is encoded as JSON
+//! or XML to match the request. `cmq` and `event_grid` have their own wire formats.
 //!
-//! No rule of the broker is here: actions ask [`millrace_service::Service`], as our own routes do.
-//! What they take from and give to clients is described in `broker/docs`: `sqs.md`, `sns.md`,
-//! `cmq.md` and `event-grid.md`.
+//! This crate only translates: handlers call [`millrace_service::Service`], as the native routes
+//! do. The supported actions and their limits are documented in `broker/docs/migrate`.
 
+mod adapter;
 mod aws;
 mod cmq;
-mod door;
 mod event_grid;
 mod precondition;
 mod recognise;
@@ -18,5 +19,5 @@ mod settings;
 mod sns;
 mod sqs;
 
-pub use door::Doors;
+pub use adapter::CompatAdapter;
 pub use settings::Settings;

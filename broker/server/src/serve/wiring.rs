@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use millrace_cli::failure::Usage;
 use millrace_cluster::{Cluster, ClusterOptions};
-use millrace_compat::{Doors, Settings};
+use millrace_compat::{CompatAdapter, Settings};
 use millrace_gateway::{Docs, DocsFile, Gateway, GatewayConfig, ProtocolAdapter, Providers};
 use millrace_model::board::Board;
 use millrace_model::report::FailingPushes;
@@ -272,7 +272,7 @@ fn front(
         is_local,
         ..defaults
     };
-    let gateway = Gateway::new(service.clone(), settings, registry, doors(config));
+    let gateway = Gateway::new(service.clone(), settings, registry, adapters(config));
     (service, gateway, (pusher, notifications))
 }
 
@@ -293,8 +293,8 @@ fn docs(name: &str) -> Option<DocsFile> {
     })
 }
 
-/// The protocols of others that are served as well.
-fn doors(config: &Config) -> Vec<Arc<dyn ProtocolAdapter>> {
+/// The adapters for the APIs of other services, unless they are disabled.
+fn adapters(config: &Config) -> Vec<Arc<dyn ProtocolAdapter>> {
     let settings = Settings {
         account: config.aws_account.clone(),
         public_url: config.public_url.clone(),
@@ -302,7 +302,7 @@ fn doors(config: &Config) -> Vec<Arc<dyn ProtocolAdapter>> {
         ..Settings::default()
     };
     match config.other_apis {
-        true => vec![Arc::new(Doors::new(settings))],
+        true => vec![Arc::new(CompatAdapter::new(settings))],
         false => Vec::new(),
     }
 }

@@ -1,4 +1,5 @@
-//! The door: reads a request, finds its action, and answers in the form of the request.
+//! The entry point: passes CMQ and Event Grid requests to their modules, and handles those of AWS
+//! by finding the action, authenticating the caller and encoding the response.
 
 use std::sync::Arc;
 
@@ -28,20 +29,20 @@ const AMZ_JSON: &str = "application/x-amz-json-1.0";
 /// Actions of SQS that the URL of a queue does not take.
 const NOT_OF_A_QUEUE: [&str; 2] = ["CreateQueue", "ListQueues"];
 
-/// Bodies up to so many bytes are copied: those of receives.
+/// Bodies up to this size, such as those of receives, are copied.
 const SMALL_BYTES_MAX: usize = 1_024;
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 const ERROR: HeaderName = HeaderName::from_static("x-amzn-query-error");
 
-/// The protocols of SQS, SNS and STS.
+/// Serves the APIs of SQS, SNS, STS, CMQ and Event Grid.
 #[derive(Debug)]
-pub struct Doors {
+pub struct CompatAdapter {
     settings: Arc<Settings>,
 }
 
-impl Doors {
-    /// The protocols, with what their clients are told.
+impl CompatAdapter {
+    /// Creates the adapter.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         Self {
@@ -50,7 +51,7 @@ impl Doors {
     }
 }
 
-impl ProtocolAdapter for Doors {
+impl ProtocolAdapter for CompatAdapter {
     fn actions(&self) -> Vec<&'static str> {
         let all = sqs::ACTIONS.iter().chain(sns::ACTIONS);
         let all = all.chain(identity::ACTIONS);
@@ -66,21 +67,21 @@ impl ProtocolAdapter for Doors {
     }
 
     fn handle(&self, visit: AdapterRequest) -> BoxFuture<'static, AdapterResponse> {
-        Box::pin(answer(Arc::clone(&self.settings), visit))
+        Box::pin(respond(Arc::clone(&self.settings), visit))
     }
 }
 
-/// The form of an answer.
+/// The encoding of a response.
 enum Form {
     Json,
     /// XML as this service writes it.
     Xml(Api),
-    /// The same answers in JSON.
+    /// The query protocol's responses as JSON.
     Plain,
 }
 
 impl Form {
-    /// The form of answers of the query protocol.
+    /// The encoding that a client of the query protocol accepts.
     fn of(head: &Parts, api: Api) -> Self {
         let accepted = head.headers.get(ACCEPT).map_or(&[][..], |it| it.as_bytes());
         match accepted.starts_with(b"application/json") {
@@ -90,8 +91,8 @@ impl Form {
     }
 }
 
-/// An action that was asked for, and how to answer.
-struct Found {
+/// The requested action with its input, and the encoding of the response.
+struct ParsedRequest {
     form: Form,
     action: Result<&'static Action, Fault>,
     input: Input,
@@ -132,7 +133,7 @@ fn unknown_operation() -> AdapterResponse {
     }
 }
 
-async fn answer(settings: Arc<Settings>, mut visit: AdapterRequest) -> AdapterResponse {
+async fn respond(settings: Arc<Settings>, mut visit: AdapterRequest) -> AdapterResponse {
     if event_grid::is_asked(&visit.head) {
         return event_grid::answer(visit).await;
     }
@@ -155,7 +156,7 @@ async fn answer(settings: Arc<Settings>, mut visit: AdapterRequest) -> AdapterRe
             return write(&form, None, Err(denied.into()), &request);
         }
     };
-    let Found {
+    let ParsedRequest {
         form,
         action,
         input,
@@ -211,8 +212,8 @@ fn account_of_link(settings: &Settings, input: &Input) -> Option<Account> {
     }
 }
 
-/// What a request with this body asks for.
-fn find(head: &Parts, body: &Bytes) -> Found {
+/// Finds the action of a request and reads its parameters.
+fn find(head: &Parts, body: &Bytes) -> ParsedRequest {
     let form = form_of(head);
     let parameters = parameters(&form, head, body);
     let parameters = match parameters {
@@ -227,7 +228,7 @@ fn find(head: &Parts, body: &Bytes) -> Found {
     let by_action = || api_of(head, name).filter(|_| version.is_none());
     let asked = recognise::asked(head, version);
     match asked.or_else(|| by_action().map(Asked::Query)) {
-        Some(Asked::SqsJson(name)) => Found {
+        Some(Asked::SqsJson(name)) => ParsedRequest {
             form,
             action: find_action(sqs::ACTIONS, name),
             input: Input::Json(apart(body)),
@@ -239,7 +240,7 @@ fn find(head: &Parts, body: &Bytes) -> Found {
                 NOT_OF_A_QUEUE.contains(&name) && queue_of_path(head.uri.path()).is_some();
             let actions = if is_elsewhere { &[] } else { actions };
             let action = find_action(actions, name);
-            Found {
+            ParsedRequest {
                 form: Form::of(head, api),
                 action,
                 input: Input::Form(parameters),
@@ -278,8 +279,8 @@ fn apart(body: &Bytes) -> Bytes {
     }
 }
 
-fn unknown(form: Form, fault: Fault) -> Found {
-    Found {
+fn unknown(form: Form, fault: Fault) -> ParsedRequest {
+    ParsedRequest {
         form,
         action: Err(fault),
         input: Input::Form(Map::new()),
@@ -311,7 +312,7 @@ fn form_of(head: &Parts) -> Form {
     }
 }
 
-/// The XML namespace of a service's answers, and how they write lists.
+/// The XML namespace of a service's responses, and how they write lists.
 fn style(api: Api) -> (&'static str, Lists) {
     match api {
         Api::Sns => ("http://sns.amazonaws.com/doc/2010-03-31/", Lists::Wrapped),
@@ -320,7 +321,7 @@ fn style(api: Api) -> (&'static str, Lists) {
     }
 }
 
-/// What the query protocol says of a fault.
+/// The error message in the query protocol.
 fn queried(fault: &Fault) -> &str {
     match fault.kind == &Kind::QUEUE_MISSING {
         true => "The specified queue does not exist for this wsdl version.",
