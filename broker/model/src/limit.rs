@@ -221,7 +221,7 @@ pub const TOPIC_SUBSCRIPTIONS_MAX: usize = 10_000;
 /// Most subscriptions of a topic that run over the events which it keeps: each of them reads all.
 pub const TOPIC_CURSORS_MAX: usize = 32;
 
-/// Longest chain of topics that an event may follow (`docs/reference/api.md`: chains up to 8 hops).
+/// Longest chain of topics that an event may follow (`docs/reference/limits.md`).
 pub const TOPIC_HOPS_MAX: usize = 8;
 
 /// Most deliveries of one event over all its subscriptions and hops. Each park counts, and so does

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use crate::limit;
 use crate::problem::Problem;
 
-/// The transaction settings of a queue (`docs/reference/api.md`, Transactions).
+/// The transaction settings of a queue (`docs/guides/transactions.md`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Transactions {
