@@ -67,7 +67,6 @@ mod proxy;
 mod push;
 mod queue_edges;
 mod queues;
-mod readme;
 mod redos;
 mod redrives;
 mod released;

@@ -1,8 +1,8 @@
-//! The commands on our pages, typed as a reader types them.
+//! Runs the commands in the README and the manual.
 //!
-//! Blocks marked `sh` are run one after the other in one shell, beside a broker of their own. What
-//! the page shows behind a block must be what the block prints. With `UPDATE=1` the test writes the
-//! output that changed, or that has a `…`, into the page.
+//! The `sh` blocks of a page run in one shell, and each must print the output that follows it on the
+//! page. With `UPDATE=1`, `each_page_runs_on_an_empty_broker` rewrites output that has changed or
+//! contains a `…`.
 
 use std::env;
 use std::fmt::Write as _;
@@ -11,9 +11,11 @@ use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
 use std::thread;
 
 use millrace_tests::{Broker, millrace, repository};
+use tempfile::TempDir;
 
 use crate::shown::is_shown;
 
@@ -26,6 +28,20 @@ const END: &str = "--- end of block";
 /// Pages that are tried at one time: most of their time is waiting.
 const PAGES_MAX: usize = 4;
 
+/// Commands that report on the whole broker, so that their output depends on earlier pages.
+const GLOBAL_COMMANDS: [&str; 4] = [
+    "millrace backup",
+    "millrace doctor",
+    "millrace restore",
+    "millrace top --",
+];
+
+/// Stops the nodes that a page started, and ends a loop that waits in vain.
+const PRELUDE: &str = r#"set -euo pipefail
+trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT
+sleep() { [ $SECONDS -lt 600 ] && command sleep "$@"; }
+"#;
+
 /// A block of commands, and the output that the page shows behind it.
 struct Block {
     commands: String,
@@ -34,61 +50,96 @@ struct Block {
 
 #[test]
 #[ignore = "needs curl and jq; run by tests/run integration"]
-fn the_commands_of_the_documentation_do_what_it_says() {
-    let docs = repository().join("broker/docs");
-    let folders = fs::read_dir(docs).expect("the documentation");
-    let folders = folders.filter_map(|entry| fs::read_dir(entry.expect("an entry").path()).ok());
-    let files = folders.flatten();
-    let files = files.map(|entry| entry.expect("an entry").path());
-    let mut pages: Vec<PathBuf> = files.filter(|path| has_commands(path)).collect();
-    pages.sort();
-    assert!(pages.len() > 8, "{pages:?}");
-    let share = pages.len().div_ceil(PAGES_MAX);
+fn each_page_runs_on_an_empty_broker() {
+    let is_update = env::var_os("UPDATE").is_some();
+    let pages = pages();
+    let remaining = Mutex::new(pages.iter());
+    let next = || remaining.lock().expect("not poisoned").next();
     thread::scope(|scope| {
-        for pages in pages.chunks(share) {
-            scope.spawn(move || pages.iter().for_each(|page| try_page(page)));
+        for _ in 0..PAGES_MAX {
+            scope.spawn(|| {
+                while let Some(page) = next() {
+                    Reader::new().follow(page, &blocks(&read(page)), is_update);
+                }
+            });
         }
     });
 }
 
-fn has_commands(page: &Path) -> bool {
-    let is_page = page.extension().is_some_and(|end| end == "md");
-    is_page
-        && fs::read_to_string(page)
-            .expect("text")
-            .contains("\n```sh\n")
-}
-
-/// Runs the commands of a page in a folder that has nothing but the plugins that ship.
-fn try_page(page: &Path) {
-    let text = fs::read_to_string(page).expect("text");
-    let folder = tempfile::tempdir().expect("a folder");
-    symlink(repository().join("plugins"), folder.path().join("plugins")).expect("a link");
-    check(page, &text, folder.path());
-}
-
-/// Types the commands of a page, or of a part of it, in this folder, and compares what they print.
-pub(crate) fn check(page: &Path, text: &str, folder: &Path) {
-    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
-    broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
-    broker.restart();
-    let blocks = blocks(text);
-    let name = page.display();
-    assert!(!blocks.is_empty(), "{name} has commands");
-    let printed = run(page, &broker, &blocks, folder);
-    for (block, printed) in blocks.iter().zip(&printed) {
-        let Some(shown) = &block.output else { continue };
-        // The doctor adds a finding if the temporary directory is on tmpfs or overlayfs.
-        if printed.contains("stores its data on ") {
+/// Fails if two tutorials use the same name, or one depends on the broker being empty.
+#[test]
+#[ignore = "needs curl and jq; run by tests/run integration"]
+fn the_pages_run_in_order_on_one_broker() {
+    let reader = Reader::new();
+    for page in pages() {
+        let mut blocks = blocks(&read(&page));
+        // These pages start nodes of their own.
+        if blocks.iter().any(|it| it.commands.contains("--cluster ")) {
             continue;
         }
-        let (printed, shown) = (printed.trim(), shown.trim());
-        if env::var_os("UPDATE").is_some() {
-            update(page, shown, &printed.replace(broker.url(), SERVERS[0]));
-        } else {
-            let commands = &block.commands;
-            let context = format!("{name}: {commands}printed\n{printed}\nand it shows\n{shown}");
-            assert!(is_shown(printed, shown), "{context}");
+        for block in &mut blocks {
+            let is_global = |command| block.commands.contains(command);
+            if GLOBAL_COMMANDS.into_iter().any(is_global) {
+                block.output = None;
+            }
+        }
+        reader.follow(&page, &blocks, false);
+    }
+}
+
+/// The README and the pages of the manual that have commands, in the order of the contents.
+fn pages() -> Vec<PathBuf> {
+    let docs = repository().join("broker/docs");
+    let contents = read(&docs.join("README.md"));
+    let items = contents.lines().filter(|line| line.starts_with("- ["));
+    let links = items.filter_map(|item| item.split_once("](")?.1.split(')').next());
+    let manual = links.filter(|link| !link.starts_with("../"));
+    let mut pages = vec![repository().join("README.md")];
+    pages.extend(manual.map(|link| docs.join(link)));
+    pages.retain(|page| read(page).contains("\n```sh\n"));
+    assert!(pages.len() > 15, "{pages:?}");
+    pages
+}
+
+fn read(page: &Path) -> String {
+    fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()))
+}
+
+/// What a reader starts with: an empty broker, and a directory with the shipped plugins.
+struct Reader {
+    broker: Broker,
+    folder: TempDir,
+}
+
+impl Reader {
+    fn new() -> Self {
+        let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+        broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
+        broker.restart();
+        let folder = tempfile::tempdir().expect("a folder");
+        symlink(repository().join("plugins"), folder.path().join("plugins")).expect("a link");
+        Self { broker, folder }
+    }
+
+    /// Runs the blocks of a page and compares their output with what the page shows.
+    fn follow(&self, page: &Path, blocks: &[Block], is_update: bool) {
+        let printed = run(page, &self.broker, blocks, self.folder.path());
+        for (block, printed) in blocks.iter().zip(&printed) {
+            let Some(shown) = &block.output else { continue };
+            // The doctor adds a finding if the temporary directory is on tmpfs or overlayfs.
+            if printed.contains("stores its data on ") {
+                continue;
+            }
+            let (printed, shown) = (printed.trim(), shown.trim());
+            if is_update {
+                update(page, shown, &printed.replace(self.broker.url(), SERVERS[0]));
+            } else {
+                let (name, commands) = (page.display(), &block.commands);
+                assert!(
+                    is_shown(printed, shown),
+                    "{name}: {commands}printed\n{printed}\nbut the page shows\n{shown}"
+                );
+            }
         }
     }
 }
@@ -127,7 +178,7 @@ fn blocks(text: &str) -> Vec<Block> {
 
 /// Runs all blocks in one shell; gives the output of each.
 fn run(page: &Path, broker: &Broker, blocks: &[Block], folder: &Path) -> Vec<String> {
-    let mut script = "set -euo pipefail\n".to_owned();
+    let mut script = PRELUDE.to_owned();
     for block in blocks {
         let _ = writeln!(script, "{}echo '{END}'", block.commands);
     }
@@ -136,7 +187,6 @@ fn run(page: &Path, broker: &Broker, blocks: &[Block], folder: &Path) -> Vec<Str
     for server in SERVERS {
         script = script.replace(server, broker.url());
     }
-    script = script.replace("$PWD/target/release", &programs);
     // The ports of a cluster on one machine: 7441 to 7449 for clients, 7451 to 7459 for nodes.
     if script.contains(":744") {
         let (clients, nodes) = (free_ports(), free_ports());
@@ -149,6 +199,7 @@ fn run(page: &Path, broker: &Broker, blocks: &[Block], folder: &Path) -> Vec<Str
         .current_dir(folder)
         .env("PATH", format!("{programs}:{path}"))
         .env("MILLRACE_SERVER", broker.url())
+        .env("XDG_CONFIG_HOME", folder)
         .output()
         .expect("bash is there");
     let printed = String::from_utf8(output.stdout).expect("text");

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::path::Path;
 
 use super::*;
 
@@ -19,6 +20,9 @@ fn every_page_is_in_the_contents() {
     let folders = folders.filter_map(|entry| fs::read_dir(entry.expect("an entry").path()).ok());
     for entry in folders.flatten() {
         let path = entry.expect("an entry").path();
+        if path.extension().is_none_or(|extension| extension != "md") {
+            continue;
+        }
         let name = path.file_stem().expect("a name").to_string_lossy();
         let is_there = file(&format!("{name}.html")).is_some();
         assert!(is_there, "broker/docs/README.md has no line for {name}.md");
@@ -51,7 +55,40 @@ fn no_link_is_dead() {
         }
     }
     assert!(dead.is_empty(), "dead links: {dead:#?}");
-    assert!(anchors["errors.html"].contains("queue_full"));
+}
+
+/// Release 0.1.0 prints these links in errors, in the console and at startup.
+#[test]
+fn links_printed_by_the_release_still_resolve() {
+    let interface = fs::read_to_string("../../tests/release/0.1.0/interface.txt").expect("a file");
+    let errors = interface.lines().filter_map(|it| it.strip_prefix("error "));
+    let codes: Vec<&str> = errors.filter_map(|error| error.split(':').next()).collect();
+    assert!(codes.len() > 100, "{codes:?}");
+    for code in codes {
+        assert!(has_anchor("errors", code), "/docs/errors#{code}");
+    }
+    assert!(file(INDEX).is_some() && file("monitoring").is_some());
+}
+
+/// The README is not part of the site, so `no_link_is_dead` does not see it.
+#[test]
+fn no_link_of_the_readme_is_dead() {
+    let root = Path::new("../..");
+    let readme = fs::read_to_string(root.join("README.md")).expect("the README");
+    let links = readme.split("](").skip(1);
+    let links = links.filter_map(|rest| rest.split(')').next());
+    for link in links.filter(|link| !link.contains(':')) {
+        let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+        assert!(root.join(path).exists(), "{link}");
+        let page = Path::new(path).file_stem().unwrap_or_default();
+        let is_there = anchor.is_empty() || has_anchor(&page.to_string_lossy(), anchor);
+        assert!(is_there, "{link}");
+    }
+}
+
+fn has_anchor(page: &str, anchor: &str) -> bool {
+    let html = file(page).map(|file| str::from_utf8(file.bytes).expect("text"));
+    html.is_some_and(|html| values(html, " id=\"").any(|id| id == anchor))
 }
 
 /// What stands in quotes behind each `start`.
