@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 /// The core that is left is for the writer of the log, the tables' threads, the kernel's share of
 /// the network, and whoever else is on the machine. On two cores one worker needs a fifth less
 /// processor time for an event than two, between which requests move from core to core, and has
-/// shorter tails; `broker/docs/operate/performance.md` has both.
+/// shorter tails; see `broker/docs/internals/speed.md`.
 ///
 /// # Errors
 /// When the operating system refuses the threads.
