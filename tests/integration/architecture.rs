@@ -75,7 +75,7 @@ fn numbers_of_the_rules_never_wrap_in_a_release() {
         "millrace-machine = ",
         "millrace-model = ",
     ] {
-        let profile = |line: &&str| line.starts_with(prefix) && line.contains("codegen-units");
+        let profile = |line: &&str| line.starts_with(prefix) && line.contains("opt-level = 3");
         let line = text.lines().find(profile).expect("a profile of its own");
         assert!(line.contains("overflow-checks = true"), "{line}");
     }
