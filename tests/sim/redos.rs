@@ -6,7 +6,7 @@ use millrace_model::catalog::Subscription;
 use millrace_model::command::StartRedo;
 use millrace_model::decision::{Edited, Verdict};
 use millrace_model::document::JsonDocument;
-use millrace_model::redrive::RedriveState;
+use millrace_model::job::JobState;
 use millrace_model::subscription::PluginBinding;
 use millrace_model::{
     Command, Decision, Event, GroupId, Plan, PlanRequest, Proposal, Refusal, ReplicatedLog as _,
@@ -145,7 +145,7 @@ impl Client {
             Err(ServiceError::Refused(Refusal::RedoNotFound)) => return Some(1),
             Err(_) => return None,
         };
-        if task.state != RedriveState::Done || task.to != last {
+        if task.state != JobState::Done || task.to != last {
             return Some(1);
         }
         let first = task.from + task.found.gone;

@@ -1,7 +1,8 @@
 //! Redrives that go on by themselves: the last few of each dead-letter queue.
 
 use millrace_model::command::QueueHistory;
-use millrace_model::redrive::{RedriveCursor, RedriveState, RedriveTask};
+use millrace_model::job::JobState;
+use millrace_model::redrive::{RedriveCursor, RedriveTask};
 use millrace_model::{QueueId, Timestamp, limit};
 use serde::{Deserialize, Serialize};
 
@@ -93,7 +94,7 @@ impl QueueRedrives {
         &mut self,
         at: Timestamp,
         moved: u64,
-        end: Option<RedriveState>,
+        end: Option<JobState>,
         pause_ms: u64,
     ) {
         let task = self.tasks.last_mut().expect("one is running");

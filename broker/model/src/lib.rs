@@ -22,6 +22,7 @@ pub mod finding;
 mod future;
 pub mod histogram;
 pub mod id;
+pub mod job;
 pub mod kind;
 pub mod labels;
 pub mod letter;

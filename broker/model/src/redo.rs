@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::cursor::Obstacle;
 use crate::encoding::json_text;
 use crate::id::{QueueId, TopicId};
-use crate::redrive::RedriveState;
+use crate::job::{JobState, long_job};
 use crate::subscription::PluginBinding;
 use crate::time::Timestamp;
 
@@ -43,7 +43,7 @@ pub struct RedoTask {
     /// When it ended, if it has.
     pub ended_at: Option<Timestamp>,
     /// How it stands.
-    pub state: RedriveState,
+    pub state: JobState,
 }
 
 /// What a redo has found and done; of a dry one, what it would have done.
@@ -79,19 +79,7 @@ pub struct Corrected {
     pub sent: u64,
 }
 
-impl RedoTask {
-    /// Whether it goes on.
-    #[must_use]
-    pub fn is_running(&self) -> bool {
-        self.state == RedriveState::Running
-    }
-
-    /// Ends it.
-    pub fn end(&mut self, at: Timestamp, state: RedriveState) {
-        assert!(self.is_running(), "redo {} ends once", self.id);
-        (self.state, self.ended_at) = (state, Some(at));
-    }
-}
+long_job!(RedoTask);
 
 impl Found {
     /// Counts an event of which something changes.

@@ -1,9 +1,9 @@
 //! Redrives that go on by themselves, at a set pace.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::id::QueueId;
+use crate::job::{JobState, long_job};
 use crate::name::Name;
 use crate::time::Timestamp;
 
@@ -25,36 +25,10 @@ pub struct RedriveTask {
     /// When it ended, if it has.
     pub ended_at: Option<Timestamp>,
     /// How it stands.
-    pub state: RedriveState,
+    pub state: JobState,
 }
 
-/// How a redrive or redo stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum RedriveState {
-    /// It goes on.
-    Running,
-    /// It has come to its end.
-    Done,
-    /// It was cancelled.
-    Cancelled,
-    /// It cannot go on: what was left stays as it is.
-    Failed,
-}
-
-impl RedriveTask {
-    /// Whether messages still move.
-    #[must_use]
-    pub fn is_running(&self) -> bool {
-        self.state == RedriveState::Running
-    }
-
-    /// Ends it.
-    pub fn end(&mut self, at: Timestamp, state: RedriveState) {
-        assert!(self.is_running(), "redrive {} ends once", self.id);
-        (self.state, self.ended_at) = (state, Some(at));
-    }
-}
+long_job!(RedriveTask);
 
 /// The position of a redrive in its dead-letter queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

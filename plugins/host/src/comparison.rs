@@ -5,9 +5,9 @@
 //! version gets the events of one run together.
 
 use std::sync::{Arc, PoisonError};
-use std::time::Duration;
 
 use millrace_model::Event;
+use millrace_model::job::DutyCycle;
 use millrace_model::score::{DeploymentId, Score, Tally};
 use tokio::time::Instant;
 
@@ -18,10 +18,6 @@ use crate::instance::Decision;
 use crate::outputs::OutputCheck;
 use crate::score::Counted;
 use crate::shared::Shared;
-
-/// After each run, comparing pauses for this multiple of the run's duration, so it uses a quarter
-/// of one core.
-const REST: u32 = 3;
 
 /// The two versions of a deployment.
 pub(crate) struct Comparison {
@@ -99,7 +95,7 @@ impl Comparison {
             Ok(verdicts) => self.judge(decider, &decided, &verdicts).await,
             Err(_) => self.count(|score| score.skipped += events.len() as u64),
         }
-        tokio::time::sleep(rest(began.elapsed())).await;
+        tokio::time::sleep(DutyCycle::BACKGROUND.pause_after(began.elapsed())).await;
     }
 
     async fn judge(&self, decider: &Binding, decided: &Decided, others: &[Verdict]) {
@@ -164,10 +160,6 @@ impl Comparison {
     fn count(&self, count: impl FnOnce(&mut Score)) {
         count(&mut self.score.lock().unwrap_or_else(PoisonError::into_inner));
     }
-}
-
-fn rest(took: Duration) -> Duration {
-    took * REST
 }
 
 /// Counts the verdict of one version. Returns its decision, unless the version failed.

@@ -4,7 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use millrace_model::Name;
 use millrace_model::access::{Action, Resource};
-use millrace_model::redrive::{RedriveState, RedriveTask};
+use millrace_model::job::JobState;
+use millrace_model::redrive::RedriveTask;
 use millrace_service::{Principal, RedriveOrder, ServiceError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -190,10 +191,10 @@ fn handle(call: &Call, queue: &str, task: &RedriveTask) -> String {
 
 fn shown(call: &Call, queue: &str, task: &RedriveTask) -> Value {
     let status = match task.state {
-        RedriveState::Running => "RUNNING",
-        RedriveState::Done => "COMPLETED",
-        RedriveState::Cancelled => "CANCELLED",
-        RedriveState::Failed => "FAILED",
+        JobState::Running => "RUNNING",
+        JobState::Done => "COMPLETED",
+        JobState::Cancelled => "CANCELLED",
+        JobState::Failed => "FAILED",
     };
     let mut shown = json!({
         "Status": status,
@@ -211,7 +212,7 @@ fn shown(call: &Call, queue: &str, task: &RedriveTask) -> Value {
     if let Some(rate) = task.per_second {
         shown["MaxNumberOfMessagesPerSecond"] = rate.into();
     }
-    if task.state == RedriveState::Failed {
+    if task.state == JobState::Failed {
         let to = task.to.as_ref();
         let is_there =
             to.map(|(_, to)| call.service().context().known_queue(to.as_str()).is_some());

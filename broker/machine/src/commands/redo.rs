@@ -3,9 +3,9 @@
 use millrace_model::command::{Delivery, Difference, Park, Redo, Replanned, StartRedo, StopRedo};
 use millrace_model::cursor::Obstacle;
 use millrace_model::decision::{Edited, Made};
+use millrace_model::job::JobState;
 use millrace_model::query::MadeWanted;
 use millrace_model::redo::{Found, RedoTask};
-use millrace_model::redrive::RedriveState;
 use millrace_model::{
     Decision, Decisions, Fault, Outcome, PayloadRef, QueueId, Refusal, SubscriptionId, Tables,
     TopicId, limit,
@@ -208,7 +208,7 @@ impl Machine<dyn Tables> {
             obstacle: None,
             started_at: self.state.at,
             ended_at: None,
-            state: RedriveState::Running,
+            state: JobState::Running,
         };
         Ok(self.keep_redo(id, task))
     }
@@ -226,8 +226,8 @@ impl Machine<dyn Tables> {
             task.end(
                 self.state.at,
                 match is_cancelled {
-                    true => RedriveState::Cancelled,
-                    false => RedriveState::Failed,
+                    true => JobState::Cancelled,
+                    false => JobState::Failed,
                 },
             );
         }
@@ -303,7 +303,7 @@ impl Machine<dyn Tables> {
         self.topics.redrive(&mut self.tables, place, decided)?;
         self.parked.advance(&self.tables, redo.subscription)?;
         if task.next > task.to {
-            task.end(self.state.at, RedriveState::Done);
+            task.end(self.state.at, JobState::Done);
         }
         Ok(self.keep_redo(redo.subscription, task))
     }

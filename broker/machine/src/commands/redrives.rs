@@ -1,7 +1,8 @@
 //! Redrives that go on by themselves: they begin, take a step with each tick, and end.
 
 use millrace_model::command::{Redrive, StartRedrive, StopRedrive};
-use millrace_model::redrive::{RedriveCursor, RedriveState, RedriveTask};
+use millrace_model::job::JobState;
+use millrace_model::redrive::{RedriveCursor, RedriveTask};
 use millrace_model::{Fault, Feature, Outcome, QueueId, Refusal, Tables, Timestamp, limit};
 
 use crate::machine::Machine;
@@ -41,7 +42,7 @@ impl Machine<dyn Tables> {
             moved: 0,
             started_at: self.state.at,
             ended_at: None,
-            state: RedriveState::Running,
+            state: JobState::Running,
         };
         let redrives = self.redrives.touch(id);
         redrives.cursor = cursor;
@@ -59,7 +60,7 @@ impl Machine<dyn Tables> {
             return Outcome::Refused(Refusal::RedriveNotFound(stop.id));
         };
         if task.is_running() {
-            task.end(at, RedriveState::Cancelled);
+            task.end(at, JobState::Cancelled);
         }
         Outcome::RedriveTask(task.clone())
     }
@@ -107,7 +108,7 @@ impl Machine<dyn Tables> {
         let rate = task.per_second.map(|rate| u64::from(rate.max(1)));
         let mut pause_ms = rate.map_or(0, |rate| (done.moved * 1_000).div_ceil(rate));
         let end = if done.moved == left {
-            Some(RedriveState::Done)
+            Some(JobState::Done)
         } else if !cursor.is_at_end() {
             None
         } else if let Some(from) = cursor.retry_from.take() {
@@ -116,9 +117,9 @@ impl Machine<dyn Tables> {
             pause_ms = pause_ms.max((cursor.until - from).clamp(shortest, longest));
             None
         } else if cursor.has_leftovers {
-            Some(RedriveState::Failed)
+            Some(JobState::Failed)
         } else {
-            Some(RedriveState::Done)
+            Some(JobState::Done)
         };
         let redrives = self.redrives.touch(id);
         redrives.cursor = end.is_none().then_some(cursor);
@@ -142,10 +143,10 @@ impl Machine<dyn Tables> {
         };
         let has_ready = self.queues.get(id).is_some_and(|queue| queue.ready() > 0);
         let end = match moved {
-            _ if moved == left => Some(RedriveState::Done),
+            _ if moved == left => Some(JobState::Done),
             _ if moved == most => None,
-            _ if has_ready => Some(RedriveState::Failed),
-            _ => Some(RedriveState::Done),
+            _ if has_ready => Some(JobState::Failed),
+            _ => Some(JobState::Done),
         };
         let at = self.state.at;
         self.redrives.touch(id).moved(at, moved, end, pause_ms);

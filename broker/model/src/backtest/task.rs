@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::BacktestReport;
 use crate::cursor::Obstacle;
 use crate::id::SubscriptionId;
-use crate::redrive::RedriveState;
+use crate::job::{JobState, long_job};
 use crate::time::Timestamp;
 
 /// A backtest that goes on, or went on, by itself.
@@ -21,7 +21,7 @@ pub struct BacktestTask {
     /// The subscription whose plugin is compared with another one.
     pub subscription: SubscriptionId,
     /// How it stands.
-    pub state: RedriveState,
+    pub state: JobState,
     /// Sequences that it has passed.
     pub processed: u64,
     /// Sequences of its range.
@@ -36,18 +36,7 @@ pub struct BacktestTask {
     pub report: BacktestReport,
 }
 
-impl BacktestTask {
-    /// Whether it goes on.
-    #[must_use]
-    pub fn is_running(&self) -> bool {
-        self.state == RedriveState::Running
-    }
-
-    /// Moves the backtest to a final state.
-    pub fn end(&mut self, at: Timestamp, state: RedriveState) {
-        (self.state, self.ended_at) = (state, Some(at));
-    }
-}
+long_job!(BacktestTask);
 
 /// What one node asks another about its backtests.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -2,7 +2,8 @@
 
 use http::StatusCode;
 use millrace_model::Name;
-use millrace_model::redrive::{RedriveState, RedriveTask};
+use millrace_model::job::JobState;
+use millrace_model::redrive::RedriveTask;
 use millrace_service::RedriveOrder;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -37,7 +38,7 @@ pub(crate) struct RedriveView {
     id: u64,
     /// `redrive`.
     kind: &'static str,
-    state: RedriveState,
+    state: JobState,
     /// Number of messages moved so far.
     processed: u64,
     /// Number of messages to move.
@@ -77,7 +78,7 @@ impl From<RedriveTask> for RedriveView {
             per_second: task.per_second,
             started_at: rfc3339::text(task.started_at),
             ended_at: task.ended_at.map(rfc3339::text),
-            reason: (task.state == RedriveState::Failed).then_some(STAY),
+            reason: (task.state == JobState::Failed).then_some(STAY),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use http::{Method, StatusCode};
 use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask};
-use millrace_model::redrive::RedriveState;
+use millrace_model::job::JobState;
 use millrace_service::{Principal, Service, ServiceError};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -24,7 +24,7 @@ pub(crate) struct BacktestView<'a> {
     id: u64,
     /// `backtest`.
     kind: &'static str,
-    state: RedriveState,
+    state: JobState,
     /// Number of events processed, including those skipped by sampling.
     processed: u64,
     /// Total number of events.

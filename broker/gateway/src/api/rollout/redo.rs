@@ -5,8 +5,8 @@ use http::StatusCode;
 use millrace_model::Name;
 use millrace_model::cursor::Start;
 use millrace_model::deployment::Candidate;
+use millrace_model::job::JobState;
 use millrace_model::redo::{Corrected, RedoTask};
-use millrace_model::redrive::RedriveState;
 use millrace_service::{RedoOrder, RedoStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -44,7 +44,7 @@ pub(crate) struct RedoView<'a> {
     id: u64,
     /// `redo`.
     kind: &'static str,
-    state: RedriveState,
+    state: JobState,
     /// Whether to only report what would change.
     dry_run: bool,
     /// The plugin that runs, as `name@version`.

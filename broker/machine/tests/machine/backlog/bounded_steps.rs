@@ -1,7 +1,7 @@
 //! Rules of format 2 that only large numbers of entries reach.
 
 use millrace_model::command::{Adopt, Change, Settle, StartRedrive, Verb};
-use millrace_model::redrive::RedriveState;
+use millrace_model::job::JobState;
 use millrace_model::{
     Answer, Command, FormatVersion, Lane, Marks, Outcome, Proposal, Query, QueueConfig, QueueKind,
     Revision, Timestamp, limit,
@@ -67,7 +67,7 @@ fn a_redrive_task_examines_each_entry_once_and_counts_it_as_work() {
     let Answer::Redrives(tasks) = group.machine.query(&Query::Redrives(QUEUE)).unwrap() else {
         panic!("a queue has redrives");
     };
-    assert_eq!(tasks[0].state, RedriveState::Failed);
+    assert_eq!(tasks[0].state, JobState::Failed);
 }
 
 #[test]

@@ -2,7 +2,8 @@
 
 use millrace_machine::{Machine, MemoryTables};
 use millrace_model::command::{CarriedTo, Redrive, RedriveStep, StartRedrive, StopRedrive};
-use millrace_model::redrive::{RedriveCursor, RedriveProgress, RedriveState, RedriveTask};
+use millrace_model::job::JobState;
+use millrace_model::redrive::{RedriveCursor, RedriveProgress, RedriveTask};
 use millrace_model::totals::{Entrance, Exit};
 use millrace_model::{
     Answer, Feature, Outcome, Query, QueueId, QueueKind, Refusal, Revision, Timestamp, limit,
@@ -130,11 +131,11 @@ impl Naive {
         let rate = task.per_second.map(u64::from);
         let mut pause_ms = rate.map_or(0, |rate| (moved * 1_000).div_ceil(rate));
         match cursor.retry_from {
-            _ if task.moved == task.total => task.end(self.at, RedriveState::Done),
+            _ if task.moved == task.total => task.end(self.at, JobState::Done),
             _ if !cursor.is_at_end() => {}
             Some(from) => (cursor.next, cursor.retry_from, pause_ms) = (from, None, 1_000),
-            None if cursor.has_leftovers => task.end(self.at, RedriveState::Failed),
-            None => task.end(self.at, RedriveState::Done),
+            None if cursor.has_leftovers => task.end(self.at, JobState::Failed),
+            None => task.end(self.at, JobState::Done),
         }
         (*next_at, *kept) = (self.at.plus_ms(pause_ms), cursor);
     }
@@ -159,7 +160,7 @@ impl Naive {
             moved: 0,
             started_at: at,
             ended_at: None,
-            state: RedriveState::Running,
+            state: JobState::Running,
         });
         Outcome::RedriveTask(tasks[tasks.len() - 1].clone())
     }
@@ -174,7 +175,7 @@ impl Naive {
         }
         let task = &mut tasks.0[stop.id as usize - 1];
         if task.is_running() {
-            task.end(self.at, RedriveState::Cancelled);
+            task.end(self.at, JobState::Cancelled);
         }
         Outcome::RedriveTask(task.clone())
     }
@@ -198,10 +199,10 @@ impl Naive {
                 _ => 0,
             };
             let end = match moved {
-                _ if moved == left => Some(RedriveState::Done),
+                _ if moved == left => Some(JobState::Done),
                 _ if moved == most => None,
-                _ if self.ready(id) > 0 => Some(RedriveState::Failed),
-                _ => Some(RedriveState::Done),
+                _ if self.ready(id) > 0 => Some(JobState::Failed),
+                _ => Some(JobState::Done),
             };
             let Tasks(tasks, next_at, _) = self.redrives.get_mut(&id).unwrap();
             let task = tasks.last_mut().unwrap();

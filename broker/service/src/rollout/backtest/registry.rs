@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use millrace_model::backtest::{BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests};
 use millrace_model::cursor::Obstacle;
-use millrace_model::redrive::RedriveState;
+use millrace_model::job::JobState;
 use millrace_model::{SubscriptionId, Timestamp, limit};
 
 /// The backtests of one node: at most [`limit::BACKTESTS_RUNNING_MAX`] that run, and the last
@@ -31,7 +31,7 @@ impl Backtests {
         let task = BacktestTask {
             id: next.max(at.0 * NODES + node % NODES),
             subscription,
-            state: RedriveState::Running,
+            state: JobState::Running,
             processed: 0,
             total: report.to_sequence + 1 - report.from_sequence,
             started_at: at,
@@ -65,9 +65,9 @@ impl Backtests {
             task.end(
                 at,
                 if has_failed {
-                    RedriveState::Failed
+                    JobState::Failed
                 } else {
-                    RedriveState::Done
+                    JobState::Done
                 },
             );
         }
@@ -89,7 +89,7 @@ impl LocalBacktests for Backtests {
         let mut found = Vec::new();
         for task in tasks.iter_mut().filter(is_wanted) {
             if let Some(at) = wanted.cancelled_at.filter(|_| task.is_running()) {
-                task.end(at, RedriveState::Cancelled);
+                task.end(at, JobState::Cancelled);
             }
             found.push(task.clone());
         }
@@ -145,7 +145,7 @@ mod tests {
         assert!(all.note(first, 3, &report()));
         let cancelled = all.query(&of(1, Some(first), Some(Timestamp(7))));
         assert_eq!(cancelled.len(), 1, "{cancelled:?}");
-        assert_eq!(cancelled[0].state, RedriveState::Cancelled);
+        assert_eq!(cancelled[0].state, JobState::Cancelled);
         assert_eq!((cancelled[0].processed, cancelled[0].total), (3, 10));
         assert!(!all.note(first, 4, &report()), "it is not to go on");
         all.end(first, Timestamp(8), None);

@@ -9,6 +9,7 @@ use millrace_model::backtest::{
 };
 use millrace_model::catalog::TopicRoute;
 use millrace_model::cursor::Obstacle;
+use millrace_model::job::DutyCycle;
 use millrace_model::query::{EventsWanted, KeptEvent};
 use millrace_model::router::{BacktestRequest, Compared, Rejection};
 use millrace_model::{Catalog, Event, Refusal, Timestamp, limit};
@@ -21,10 +22,6 @@ use crate::{Rollout, ServiceError};
 /// Bytes of events that a backtest has in memory at one time: a page, and what is around its
 /// events.
 pub(super) const READ_BYTES: usize = 16 << 20;
-
-/// After each page, all backtests of a node rest for so many times what the page took: together
-/// they use a quarter of one core.
-const REST: u32 = 3;
 
 /// Events that are read before others have their turn.
 const READ_AT_ONCE: usize = 128;
@@ -111,7 +108,7 @@ impl Rollout<'_> {
                 return Ok(());
             }
             if found.next <= task.report.to_sequence {
-                tokio::time::sleep(began.elapsed() * REST).await;
+                tokio::time::sleep(DutyCycle::BACKGROUND.pause_after(began.elapsed())).await;
             }
         }
         Ok(())
