@@ -49,8 +49,7 @@ impl Admin<'_> {
     /// it, so a node sends one at a time.
     ///
     /// # Errors
-    /// `forbidden`, `overloaded` while another one is sent, or what keeps the groups from
-    /// answering.
+    /// `forbidden`, `overloaded` while another one is sent, or an availability error.
     pub async fn backup(self, principal: Principal) -> Result<Backup, ServiceError> {
         self.auth()
             .authorize(principal, Action::Backup, Resource::Cluster)

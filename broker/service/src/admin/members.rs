@@ -1,4 +1,4 @@
-//! The node, its groups and its cluster.
+//! Readiness of the node, cluster status and membership changes.
 
 use std::sync::PoisonError;
 

@@ -1,4 +1,4 @@
-//! Who asks, and what they may do.
+//! Authentication of user tokens, and authorization of requests against policies.
 
 mod delivery;
 mod lease;
@@ -155,7 +155,7 @@ impl<'a> Auth<'a> {
     /// The owner of a user's token.
     ///
     /// # Errors
-    /// `invalid_credentials`, or what keeps the node from telling.
+    /// `invalid_credentials`, or an availability error.
     pub async fn authenticate(self, token: &[u8]) -> Result<Who, ServiceError> {
         if let Some(who) = self.known(token) {
             return Ok(who);
@@ -219,7 +219,7 @@ impl<'a> Auth<'a> {
     /// itself: whoever has no right must not learn from the answer what there is.
     ///
     /// # Errors
-    /// `forbidden`, or what keeps the node from telling.
+    /// `forbidden`, or an availability error.
     pub fn authorize(
         self,
         principal: Principal,

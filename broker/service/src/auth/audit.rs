@@ -1,9 +1,9 @@
-//! The trail of changes: who did what.
+//! The audit log, which records each change and the principal who made it.
 
 use millrace_model::access::Deed;
 use millrace_model::command::CatalogCommand;
 use millrace_model::trail::{Actor, Linked};
-use millrace_model::{Account, Answer, Command, GroupId, Proposal, Query};
+use millrace_model::{Account, Command, GroupId, Proposal, Query};
 
 use crate::auth::access::{Action, Resource, Who};
 use crate::base::lookup;
@@ -13,7 +13,7 @@ impl Auth<'_> {
     /// The records of changes with a smaller number than `before`, the newest first.
     ///
     /// # Errors
-    /// `forbidden`, or what keeps the catalog's group from answering.
+    /// `forbidden`, or an availability error.
     pub async fn audit_log(
         self,
         principal: Principal,
@@ -22,14 +22,8 @@ impl Auth<'_> {
     ) -> Result<Vec<Linked>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Audit)
             .await?;
-        let question = Query::Trail { before, limit };
-        let found = self
-            .context
-            .query(GroupId::CATALOG, question, |answer| match answer {
-                Answer::Trail(records) => Some(records),
-                _ => None,
-            });
-        Ok(found.await??)
+        let query = Query::Trail { before, limit };
+        Ok(self.context.read(GroupId::CATALOG, query).await??)
     }
 
     /// The command, recorded as that of whoever asks. What the broker does by itself has a reason
@@ -48,8 +42,7 @@ impl Auth<'_> {
     /// who needs no token.
     ///
     /// # Errors
-    /// What is not there, or what keeps the catalog from being changed: then nothing should be
-    /// done.
+    /// What is not there, or an availability error: then nothing should be done.
     pub(crate) async fn audit(
         self,
         principal: Principal,
@@ -76,14 +69,22 @@ impl Auth<'_> {
         Ok(())
     }
 
+    /// Authorizes an operation of a data group, and records it as [`Self::audit`] does.
+    pub(crate) async fn authorize_audited(
+        self,
+        principal: Principal,
+        action: Action,
+        resource: Resource<'_>,
+    ) -> Result<(), ServiceError> {
+        self.authorize(principal, action, resource).await?;
+        self.audit(principal, action, resource).await
+    }
+
     /// Refuses a resource that does not exist, so that nobody can fill the trail with made-up
     /// names.
     async fn check_there(self, resource: Resource<'_>) -> Result<(), ServiceError> {
         match resource {
-            Resource::Queue(name) => {
-                let known = self.context.catalog_with(|it| it.queues.contains_key(name));
-                lookup::queue(&*known.await?, name).map(|_| ())
-            }
+            Resource::Queue(name) => self.context.queue(name).await.map(drop),
             Resource::Subscription(topic, name) => {
                 let catalog = self.context.fresh().await?;
                 let route = lookup::topic(&catalog, topic)?;

@@ -1,7 +1,6 @@
-//! Clients without a key of the broker: users with a certificate, and others with the token of an
-//! identity provider.
+//! Clients that authenticate with a certificate or an identity provider's token.
 //!
-//! What they may do is decided anew for each request, as for a key.
+//! Their permissions are evaluated for each request, as for a key.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -133,7 +132,7 @@ impl Auth<'_> {
     /// Who has logged in so.
     ///
     /// # Errors
-    /// `invalid_credentials`, or what keeps the node from telling.
+    /// `invalid_credentials`, or an availability error.
     pub async fn confirm_login(self, id: LoginId) -> Result<Who, ServiceError> {
         self.renew_lease().await?;
         if self.is_good_login(&self.context.full_catalog(), id) {

@@ -1,4 +1,4 @@
-//! Policies of queues and topics: who may do what with them.
+//! Resource policies: access policies attached to a queue or topic.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ impl Auth<'_> {
     /// Shows the policy of a queue or topic, for whoever may see that.
     ///
     /// # Errors
-    /// `forbidden`, `queue_not_found`, `topic_not_found`, `policy_not_found`, or what keeps the
-    /// node from telling.
+    /// `forbidden`, `queue_not_found`, `topic_not_found`, `policy_not_found`, or an availability
+    /// error.
     pub async fn resource_policy(
         self,
         principal: Principal,
@@ -31,7 +31,7 @@ impl Auth<'_> {
     /// Refuses whoever may not say who may do what with a queue or topic.
     ///
     /// # Errors
-    /// `forbidden`, or what keeps the node from telling.
+    /// `forbidden`, or an availability error.
     pub async fn may_put_policy(
         self,
         principal: Principal,
@@ -63,7 +63,7 @@ impl Auth<'_> {
     ///
     /// # Errors
     /// `forbidden`, `queue_not_found`, `topic_not_found`, what is wrong with the policy,
-    /// `upgrade_first`, `precondition_failed`, or what keeps the catalog from being changed.
+    /// `upgrade_first`, `precondition_failed`, or an availability error.
     pub async fn put_resource_policy(
         self,
         principal: Principal,
@@ -98,7 +98,7 @@ impl Auth<'_> {
     ///
     /// # Errors
     /// `forbidden`, `queue_not_found`, `topic_not_found`, `policy_not_found`,
-    /// `precondition_failed`, or what keeps the catalog from being changed.
+    /// `precondition_failed`, or an availability error.
     pub async fn delete_resource_policy(
         self,
         principal: Principal,

@@ -1,4 +1,4 @@
-//! The only place where a request is given the time of day.
+//! The wall clock of the service, which tests replace.
 
 use std::fmt;
 use std::sync::Arc;

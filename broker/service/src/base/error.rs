@@ -1,4 +1,4 @@
-//! Why something was not done.
+//! [`ServiceError`]: the error type of every operation.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Finding things of the catalog by name.
+//! Looks up resources in the catalog by name.
 
 use std::ops::Bound;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a client expects of a thing before it changes the thing.
+//! Preconditions on the version of a resource, for conditional requests.
 
 use millrace_model::command::Expect;
 use millrace_model::{Refusal, Revision};

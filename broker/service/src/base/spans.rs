@@ -1,4 +1,4 @@
-//! Spans within those of requests: see [`millrace_model::trace::SPANS`].
+//! Child spans and links of request spans: see [`millrace_model::trace::SPANS`].
 
 use std::borrow::Cow;
 

@@ -1,5 +1,5 @@
-//! How a plugin version is judged before a subscription or a topic gets it: what it may do, and
-//! whether its answers hold.
+//! Checks a plugin version before a subscription or topic uses it: its permissions, and that it
+//! keeps no state between events.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! The rights for what a setting or a job makes the broker do later.
+//! Authorizes the later effects of a setting or job, such as deleting messages.
 //!
-//! They are checked when the setting is made or tightened. A stored setting keeps running, and can
-//! be confirmed or relaxed with `put` alone.
+//! Permissions are checked when a setting is made or tightened. A stored setting keeps running, and
+//! can be confirmed or relaxed with `put` alone.
 
 use millrace_model::access::Deed;
 use millrace_model::catalog::{Subscription, TopicRoute};
@@ -119,11 +119,9 @@ impl CatalogApi<'_> {
             if let DestinationRef::Queue(queue) = to
                 && queue.account().is_none()
             {
-                self.auth().check_not_denied(
-                    principal,
-                    Action::Purge,
-                    Resource::Queue(queue.as_str()),
-                )?;
+                let queue = Resource::Queue(queue.as_str());
+                self.auth()
+                    .check_not_denied(principal, Action::Purge, queue)?;
             }
         }
         Ok(())

@@ -1,17 +1,17 @@
-//! Moves a queue to another data group, with all that dead letters tie to it.
+//! Moves a queue to another data group, together with the queues that dead-letter rules link to it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::CatalogCommand;
-use millrace_model::{Answer, GroupId, Name, Query};
+use millrace_model::queue::QueueCounters;
+use millrace_model::{GroupId, Name, Query};
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::backoff::wait;
 use crate::base::lookup;
-use crate::catalog::queues::counters;
 use crate::messaging::transactions::transaction_queue;
 use crate::{CatalogApi, Principal, Put, ServiceError};
 
@@ -34,7 +34,7 @@ impl CatalogApi<'_> {
     ///
     /// # Errors
     /// `queue_not_found`, `single_group`, `unknown_group`, `move_in_progress`, `groups_differ` if
-    /// an open transaction needs the present group, or what keeps the catalog from being changed.
+    /// an open transaction needs the present group, or an availability error.
     pub async fn move_queue(
         self,
         principal: Principal,
@@ -156,21 +156,13 @@ impl CatalogApi<'_> {
     /// How many entries of a queue are not where it moves to, if that can be told.
     pub(crate) async fn entries_left(self, queue: &Queue) -> Option<u64> {
         if queue.moving.is_some_and(|moving| !moving.leaves) {
-            let counters = self
-                .context
-                .query(queue.group, Query::Counters(queue.id), counters);
-            let counters = counters.await.ok()?.ok()?;
+            let counters = self.context.read(queue.group, Query::Counters(queue.id));
+            let counters: QueueCounters = counters.await.ok()?.ok()?;
             return Some(counters.ready + counters.leased + counters.delayed);
         }
         // Before the new group has begun with it, all are where they were.
         for group in [queue.group, queue.delivered_to()] {
-            let left = self
-                .context
-                .query(group, Query::Moving(queue.id), |answer| match answer {
-                    Answer::Moving(left) => Some(left),
-                    _ => None,
-                });
-            if let Ok(Ok(left)) = left.await {
+            if let Ok(Ok(left)) = self.context.read(group, Query::Moving(queue.id)).await {
                 return Some(left);
             }
         }

@@ -9,8 +9,8 @@ use millrace_model::document::JsonDocument;
 use millrace_model::plugin::is_version;
 use millrace_model::router::{Inspection, InvalidComponent};
 use millrace_model::{
-    Answer, Catalog, Command, GroupId, Name, Outcome, PluginVersion, Problem, Proposal, Query,
-    Refusal, limit,
+    Catalog, Command, GroupId, Name, Outcome, PluginVersion, Problem, Proposal, Query, Refusal,
+    limit,
 };
 
 use crate::auth::access::{Action, Resource};
@@ -39,7 +39,7 @@ impl CatalogApi<'_> {
     /// Lists plugins by name, one more than [`Span::limit`] if there is one.
     ///
     /// # Errors
-    /// What keeps the node from telling.
+    /// An availability error.
     pub async fn plugins(
         self,
         principal: Principal,
@@ -65,7 +65,7 @@ impl CatalogApi<'_> {
     /// Shows a plugin with its versions.
     ///
     /// # Errors
-    /// `plugin_not_found`, or what keeps the node from telling.
+    /// `plugin_not_found`, or an availability error.
     pub async fn plugin(
         self,
         principal: Principal,
@@ -87,7 +87,7 @@ impl CatalogApi<'_> {
     /// Shows a version.
     ///
     /// # Errors
-    /// `plugin_not_found`, `invalid_version`, or what keeps the node from telling.
+    /// `plugin_not_found`, `invalid_version`, or an availability error.
     pub async fn plugin_version(
         self,
         principal: Principal,
@@ -104,7 +104,7 @@ impl CatalogApi<'_> {
     /// The bytes of a version's component, with their room.
     ///
     /// # Errors
-    /// `plugin_not_found`, `overloaded`, or what keeps the catalog's group from answering.
+    /// `plugin_not_found`, `overloaded`, or an availability error.
     pub async fn component(
         self,
         principal: Principal,
@@ -117,12 +117,7 @@ impl CatalogApi<'_> {
         let bytes = usize::try_from(version.bytes).unwrap_or(usize::MAX);
         let charge = self.context.responses().take(bytes).await?;
         let question = Query::Component(version.digest.clone());
-        let component = self
-            .context
-            .query(GroupId::CATALOG, question, |answer| match answer {
-                Answer::Component(component) => Some(component),
-                _ => None,
-            });
+        let component = self.context.read(GroupId::CATALOG, question);
         Ok((component.await??, charge))
     }
 
@@ -199,8 +194,7 @@ impl CatalogApi<'_> {
     /// Deletes a version that no subscription uses.
     ///
     /// # Errors
-    /// `plugin_not_found`, `invalid_version`, `in_use`, or what keeps the catalog from being
-    /// changed.
+    /// `plugin_not_found`, `invalid_version`, `in_use`, or an availability error.
     pub async fn delete_plugin(
         self,
         principal: Principal,
@@ -217,33 +211,21 @@ impl CatalogApi<'_> {
             .await
     }
 
-    /// How a configuration breaks the schema of a plugin version.
-    ///
-    /// # Errors
-    /// A bug: the schema was checked when the version was put.
+    /// How a configuration violates the schema of a plugin version.
     pub(crate) async fn config_problems(
         self,
         version: &Arc<PluginVersion>,
         config: &JsonDocument,
     ) -> Result<Vec<Problem>, ServiceError> {
-        schema::config_problems(
-            self.context.account(),
-            Arc::clone(version),
-            config.0.clone(),
-        )
-        .await
+        let (account, config) = (self.context.account(), config.0.clone());
+        schema::config_problems(account, Arc::clone(version), config).await
     }
 
     async fn inspect(self, component: Bytes) -> Result<Inspection, ServiceError> {
         let inspection = self.context.router().inspect(component).await?;
         let config_schema = inspection.description.config_schema.0.clone();
-        match schema::problem(
-            self.context.account(),
-            config_schema,
-            self.context.full_catalog().version,
-        )
-        .await?
-        {
+        let (account, format) = (self.context.account(), self.context.format());
+        match schema::problem(account, config_schema, format).await? {
             None => Ok(inspection),
             Some(problem) => {
                 let detail = problem.detail;

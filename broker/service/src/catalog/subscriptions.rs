@@ -20,7 +20,7 @@ impl CatalogApi<'_> {
     /// Lists the subscriptions of a topic by name, one more than [`Span::limit`] if there is one.
     ///
     /// # Errors
-    /// `topic_not_found`, `invalid_name`, or what keeps the node from telling.
+    /// `topic_not_found`, `invalid_name`, or an availability error.
     pub async fn subscriptions(
         self,
         principal: Principal,
@@ -40,8 +40,7 @@ impl CatalogApi<'_> {
     /// Shows a subscription.
     ///
     /// # Errors
-    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, or what keeps the node from
-    /// telling.
+    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, or an availability error.
     pub async fn subscription(
         self,
         principal: Principal,
@@ -60,8 +59,8 @@ impl CatalogApi<'_> {
     /// subscription.
     ///
     /// # Errors
-    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, or what keeps the node from
-    /// telling; `invalid_value` when the subscription leads elsewhere as well.
+    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, or an availability error;
+    /// `invalid_value` when the subscription leads elsewhere as well.
     pub async fn queue_of_subscription(
         self,
         principal: Principal,
@@ -71,12 +70,7 @@ impl CatalogApi<'_> {
         self.auth()
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let is_there = |catalog: &Catalog| {
-            let route = catalog.topics.get(topic);
-            route.is_some_and(|route| route.subscriptions.contains_key(name))
-        };
-        let catalog = self.context.catalog_with(is_there).await?;
-        let subscription = lookup::subscription(lookup::topic(&catalog, topic)?, name)?;
+        let subscription = self.context.subscription(topic, name).await?;
         match &subscription.settings.config.to {
             Destinations::Queue(queue) => Ok(queue.clone()),
             _ => {
@@ -95,7 +89,7 @@ impl CatalogApi<'_> {
     ///
     /// # Errors
     /// What is wrong with the configuration, `plugin_refused_config`, `impure_plugin`, what its
-    /// names do not find, `precondition_failed`, or what keeps the catalog from being changed.
+    /// names do not find, `precondition_failed`, or an availability error.
     pub async fn put_subscription(
         self,
         principal: Principal,
@@ -215,8 +209,8 @@ impl CatalogApi<'_> {
     /// Deletes a subscription with its parked events.
     ///
     /// # Errors
-    /// `topic_not_found`, `subscription_not_found`, `precondition_failed`, or what keeps the
-    /// catalog from being changed.
+    /// `topic_not_found`, `subscription_not_found`, `precondition_failed`, or an availability
+    /// error.
     pub async fn delete_subscription(
         self,
         principal: Principal,
@@ -230,16 +224,12 @@ impl CatalogApi<'_> {
             .await?;
         let present = version(&*self.context.fresh().await?, &topic, &name);
         let expect = precondition.expect(present)?;
-        self.auth()
-            .delete(
-                principal,
-                CatalogCommand::DeleteSubscription {
-                    topic,
-                    name,
-                    expect,
-                },
-            )
-            .await
+        let command = CatalogCommand::DeleteSubscription {
+            topic,
+            name,
+            expect,
+        };
+        self.auth().delete(principal, command).await
     }
 
     /// Checks a binding: the version exists, it is of a world that can be used there, its schema

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use millrace_model::catalog::Queue;
+use millrace_model::catalog::{Queue, Subscription, Topic};
 use millrace_model::{Catalog, GroupId, Refusal};
 
+use crate::base::lookup;
 use crate::{Context, ServiceError};
 
 impl Context {
@@ -12,7 +13,7 @@ impl Context {
     /// shows or changes it.
     ///
     /// # Errors
-    /// `account_not_found`, or what keeps the node from telling.
+    /// `account_not_found`, or an availability error.
     pub(crate) async fn fresh(&self) -> Result<Arc<Catalog>, ServiceError> {
         self.log().fresh().await?;
         let account = self.account();
@@ -33,6 +34,28 @@ impl Context {
             return Ok(catalog);
         }
         self.fresh().await
+    }
+
+    /// The queue of this name, from [`Self::catalog_with`].
+    pub(crate) async fn queue(&self, name: &str) -> Result<Arc<Queue>, ServiceError> {
+        let catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
+        lookup::queue(&catalog, name).cloned()
+    }
+
+    /// The topic of this name, from [`Self::catalog_with`].
+    pub(crate) async fn topic(&self, name: &str) -> Result<Arc<Topic>, ServiceError> {
+        let catalog = self.catalog_with(|it| it.topics.contains_key(name)).await?;
+        Ok(Arc::clone(&lookup::topic(&catalog, name)?.topic))
+    }
+
+    /// The subscription of this name, from [`Self::catalog_with`].
+    pub(crate) async fn subscription(
+        &self,
+        topic: &str,
+        name: &str,
+    ) -> Result<Arc<Subscription>, ServiceError> {
+        let find = |it: &Catalog| lookup::subscription(lookup::topic(it, topic)?, name).cloned();
+        find(&*self.catalog_with(|it| find(it).is_ok()).await?)
     }
 
     /// The data groups that a new topic or queue may be placed in: none to name when there is one.

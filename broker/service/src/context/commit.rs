@@ -1,11 +1,18 @@
-//! Commands and questions, each with the answer that belongs to it.
+//! Commits commands and runs queries, with typed results.
 
 use millrace_model::command::Paired;
-use millrace_model::{Answer, Command, GroupId, Outcome, Proposal, Query, Refusal};
+use millrace_model::cursor::Cursor;
+use millrace_model::outcome::{Accepted, Lease};
+use millrace_model::query::{KeptEvents, ParkedEvent, Peeked};
+use millrace_model::queue::QueueCounters;
+use millrace_model::trail::Linked;
+use millrace_model::{
+    Answer, Command, Decisions, GroupId, Outcome, Proposal, Query, Receipt, Refusal,
+};
 
 use crate::{Context, ServiceError};
 
-/// What a group says: what was asked for, or that the whole is refused.
+/// The result of a command or query. The inner error is the group's refusal.
 pub(crate) type GroupResult<T> = Result<Result<T, Refusal>, ServiceError>;
 
 impl Context {
@@ -20,6 +27,15 @@ impl Context {
             payloads: proposal.payloads,
         };
         self.commit_any(group, proposal, C::told).await
+    }
+
+    /// Commits a command without payloads.
+    pub(crate) fn commit_bare<C: Paired>(
+        &self,
+        group: GroupId,
+        command: C,
+    ) -> impl Future<Output = GroupResult<C::Outcome>> {
+        self.commit(group, Proposal::bare(command))
     }
 
     /// Commits any command; `read` takes what belongs to it from the outcome.
@@ -58,6 +74,61 @@ impl Context {
                     "a query returned a result of the wrong type",
                 )),
             },
+        }
+    }
+
+    /// Queries a group. `T` is the result type of that kind of query.
+    pub(crate) async fn read<T: QueryResult>(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> GroupResult<T> {
+        let wrong = || ServiceError::bug("a query returned a result of the wrong type");
+        match self.log().query(group, query).await? {
+            Answer::Refused(refusal) => Ok(Err(refusal)),
+            answer => T::of(answer).map(Ok).ok_or_else(wrong),
+        }
+    }
+}
+
+/// The content of one variant of [`Answer`].
+pub(crate) trait QueryResult: Sized {
+    /// `None` for another variant.
+    fn of(answer: Answer) -> Option<Self>;
+}
+
+macro_rules! query_results {
+    ($($variant:ident => $result:ty,)*) => {$(
+        impl QueryResult for $result {
+            fn of(answer: Answer) -> Option<Self> {
+                match answer {
+                    Answer::$variant(result) => Some(result),
+                    _ => None,
+                }
+            }
+        }
+    )*};
+}
+
+query_results! {
+    Component => Vec<u8>,
+    Counters => QueueCounters,
+    Decisions => Option<Vec<Decisions>>,
+    Events => KeptEvents,
+    Leased => Vec<Receipt>,
+    LeasesOf => Vec<Lease>,
+    Moving => u64,
+    Parked => Vec<ParkedEvent>,
+    Peeked => Vec<Peeked>,
+    Remembered => Option<Vec<Result<Accepted, Refusal>>>,
+    Trail => Vec<Linked>,
+}
+
+impl QueryResult for (Cursor, u64) {
+    fn of(answer: Answer) -> Option<Self> {
+        match answer {
+            Answer::Cursor(cursor, last) => Some((cursor, last)),
+            _ => None,
         }
     }
 }

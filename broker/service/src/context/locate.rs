@@ -1,10 +1,9 @@
 //! Finds the group of a queue, and retries while the queue moves.
 //!
-//! The catalog of this node may be behind: a queue that was deleted and made again has another
-//! number by now. And a queue that moves is in no group for a moment: the one that it leaves serves
-//! it no more, the other one does not yet. A request that is refused for either reason had no
-//! effect, and is retried with a fresh catalog. Only that catalog can say that the queue does not
-//! exist.
+//! This node's catalog may be stale: a queue that was deleted and recreated has a new id. A moving
+//! queue is also briefly in no group, when the old one has stopped serving it and the new one has
+//! not started. A request that is refused for either reason had no effect, and is retried with a
+//! fresh catalog. Only a fresh catalog proves that the queue does not exist.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
-//! What an account sees of the broker, and what it can reach: this seam is the only place where
-//! names of accounts are made full or short.
+//! Isolates accounts. This is the only place that converts between short and full names.
 //!
-//! A [`AccountScope`] stands between the verbs of the service and the two seams of the model. The verbs
-//! work with names as the account says them. What they commit gets full names, and what they read
-//! shows the things of the account alone: a verb cannot find anything else, whatever it looks for.
+//! An [`AccountScope`] wraps the replicated log and the router. Operations use the account's short
+//! names. The scope expands them in commands, and filters reads to the account's own resources, so
+//! an operation cannot find those of another account.
 
 use std::future::ready;
 use std::sync::{Arc, Mutex, PoisonError};

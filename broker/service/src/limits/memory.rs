@@ -1,8 +1,8 @@
-//! Room in memory: for what requests bring, and for answers that clients have not taken yet.
+//! Memory budgets for request bodies, and for responses that clients have not read yet.
 //!
-//! An answer stays in memory until its client has read it. Room for a large one is taken before its
-//! events are read, and given back when the last byte is in the socket, so a crowd of clients that
-//! ask for much and read nothing costs a fixed amount.
+//! A response stays in memory until its client has read it. Memory for a large one is reserved
+//! before its events are read, and released when the last byte is in the socket. So many clients
+//! that request much and read nothing cost a fixed amount.
 
 pub(crate) mod shares;
 
@@ -113,11 +113,7 @@ impl MemoryBudget {
         let units = Arc::clone(&self.units).acquire_many_owned(units(bytes).min(self.units_max));
         let taken = tokio::time::timeout(ROOM_WAIT_MAX, units).await;
         let permit = taken.map_err(|_| ServiceError::Overloaded(ANSWERS_FULL))?;
-        let _units = permit.expect("the semaphore is never closed");
-        Ok(Charge {
-            _units,
-            share: None,
-        })
+        Ok(Charge::new(permit.expect("the semaphore is never closed")))
     }
 
     /// Takes room that is there.
@@ -127,11 +123,8 @@ impl MemoryBudget {
     pub fn try_take(&self, bytes: usize) -> Result<Charge, ServiceError> {
         let units = units(bytes).min(self.units_max);
         let taken = Arc::clone(&self.units).try_acquire_many_owned(units);
-        let _units = taken.map_err(|_| ServiceError::Overloaded(ANSWERS_FULL))?;
-        Ok(Charge {
-            _units,
-            share: None,
-        })
+        let units = taken.map_err(|_| ServiceError::Overloaded(ANSWERS_FULL))?;
+        Ok(Charge::new(units))
     }
 }
 
@@ -140,6 +133,13 @@ fn units(bytes: usize) -> u32 {
 }
 
 impl Charge {
+    fn new(units: OwnedSemaphorePermit) -> Self {
+        Self {
+            _units: units,
+            share: None,
+        }
+    }
+
     /// The same charge, which also holds a queue's share until it is dropped.
     pub(crate) fn with(mut self, share: Share) -> Self {
         self.share = Some(share);

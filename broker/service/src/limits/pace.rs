@@ -1,4 +1,4 @@
-//! How many events may pass now, where there is a limit of events a second.
+//! [`Pace`]: a rate limiter that allows short bursts.
 
 use std::time::Duration;
 

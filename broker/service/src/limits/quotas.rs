@@ -1,5 +1,5 @@
-//! How much of this node a user, and all users of an account, may take: requests and bytes a
-//! second, requests at one time, and connections. Only those who have limits are counted.
+//! Per-node quotas of users and accounts: requests and bytes per second, concurrent requests, and
+//! connections. Usage is tracked only where a quota is set.
 
 use std::collections::BTreeMap;
 use std::fmt;

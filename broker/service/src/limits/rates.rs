@@ -1,4 +1,4 @@
-//! Limits of events a second that topics and queues set. Each node counts for itself.
+//! Rate limits of topics and queues, in events per second. Each node counts separately.
 
 mod receives;
 

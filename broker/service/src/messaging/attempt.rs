@@ -1,10 +1,10 @@
-//! Receives that are asked again, since their answer was lost: the messages are leased already.
+//! Named receive attempts: a retry after a lost response gets the same leased messages.
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Receive, Settle, Verb};
 use millrace_model::outcome::Lease;
 use millrace_model::ports::Message;
-use millrace_model::{Answer, Proposal, Query, limit};
+use millrace_model::{Query, limit};
 
 use crate::context::commit::GroupResult;
 use crate::messaging::event::key_of;
@@ -45,34 +45,25 @@ impl Messaging<'_> {
         let visibility_ms = receive.visibility_ms.unwrap_or(own);
         let receipts = leases.iter().map(|lease| lease.receipt);
         let extend = Settle::all(queue.id, receipts, Verb::Extend { visibility_ms });
-        if let Err(refusal) = self
-            .context
-            .commit(queue.group, Proposal::bare(extend))
-            .await?
-        {
+        if let Err(refusal) = self.context.commit_bare(queue.group, extend).await? {
             return Ok(Err(refusal));
         }
         let leases = self.leases_of(queue, receive.nonce).await?;
-        Ok(leases.map(|leases| {
-            let message = |lease| Message {
-                lease,
-                event: bytes::Bytes::new(),
-            };
-            leases.into_iter().map(message).collect()
-        }))
+        Ok(leases.map(without_events))
     }
 
     async fn leases_of(self, queue: &Queue, nonce: u64) -> GroupResult<Vec<Lease>> {
-        let question = Query::LeasesOf {
-            queue: queue.id,
-            nonce,
-        };
-        let leases = self
-            .context
-            .query(queue.group, question, |answer| match answer {
-                Answer::LeasesOf(leases) => Some(leases),
-                _ => None,
-            });
-        leases.await
+        let (group, queue) = (queue.group, queue.id);
+        let query = Query::LeasesOf { queue, nonce };
+        self.context.read(group, query).await
     }
+}
+
+/// Messages whose events are still to be read.
+pub(crate) fn without_events(leases: Vec<Lease>) -> Vec<Message> {
+    let message = |lease| Message {
+        lease,
+        event: bytes::Bytes::new(),
+    };
+    leases.into_iter().map(message).collect()
 }

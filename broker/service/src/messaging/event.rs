@@ -1,4 +1,4 @@
-//! Events as a protocol has read them.
+//! Incoming events: their options, deduplication keys and size checks.
 
 use bytes::Bytes;
 use millrace_model::catalog::Queue;
@@ -261,12 +261,9 @@ fn published_bytes(event: &Event) -> usize {
     let extension = |(name, value): &(String, Attribute)| name.len() + value.text().len();
     let extensions: usize = event.extensions.iter().map(extension).sum();
     let required = event.id.len() + event.source.len() + event.kind.len();
-    required + optional + extensions + data_bytes(&event.data)
-}
-
-fn data_bytes(data: &Data) -> usize {
-    match data {
+    let data = match &event.data {
         Data::None => 0,
         Data::Json(bytes) | Data::Text(bytes) | Data::Binary(bytes) => bytes.len(),
-    }
+    };
+    required + optional + extensions + data
 }

@@ -257,13 +257,8 @@ impl Messaging<'_> {
         if !entries.is_empty() {
             self.check_storage()?;
             let events = entries.iter().filter_map(|it| it.event.clone().ok());
-            self.context.take_bytes(
-                events
-                    .map(Incoming::new)
-                    .collect::<Vec<_>>()
-                    .iter()
-                    .map(Incoming::bytes),
-            )?;
+            let sizes = events.map(|event| Incoming::new(event).bytes());
+            self.context.take_bytes(sizes)?;
         }
         Ok(catalog)
     }

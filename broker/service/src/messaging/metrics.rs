@@ -1,4 +1,4 @@
-//! Counts of the events and messages that pass.
+//! Prometheus metrics of events and messages.
 
 use millrace_model::alarm::Severity;
 use prometheus_client::metrics::counter::Counter;
@@ -14,19 +14,19 @@ pub(crate) struct Metrics {
     published: Counter,
     delivered: Counter,
     parked: Counter,
-    discarded: Counter,
+    pub(super) discarded: Counter,
     dropped: Counter,
     refused: Family<[(&'static str, String); 1], Counter>,
-    warned: Counter,
+    pub(super) warned: Counter,
     sent: Counter,
-    received: Counter,
-    acked: Counter,
-    rejected: Counter,
-    committed: Counter,
-    rolled_back: Counter,
+    pub(super) received: Counter,
+    pub(super) acked: Counter,
+    pub(super) rejected: Counter,
+    pub(super) committed: Counter,
+    pub(super) rolled_back: Counter,
     scheduled: Counter,
     given_up: Counter,
-    streams: Gauge,
+    pub(super) streams: Gauge,
     alarms_firing: Family<[(&'static str, &'static str); 1], Gauge>,
 }
 
@@ -144,40 +144,10 @@ impl Metrics {
         refused.inc_by(events);
     }
 
-    /// Counts parked events that were dropped by request.
-    pub(crate) fn discarded(&self, events: u64) {
-        self.discarded.inc_by(events);
-    }
-
-    /// Counts an event that breaks the schema of a topic that only warns.
-    pub(crate) fn warned(&self) {
-        self.warned.inc();
-    }
-
     /// Counts what came of a send.
     pub(crate) fn sent(&self, results: &[EventResult]) {
         let accepted = results.iter().filter(|event| event.result.is_ok());
         self.sent.inc_by(accepted.count() as u64);
-    }
-
-    /// Counts messages handed to a consumer.
-    pub(crate) fn received(&self, messages: usize) {
-        self.received.inc_by(messages as u64);
-    }
-
-    /// Counts messages that consumers made dead letters.
-    pub(crate) fn rejected(&self, messages: u32) {
-        self.rejected.inc_by(messages.into());
-    }
-
-    /// Counts the end of a transaction.
-    pub(crate) fn ended(&self, is_commit: bool) {
-        let counter = if is_commit {
-            &self.committed
-        } else {
-            &self.rolled_back
-        };
-        counter.inc();
     }
 
     /// Counts an event of a schedule that was published, or given up.
@@ -188,15 +158,5 @@ impl Metrics {
             &self.given_up
         };
         counter.inc();
-    }
-
-    /// How many streams are open.
-    pub(crate) fn streams(&self) -> &Gauge {
-        &self.streams
-    }
-
-    /// Counts messages that are done.
-    pub(crate) fn acked(&self, messages: u32) {
-        self.acked.inc_by(messages.into());
     }
 }

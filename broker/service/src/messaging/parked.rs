@@ -1,23 +1,21 @@
-//! The parked list of a subscription: events that its plugin failed on, and their second chance.
+//! Lists, redrives and discards parked events: those on which a subscription's plugin failed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::join_all;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::command::{Discard, Elsewhere, RedriveParked};
+use millrace_model::command::{Discard, RedriveParked};
 use millrace_model::plugin_log::{LogLine, LogQuery};
 use millrace_model::query::ParkedEvent;
 use millrace_model::router::Scope;
-use millrace_model::{
-    Answer, Event, GroupId, PayloadRef, Proposal, Query, Refusal, SubscriptionId, limit,
-};
+use millrace_model::{Event, GroupId, Proposal, Query, Refusal, SubscriptionId, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::backoff::wait;
 use crate::base::lookup;
 use crate::context::idempotency::{Execution, numbers};
-use crate::limits::memory::{Listed, answer_bytes, cut};
+use crate::limits::memory::{Listed, cut};
 use crate::messaging::cross_group;
 use crate::messaging::plugin_state::{StepMemory, check_rest};
 use crate::messaging::replan::{delay_until, failed, readable, replanned};
@@ -109,6 +107,11 @@ fn decode_next(number: u64) -> Option<u64> {
     number.checked_sub(1)
 }
 
+fn not_parked(sequence: u64) -> ServiceError {
+    let detail = format!("no event with the sequence {sequence} is parked");
+    ServiceError::problem("", "parked_event_not_found", detail)
+}
+
 /// A redrive that is to be committed.
 struct Drive {
     /// None when nothing would change.
@@ -146,10 +149,7 @@ impl Messaging<'_> {
         key: Option<IdempotencyKey>,
     ) -> Result<(u64, Option<u64>), ServiceError> {
         self.auth()
-            .authorize(principal, Action::Discard, list.resource())
-            .await?;
-        self.auth()
-            .audit(principal, Action::Discard, list.resource())
+            .authorize_audited(principal, Action::Discard, list.resource())
             .await?;
         let catalog = self.context.fresh().await?;
         let (route, subscription) = list.find(&catalog)?;
@@ -167,14 +167,11 @@ impl Messaging<'_> {
         let earlier = selected.saturating_sub(found.len() as u64);
         // Proposed at once, so that they go into the log together.
         let discards = found.iter().map(|event| {
-            let (subscription, sequence) = (id, Some(event.sequence));
-            self.context.commit(
-                group,
-                Proposal::bare(Discard {
-                    subscription,
-                    sequence,
-                }),
-            )
+            let discard = Discard {
+                subscription: id,
+                sequence: Some(event.sequence),
+            };
+            self.context.commit_bare(group, discard)
         });
         let (mut count, mut failure) = (0, None);
         for discarded in join_all(discards).await {
@@ -184,15 +181,15 @@ impl Messaging<'_> {
                 Err(unavailable) => failure = failure.or(Some(unavailable)),
             }
         }
-        self.state.metrics.discarded(count);
+        self.state.metrics.discarded.inc_by(count);
         failure.map_or(Ok((earlier + count, decode_next(next))), Err)
     }
 
     /// Drops parked events for good: the one with this sequence, or all. How many.
     ///
     /// # Errors
-    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `parked_event_not_found`, or
-    /// what keeps the topic's group from answering.
+    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `parked_event_not_found`, or an
+    /// availability error.
     pub async fn discard_parked(
         self,
         principal: Principal,
@@ -201,10 +198,7 @@ impl Messaging<'_> {
         key: Option<IdempotencyKey>,
     ) -> Result<u64, ServiceError> {
         self.auth()
-            .authorize(principal, Action::Discard, list.resource())
-            .await?;
-        self.auth()
-            .audit(principal, Action::Discard, list.resource())
+            .authorize_audited(principal, Action::Discard, list.resource())
             .await?;
         let catalog = self.context.fresh().await?;
         let (route, subscription) = list.find(&catalog)?;
@@ -221,18 +215,17 @@ impl Messaging<'_> {
             repeat @ Execution::Repeat(_) => return repeat.count(),
         };
         if let (0, Some(sequence)) = (count, sequence) {
-            let detail = format!("no event with the sequence {sequence} is parked");
-            return Err(ServiceError::problem("", "parked_event_not_found", detail));
+            return Err(not_parked(sequence));
         }
-        self.state.metrics.discarded(count);
+        self.state.metrics.discarded.inc_by(count);
         Ok(count)
     }
 
     /// Shows parked events, oldest first.
     ///
     /// # Errors
-    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `overloaded`, or what keeps the
-    /// topic's group from answering.
+    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `overloaded`, or an
+    /// availability error.
     pub async fn parked(
         self,
         principal: Principal,
@@ -266,8 +259,7 @@ impl Messaging<'_> {
         };
         let found = self.parked(principal, list, &wanted, 1).await?;
         let Some((parked, stored)) = found.items.first() else {
-            let detail = format!("no event with the sequence {sequence} is parked");
-            return Err(ServiceError::problem("", "parked_event_not_found", detail));
+            return Err(not_parked(sequence));
         };
         let event = Event::from_json(stored.clone()).ok();
         let plugin = parked.plugin.clone();
@@ -303,16 +295,7 @@ impl Messaging<'_> {
         };
         let (mut found, mut after) = (Vec::new(), wanted.begins_after());
         for _ in 0..LOOKS_MAX {
-            let question = Query::Parked {
-                subscription,
-                after,
-                limit: page,
-            };
-            let parked = self.context.query(group, question, |answer| match answer {
-                Answer::Parked(parked) => Some(parked),
-                _ => None,
-            });
-            let parked = parked.await??;
+            let parked = self.parked_page(group, subscription, after, page).await?;
             let (count, last) = (parked.len(), parked.last().map(|event| event.sequence));
             found.extend(parked.into_iter().filter(|event| wanted.has(event)));
             if found.len() >= max as usize {
@@ -328,6 +311,22 @@ impl Messaging<'_> {
         Ok((found, after))
     }
 
+    /// Up to `limit` events of a parked list, without their payloads.
+    pub(crate) async fn parked_page(
+        self,
+        group: GroupId,
+        subscription: SubscriptionId,
+        after: Option<u64>,
+        limit: u32,
+    ) -> Result<Vec<ParkedEvent>, ServiceError> {
+        let query = Query::Parked {
+            subscription,
+            after,
+            limit,
+        };
+        Ok(self.context.read(group, query).await??)
+    }
+
     async fn read_parked(
         self,
         group: GroupId,
@@ -340,16 +339,7 @@ impl Messaging<'_> {
         if cut(&mut parked, |event| event.payload) {
             next = parked.last().map(|event| event.sequence);
         }
-        let places: Vec<PayloadRef> = parked.iter().map(|event| event.payload).collect();
-        let bytes = answer_bytes(places.iter().copied());
-        let charge = self.context.responses().take(bytes).await?;
-        let events = self.context.log().payloads(group, places).await?;
-        Ok(Listed {
-            items: parked.into_iter().zip(events).collect(),
-            next,
-            bytes,
-            charge,
-        })
+        self.listed(group, parked, |it| it.payload, next).await
     }
 
     /// Plans parked events anew and delivers them, oldest first: up to `max` of those that are
@@ -470,16 +460,16 @@ impl Messaging<'_> {
             Some(at) if redriven.is_empty() => (1, Some(at)),
             Some(at) => (0, Some(at - 1)),
         };
-        let redrive = RedriveParked {
+        let plans = redriven.iter().map(|it| (&it.deliveries, &it.parked));
+        let command = RedriveParked {
             subscription: subscription.id,
             revision: catalog.revision,
             since: since.unwrap_or_default(),
-            elsewhere: Elsewhere::default(),
+            elsewhere: cross_group::elsewhere(catalog, group, plans),
             events: redriven,
             step: memory.map(|memory| memory.step()),
         };
-        let is_empty = redrive.events.is_empty();
-        let command = cross_group::redrive_parked(catalog, group, redrive);
+        let is_empty = command.events.is_empty();
         let proposal = Proposal { command, payloads };
         Ok(Drive {
             proposal: (!is_empty).then_some(proposal),

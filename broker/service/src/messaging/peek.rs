@@ -1,7 +1,7 @@
-//! Looks at the entries of a queue without leasing them.
+//! Reads the entries of a queue without leasing them.
 
 use millrace_model::query::{Peeked, States};
-use millrace_model::{Answer, GroupId, PayloadRef, Query};
+use millrace_model::{GroupId, PayloadRef, Query};
 
 use crate::auth::access::{Action, Resource};
 use crate::limits::memory::{Listed, answer_bytes, cut};
@@ -18,12 +18,22 @@ pub struct PeekRequest {
     pub limit: u32,
 }
 
+impl PeekRequest {
+    /// The first entry from `sequence` on, in any state.
+    pub(crate) fn at(sequence: u64) -> Self {
+        Self {
+            states: States::ALL,
+            after: sequence.checked_sub(1),
+            limit: 1,
+        }
+    }
+}
+
 impl Messaging<'_> {
     /// Shows entries of a queue, in order of their sequence.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, `queue_moving`, `overloaded`, or what keeps the queue's
-    /// group from answering.
+    /// `queue_not_found`, `invalid_name`, `queue_moving`, `overloaded`, or an availability error.
     pub async fn peek(
         self,
         principal: Principal,
@@ -38,16 +48,37 @@ impl Messaging<'_> {
         let is_cut = cut(&mut entries, |entry| entry.payload);
         let next = entries.last().filter(|_| is_full || is_cut);
         let next = next.map(|entry| entry.sequence);
-        let places: Vec<PayloadRef> = entries.iter().map(|entry| entry.payload).collect();
+        self.listed(group, entries, |it| it.payload, next).await
+    }
+
+    /// Reserves memory for a page of `items`, and then reads the event at each one's `place`.
+    pub(super) async fn listed<T>(
+        self,
+        group: GroupId,
+        items: Vec<T>,
+        place: fn(&T) -> PayloadRef,
+        next: Option<u64>,
+    ) -> Result<Listed<T>, ServiceError> {
+        let places: Vec<_> = items.iter().map(place).collect();
         let bytes = answer_bytes(places.iter().copied());
         let charge = self.context.responses().take(bytes).await?;
         let events = self.context.log().payloads(group, places).await?;
         Ok(Listed {
-            items: entries.into_iter().zip(events).collect(),
+            items: items.into_iter().zip(events).collect(),
             next,
             bytes,
             charge,
         })
+    }
+
+    /// The entry with this sequence, without its event, if the queue has it.
+    pub(crate) async fn entry(
+        self,
+        queue: &str,
+        sequence: u64,
+    ) -> Result<Option<Peeked>, ServiceError> {
+        let (_, mut entries) = self.entries(queue, PeekRequest::at(sequence)).await?;
+        Ok(entries.pop().filter(|entry| entry.sequence == sequence))
     }
 
     /// Entries of a queue without their events, and the group that has them.
@@ -63,13 +94,7 @@ impl Messaging<'_> {
                 after: request.after,
                 limit: request.limit,
             };
-            let entries = self
-                .context
-                .query(queue.group, question, |answer| match answer {
-                    Answer::Peeked(entries) => Some(entries),
-                    _ => None,
-                });
-            let entries = entries.await?;
+            let entries = self.context.read(queue.group, question).await?;
             Ok(entries.map(|entries| (queue.group, entries)))
         });
         found.await

@@ -1,4 +1,4 @@
-//! What a plugin remembers while a step of its subscription is planned.
+//! The state of a stateful plugin while one step of its subscription is planned.
 
 pub(crate) mod changes;
 
@@ -80,12 +80,10 @@ impl Messaging<'_> {
             return Ok(None);
         }
         let group = route.topic.group;
+        let place = |cursor: &Cursor| (cursor.step, cursor.state);
         let (step, size) = match cursor {
-            Some(cursor) => (cursor.step, cursor.state),
-            None => {
-                let (cursor, _) = self.cursor_of(group, subscription.id).await??;
-                (cursor.step, cursor.state)
-            }
+            Some(cursor) => place(cursor),
+            None => place(&self.cursor_of(group, subscription.id).await??.0),
         };
         let memory = StepMemory::of(Committed {
             context: self.context.clone(),
@@ -123,12 +121,7 @@ impl Messaging<'_> {
         group: GroupId,
         id: SubscriptionId,
     ) -> GroupResult<(Cursor, u64)> {
-        self.context
-            .query(group, Query::Cursor(id), |answer| match answer {
-                Answer::Cursor(cursor, last) => Some((cursor, last)),
-                _ => None,
-            })
-            .await
+        self.context.read(group, Query::Cursor(id)).await
     }
 }
 

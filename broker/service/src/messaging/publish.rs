@@ -3,20 +3,22 @@
 mod admit;
 mod commit;
 mod redact;
-mod repeated;
+
 mod results;
 mod size;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::Topic;
+use millrace_model::catalog::{Topic, TopicRoute};
 use millrace_model::outcome::Accepted;
-use millrace_model::router::Explained;
-use millrace_model::{Event, KeyScope, Refusal, limit};
+use millrace_model::router::{Explained, Scope};
+use millrace_model::{
+    Catalog, DeduplicationKey, Event, GroupId, KeyScope, Plan, PlanRequest, Refusal, limit,
+};
 
 use crate::auth::access::{Action, Resource};
-use crate::base::lookup;
+use crate::context::commit::GroupResult;
 use crate::limits::rates::Limited;
 use crate::messaging::event::CheckedEvent;
 use crate::{Incoming, Messaging, Options, Permit, Principal, Refused, ServiceError};
@@ -134,7 +136,7 @@ impl Messaging<'_> {
     /// an unknown topic costs nothing.
     ///
     /// # Errors
-    /// `topic_not_found`, `invalid_name`, `account_full`, or what keeps the node from telling.
+    /// `topic_not_found`, `invalid_name`, `account_full`, or an availability error.
     pub async fn topic_for_events(
         self,
         principal: Principal,
@@ -144,11 +146,7 @@ impl Messaging<'_> {
             .authorize(principal, Action::Publish, Resource::Topic(name))
             .await?;
         self.check_storage()?;
-        let catalog = self
-            .context
-            .catalog_with(|it| it.topics.contains_key(name))
-            .await?;
-        Ok(Arc::clone(&lookup::topic(&catalog, name)?.topic))
+        self.context.topic(name).await
     }
 
     /// Publishes events to a topic. `explain` asks what each subscription did. The memory that the
@@ -231,7 +229,8 @@ impl Messaging<'_> {
         }
     }
 
-    /// The results of an earlier request with the same idempotency key, if there was one.
+    /// The results of an earlier request with the same idempotency key, if there was one. They are
+    /// read before any check that may decide differently by now: a schema, a plugin, a limit.
     async fn earlier_publish(
         self,
         topic: &Topic,
@@ -248,5 +247,49 @@ impl Messaging<'_> {
             Box::pin(self.context.await_repeated_publish(topic)).await?;
         }
         Ok(results)
+    }
+
+    /// The recorded results of a request, one for each event, if `group` has them. With `has_left`,
+    /// the queue must have left that group.
+    pub(crate) async fn earlier_results(
+        self,
+        group: GroupId,
+        scope: KeyScope,
+        key: DeduplicationKey,
+        has_left: bool,
+    ) -> GroupResult<Option<Vec<EventResult>>> {
+        let results = self.context.results_of_key(group, scope, key, has_left);
+        let result = |results: Vec<_>| results.into_iter().map(EventResult::of).collect();
+        Ok(results.await?.map(|results| results.map(result)))
+    }
+
+    /// The router's request for events that are published to a topic now.
+    pub(super) fn plan_request(
+        self,
+        catalog: &Arc<Catalog>,
+        route: &Arc<TopicRoute>,
+        events: Arc<[Event]>,
+    ) -> PlanRequest {
+        PlanRequest {
+            catalog: Arc::clone(catalog),
+            route: Arc::clone(route),
+            scope: Scope::Topic,
+            events,
+            accepted_at: self.context.clock().now(),
+            explain: false,
+            memory: None,
+        }
+    }
+
+    /// Exactly one plan for each event of `request`.
+    pub(super) async fn plan(self, request: PlanRequest) -> Result<Vec<Plan>, ServiceError> {
+        let count = request.events.len();
+        let plans = self.context.router().plan(request).await?;
+        if plans.len() != count {
+            return Err(ServiceError::bug(
+                "the number of plans differs from the number of events",
+            ));
+        }
+        Ok(plans)
     }
 }

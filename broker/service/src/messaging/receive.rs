@@ -1,4 +1,4 @@
-//! Leases messages, waiting for the first if asked to.
+//! Leases messages, with optional long polling.
 
 mod limited;
 mod pushed;
@@ -11,7 +11,7 @@ use futures::future::Either;
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Receive, Settle, Verb};
 use millrace_model::ports::Message;
-use millrace_model::{GroupId, Proposal, Refusal, limit};
+use millrace_model::{GroupId, Refusal, limit};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -70,9 +70,9 @@ impl<'a> Messaging<'a> {
     /// there: `left` makes a future that is ready when nobody would take a message any more.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, `out_of_range`, `queue_moving`, or what keeps the queue's
-    /// group from answering. Nothing stays leased then. A receive whose queue is deleted gets
-    /// `queue_not_found`, even if a new queue has the name by then.
+    /// `queue_not_found`, `invalid_name`, `out_of_range`, `queue_moving`, or an availability error.
+    /// Nothing stays leased then. A receive whose queue is deleted gets `queue_not_found`, even if
+    /// a new queue has the name by then.
     pub fn receive<L: Future<Output = ()>>(
         self,
         principal: &Principal,
@@ -235,7 +235,7 @@ impl<'a> Messaging<'a> {
         match self.fill(&mut leased, share).await {
             Ok((charge, bytes)) => {
                 let messages = std::mem::take(&mut leased.messages);
-                self.state.metrics.received(messages.len());
+                self.state.metrics.received.inc_by(messages.len() as u64);
                 spans::link(&messages);
                 Ok(Received {
                     messages,
@@ -258,14 +258,10 @@ impl<'a> Messaging<'a> {
     ) -> Result<(Charge, usize), ServiceError> {
         let messages = &mut leased.messages;
         let bytes = answer_bytes(messages.iter().map(|one| one.lease.payload));
+        let budget = self.context.responses();
         let charge = match share {
-            Some(share) => self.context.responses().take(bytes).await?.with(share),
-            None => {
-                self.context
-                    .responses()
-                    .take_for(leased.holder, bytes)
-                    .await?
-            }
+            Some(share) => budget.take(bytes).await?.with(share),
+            None => budget.take_for(leased.holder, bytes).await?,
         };
         if messages.iter().any(|message| message.event.is_empty()) {
             self.context.log().fill(leased.group, messages).await?;
@@ -291,11 +287,7 @@ impl<'a> Messaging<'a> {
             visibility_ms: None,
             nonce: 0,
         };
-        if let Err(denied) = self
-            .context
-            .commit(queue.group, Proposal::bare(nothing))
-            .await
-        {
+        if let Err(denied) = self.context.commit_bare(queue.group, nothing).await {
             let (queue, code) = (&queue.name, denied.code());
             tracing::debug!(%queue, code, "cannot mark the queue as in use");
         }
@@ -336,12 +328,8 @@ pub(crate) fn check_visibility(seconds: u32) -> Result<(), ServiceError> {
 /// Ends leases that nobody saw. When that fails, they end by themselves.
 async fn return_leases(context: &Context, group: GroupId, holder: Holder, messages: &[Message]) {
     let receipts = messages.iter().map(|one| one.lease.receipt);
-    let settle = Settle::all(
-        holder.queue,
-        receipts,
-        Verb::unseen(context.full_catalog().version),
-    );
-    if let Err(denied) = context.commit(group, Proposal::bare(settle)).await {
+    let settle = Settle::all(holder.queue, receipts, Verb::unseen(context.format()));
+    if let Err(denied) = context.commit_bare(group, settle).await {
         tracing::debug!(code = denied.code(), "cannot release leases");
     }
 }

@@ -1,4 +1,4 @@
-//! Stored events get new plans: those that are parked, and those that a subscription runs over.
+//! Makes new plans for stored events: parked ones, and those that a cursor or redo processes.
 
 use std::sync::Arc;
 
@@ -24,8 +24,7 @@ impl Messaging<'_> {
         (events, accepted_at): (Arc<[Event]>, Timestamp),
         memory: Option<Arc<dyn Memory>>,
     ) -> Result<Vec<Plan>, ServiceError> {
-        let count = events.len();
-        if count == 0 {
+        if events.is_empty() {
             return Ok(Vec::new());
         }
         let request = PlanRequest {
@@ -37,13 +36,7 @@ impl Messaging<'_> {
             explain: false,
             memory,
         };
-        let plans = self.context.router().plan(request).await?;
-        match plans.len() == count {
-            true => Ok(plans),
-            false => Err(ServiceError::bug(
-                "the number of plans differs from the number of events",
-            )),
-        }
+        self.plan(request).await
     }
 }
 

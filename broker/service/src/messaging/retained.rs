@@ -1,17 +1,17 @@
-//! Events that a topic keeps, whatever became of their deliveries.
+//! Reads and searches the events that a topic retains.
 
 use std::time::Duration;
 
 use millrace_model::catalog::{Topic, TopicRoute};
 use millrace_model::cursor::Start;
 use millrace_model::query::{EventsWanted, KeptEvent, KeptEvents};
-use millrace_model::{Answer, PayloadRef, Query, Timestamp, Unavailable};
+use millrace_model::{Query, Timestamp, Unavailable};
 use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::limits::memory::{Listed, answer_bytes, cut};
+use crate::limits::memory::{Listed, cut};
 use crate::{Messaging, Principal, ServiceError};
 
 /// Most tries to read events that the topic drops meanwhile.
@@ -46,8 +46,7 @@ impl Messaging<'_> {
     /// when it has taken long enough: [`Listed::next`] says where to go on.
     ///
     /// # Errors
-    /// `topic_not_found`, `invalid_name`, `overloaded`, or what keeps the topic's group from
-    /// answering.
+    /// `topic_not_found`, `invalid_name`, `overloaded`, or an availability error.
     pub async fn topic_events(
         self,
         principal: Principal,
@@ -60,34 +59,36 @@ impl Messaging<'_> {
             .await?;
         let catalog = self.context.fresh().await?;
         let topic = &lookup::topic(&catalog, topic)?.topic;
-        match wanted {
-            EventSelection::From(sequence) => {
-                let wanted = EventsWanted::From(sequence);
-                self.read_retained(topic, wanted, limit).await
+        let wanted = match wanted {
+            EventSelection::From(sequence) => EventsWanted::From(sequence),
+            EventSelection::Since(at) => EventsWanted::Since(at),
+            EventSelection::WithId { id, before } => {
+                return self.search(topic, id, before, limit).await;
             }
-            EventSelection::Since(at) => {
-                let wanted = EventsWanted::Since(at);
-                self.read_retained(topic, wanted, limit).await
-            }
-            EventSelection::WithId { id, before } => self.search(topic, id, before, limit).await,
-        }
+        };
+        self.read_retained(topic, wanted, limit).await
     }
 
     /// The first and the last sequence that a topic keeps.
     pub(crate) async fn retained_range(self, topic: &Topic) -> Result<(u64, u64), ServiceError> {
-        let question = Query::Events {
+        let none = EventsWanted::From(u64::MAX);
+        let page = self.retained_page(topic, none, 1).await?;
+        Ok((page.first, page.last))
+    }
+
+    /// Up to `limit` retained events, without their payloads.
+    pub(crate) async fn retained_page(
+        self,
+        topic: &Topic,
+        wanted: EventsWanted,
+        limit: u32,
+    ) -> Result<KeptEvents, ServiceError> {
+        let query = Query::Events {
             topic: topic.id,
-            wanted: EventsWanted::From(u64::MAX),
-            limit: 1,
+            wanted,
+            limit,
         };
-        let kept = self
-            .context
-            .query(topic.group, question, |answer| match answer {
-                Answer::Events(page) => Some(page),
-                _ => None,
-            });
-        let kept = kept.await??;
-        Ok((kept.first, kept.last))
+        Ok(self.context.read(topic.group, query).await??)
     }
 
     /// The newest events that a topic keeps, up to `count` of them, oldest first.
@@ -155,18 +156,8 @@ impl Messaging<'_> {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let question = Query::Events {
-                topic: topic.id,
-                wanted,
-                limit,
-            };
-            let page = self
-                .context
-                .query(topic.group, question, |answer| match answer {
-                    Answer::Events(page) => Some(page),
-                    _ => None,
-                });
-            match self.with_events(topic, wanted, page.await??).await {
+            let page = self.retained_page(topic, wanted, limit).await?;
+            match self.with_events(topic, wanted, page).await {
                 // The topic may have dropped some of them meanwhile.
                 Err(ServiceError::Unavailable(Unavailable::Fault(_))) if attempt < ATTEMPTS_MAX => {
                 }
@@ -194,16 +185,8 @@ impl Messaging<'_> {
                 next.and(last)
             }
         };
-        let places: Vec<PayloadRef> = events.iter().map(|event| event.payload).collect();
-        let bytes = answer_bytes(places.iter().copied());
-        let charge = self.context.responses().take(bytes).await?;
-        let stored = self.context.log().payloads(topic.group, places).await?;
-        Ok(Listed {
-            items: events.into_iter().zip(stored).collect(),
-            next,
-            bytes,
-            charge,
-        })
+        let listed = self.listed(topic.group, events, |it| it.payload, next);
+        listed.await
     }
 
     /// The sequence with which a replay begins, and the last one of the topic.
@@ -215,18 +198,7 @@ impl Messaging<'_> {
         let wanted = from
             .time
             .map_or(EventsWanted::From(u64::MAX), EventsWanted::Since);
-        let question = Query::Events {
-            topic: route.topic.id,
-            wanted,
-            limit: 1,
-        };
-        let kept = self
-            .context
-            .query(route.topic.group, question, |answer| match answer {
-                Answer::Events(page) => Some(page),
-                _ => None,
-            });
-        let kept = kept.await??;
+        let kept = self.retained_page(&route.topic, wanted, 1).await?;
         let first = kept.events.first().map(|event| event.sequence);
         let first = from.sequence.or(first).unwrap_or(kept.last + 1);
         Ok((first, kept.last))

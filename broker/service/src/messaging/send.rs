@@ -5,12 +5,12 @@ use std::sync::Arc;
 use millrace_model::catalog::Queue;
 use millrace_model::command::Send;
 use millrace_model::{
-    DeduplicationKey, Event, Feature, GroupId, KeyScope, Marks, Proposal, QueueKind, Stamp,
+    DeduplicationKey, Event, Feature, KeyScope, Marks, Proposal, QueueKind, Stamp,
 };
 use tracing::Instrument as _;
 
 use crate::auth::access::{Action, Resource};
-use crate::base::{lookup, spans};
+use crate::base::spans;
 use crate::context::commit::GroupResult;
 use crate::context::locate::moving;
 use crate::limits::rates::Limited;
@@ -37,7 +37,7 @@ impl Messaging<'_> {
     /// unknown queue costs nothing.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, `account_full`, or what keeps the node from telling.
+    /// `queue_not_found`, `invalid_name`, `account_full`, or an availability error.
     pub async fn queue_for_events(
         self,
         principal: Principal,
@@ -47,11 +47,7 @@ impl Messaging<'_> {
             .authorize(principal, Action::Send, Resource::Queue(name))
             .await?;
         self.check_storage()?;
-        let catalog = self
-            .context
-            .catalog_with(|it| it.queues.contains_key(name))
-            .await?;
-        Ok(Arc::clone(lookup::queue(&catalog, name)?))
+        self.context.queue(name).await
     }
 
     /// A random number for the stamps of one command, if the cluster's format has stamps.
@@ -160,8 +156,10 @@ impl Sending<'_> {
         queue: &Queue,
         key: DeduplicationKey,
     ) -> GroupResult<Option<Vec<EventResult>>> {
+        let (messaging, scope) = (self.messaging, KeyScope::Queue(queue.id));
+        let recorded_in = |group, has_left| messaging.earlier_results(group, scope, key, has_left);
         if let Some(moving) = queue.moving.filter(|moving| moving.leaves) {
-            let left = self.asked(moving.from, queue, key, true).await?;
+            let left = recorded_in(moving.from, true).await?;
             if !matches!(left, Ok(None)) {
                 return Ok(left);
             }
@@ -169,20 +167,7 @@ impl Sending<'_> {
         if !self.request.going.stored.is_empty() {
             return Ok(Ok(None));
         }
-        self.asked(queue.group, queue, key, false).await
-    }
-
-    async fn asked(
-        &self,
-        group: GroupId,
-        queue: &Queue,
-        key: DeduplicationKey,
-        has_left: bool,
-    ) -> GroupResult<Option<Vec<EventResult>>> {
-        let scope = KeyScope::Queue(queue.id);
-        self.messaging
-            .earlier_results(group, scope, key, has_left)
-            .await
+        recorded_in(queue.group, false).await
     }
 }
 

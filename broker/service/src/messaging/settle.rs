@@ -1,14 +1,14 @@
-//! What consumers do with their leases: ack, nack, extend, reject.
+//! Settles leases: ack, nack, extend and reject.
 
 use millrace_model::command::{Settle, Settlement, Verb};
 use millrace_model::outcome::Settled;
-use millrace_model::{Feature, FormatVersion, Proposal, Receipt, Refusal, limit};
+use millrace_model::{Feature, FormatVersion, Receipt, Refusal, limit};
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::backoff::wait;
-use crate::base::lookup;
 use crate::context::locate::{MOVE_MAX, moving};
+use crate::messaging::metrics::Metrics;
 use crate::messaging::receive::check_visibility;
 use crate::{Messaging, Principal, ServiceError};
 
@@ -114,8 +114,8 @@ impl Messaging<'_> {
     /// The answer names those that failed by their places, in order.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, `out_of_range`, `batch_too_large`, or what keeps the
-    /// queue's group from answering; nothing is settled then.
+    /// `queue_not_found`, `invalid_name`, `out_of_range`, `batch_too_large`, or an availability
+    /// error; nothing is settled then.
     pub async fn settle(
         self,
         principal: Principal,
@@ -147,24 +147,22 @@ impl Messaging<'_> {
         let last_attempts = self.last_attempts(queue, &settling, &open);
         if open.is_empty() {
             // The queue must be there all the same.
-            let catalog = self
-                .context
-                .catalog_with(|it| it.queues.contains_key(queue))
-                .await?;
-            lookup::queue(&catalog, queue)?;
+            self.context.queue(queue).await?;
         } else {
             self.settle_all(queue, open, &settling, &mut settled)
                 .await?;
         }
         settled.failed.sort_unstable_by_key(|(place, _)| *place);
-        match settling {
-            SettleAction::Ack { .. } => self.state.metrics.acked(settled.done),
-            SettleAction::Reject(_) => self.state.metrics.rejected(settled.done),
-            SettleAction::Succeed if !self.keeps_transactions(queue) => {
-                self.state.metrics.acked(settled.done)
-            }
-            _ => self.state.metrics.rejected(last_attempts.min(settled.done)),
-        }
+        let Metrics {
+            acked, rejected, ..
+        } = &*self.state.metrics;
+        let (counter, count) = match settling {
+            SettleAction::Ack { .. } => (acked, settled.done),
+            SettleAction::Reject(_) => (rejected, settled.done),
+            SettleAction::Succeed if !self.keeps_transactions(queue) => (acked, settled.done),
+            _ => (rejected, last_attempts.min(settled.done)),
+        };
+        counter.inc_by(count.into());
         Ok(settled)
     }
 
@@ -243,9 +241,7 @@ impl Messaging<'_> {
                     *verb = verb.resolve(receipt.receive_count, transactions, None);
                 }
             }
-            self.context
-                .commit(queue.group, Proposal::bare(settle))
-                .await
+            self.context.commit_bare(queue.group, settle).await
         });
         settled.await
     }

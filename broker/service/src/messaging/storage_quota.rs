@@ -1,7 +1,7 @@
-//! How many bytes an account holds, where that has a limit.
+//! Enforces an account's limit on stored bytes.
 //!
-//! Each node adds up the figures that it has anyway, once a second. So no event waits for a count,
-//! and those of one second can go past the limit.
+//! Each node sums its existing stats at most once per second. So no event waits for a count, and
+//! one second's worth of events can exceed the limit.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

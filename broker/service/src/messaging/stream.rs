@@ -1,10 +1,10 @@
-//! Messages as they come: a stream leases ahead of its client, and only so far.
+//! Message streams, which lease ahead of their client up to a limit of unsettled messages.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::{Answer, Query, QueueId, Receipt, limit};
+use millrace_model::{Query, QueueId, Receipt, limit};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -58,8 +58,8 @@ impl Messaging<'_> {
     /// Begins a stream. An invalid request is refused here, before the answer starts.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, `out_of_range`, `too_many_streams`, or what keeps the
-    /// queue's group from answering.
+    /// `queue_not_found`, `invalid_name`, `out_of_range`, `too_many_streams`, or an availability
+    /// error.
     pub async fn stream(
         self,
         principal: Principal,
@@ -107,7 +107,7 @@ impl Messaging<'_> {
             first: None,
             _place: place,
         };
-        self.state.metrics.streams().inc();
+        self.state.metrics.streams.inc();
         stream.first = Some(stream.receive(0, std::future::pending).await?);
         Ok(stream)
     }
@@ -115,7 +115,7 @@ impl Messaging<'_> {
 
 impl Drop for MessageStream {
     fn drop(&mut self) {
-        self.messaging.part().state.metrics.streams().dec();
+        self.messaging.part().state.metrics.streams.dec();
     }
 }
 
@@ -206,21 +206,14 @@ impl MessageStream {
     /// Forgets the messages that the client has settled, through whatever node, or whose leases
     /// have ended.
     async fn forget_settled(&mut self) -> Result<(), ServiceError> {
-        let messaging = self.messaging.part();
-        let leased = messaging
-            .context
-            .locate_as(&self.queue, Binding::Id(self.id), |_, queue| {
-                let question = Query::Leased {
-                    queue: queue.id,
-                    receipts: self.in_flight.clone(),
-                };
-                messaging
-                    .context
-                    .query(queue.group, question, |answer| match answer {
-                        Answer::Leased(receipts) => Some(receipts),
-                        _ => None,
-                    })
-            });
+        let context = self.messaging.part().context;
+        let leased = context.locate_as(&self.queue, Binding::Id(self.id), |_, queue| {
+            let question = Query::Leased {
+                queue: queue.id,
+                receipts: self.in_flight.clone(),
+            };
+            context.read(queue.group, question)
+        });
         self.in_flight = leased.await?;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Transactions: events that wait in a queue until their producer decides about them.
+//! Transactions: events that wait in a queue until their producer commits or rolls them back.
 //!
 //! A transaction is one message of its queue, which holds all of its events. So it is delayed,
 //! received and moved like any other message; only its end is special.
@@ -11,11 +11,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue, Topic};
-use millrace_model::command::{Conclude, Concluded, Delivery, Elsewhere, Once, Routed};
+use millrace_model::command::{Conclude, Concluded, Delivery, Once, Routed};
 use millrace_model::outcome::Accepted;
 use millrace_model::ports::Relay;
-use millrace_model::query::States;
-use millrace_model::router::{PlanRequest, Rejection, Scope};
+use millrace_model::router::Rejection;
 use millrace_model::subscription::Destination;
 use millrace_model::{
     DeduplicationKey, Event, GroupId, KeyScope, Marks, Name, Proposal, QueueId, Refusal, Revision,
@@ -95,15 +94,14 @@ impl Messaging<'_> {
             }
         });
         let accepted = accepted.await?;
-        self.state.metrics.ended(true);
+        self.state.metrics.committed.inc();
         Ok(accepted.into_iter().collect::<Result<_, _>>()?)
     }
 
     /// Drops a transaction. Asked again, it answers the same.
     ///
     /// # Errors
-    /// `transaction_not_found`, `transaction_closed` after a commit, or what keeps the queue's
-    /// group from answering.
+    /// `transaction_not_found`, `transaction_closed` after a commit, or an availability error.
     pub async fn roll_back_transaction(
         self,
         principal: Principal,
@@ -127,7 +125,7 @@ impl Messaging<'_> {
             Ok(answer.map_err(|refusal| unless_arriving(&queue, refusal)))
         });
         ended.await?;
-        self.state.metrics.ended(false);
+        self.state.metrics.rolled_back.inc();
         Ok(())
     }
 
@@ -160,15 +158,7 @@ impl Messaging<'_> {
 
     /// The event of an entry, if the group of the queue has the entry.
     async fn peeked(self, queue: &str, sequence: u64) -> Result<Option<Event>, ServiceError> {
-        let request = PeekRequest {
-            states: States {
-                ready: true,
-                delayed: true,
-                leased: true,
-            },
-            after: sequence.checked_sub(1),
-            limit: 1,
-        };
+        let request = PeekRequest::at(sequence);
         let found = self.peek(Principal::BROKER, queue, request).await?;
         let mut found = found.items.into_iter();
         let found = found.find(|(entry, _)| entry.sequence == sequence);
@@ -270,27 +260,13 @@ impl Messaging<'_> {
         let known = Recognition::of_topic(config);
         let options = Options::default().of(&taken.event, known);
         let id_crc = id_crc(&taken.event.id);
-        let request = PlanRequest {
-            catalog: Arc::clone(catalog),
-            route: Arc::clone(route),
-            scope: Scope::Topic,
-            events: [taken.event].into(),
-            accepted_at: self.context.clock().now(),
-            explain: false,
-            memory: None,
-        };
-        let mut plan = self.context.router().plan(request).await?.pop();
-        let plan = plan
-            .take()
-            .ok_or_else(|| ServiceError::bug("an event has a plan"))?;
+        let request = self.plan_request(catalog, route, [taken.event].into());
+        let plan = self.plan(request).await?.remove(0);
         if let Some(rejection) = plan.rejection {
             return Err(rejection.into());
         }
-        if let Some(denied) = late(
-            catalog,
-            &plan,
-            options.delay_ms_at(self.context.clock().now()),
-        ) {
+        let delay_ms = options.delay_ms_at(self.context.clock().now());
+        if let Some(denied) = late(catalog, &plan, delay_ms) {
             return Err(denied);
         }
         let (since, mut payloads) = (plan.since, vec![taken.stored]);
@@ -354,13 +330,8 @@ pub(crate) fn checked(
 
 /// About how many bytes of memory an event takes with its plan.
 fn memory((concluded, payloads, _): &Ready) -> usize {
-    let Routed {
-        deliveries,
-        parked,
-        decisions,
-        ..
-    } = &concluded.event;
-    let rows = deliveries.len() + parked.len() + decisions.len();
+    let event = &concluded.event;
+    let rows = event.deliveries.len() + event.parked.len() + event.decisions.len();
     rows * limit::ROW_BYTES + payloads.iter().map(Bytes::len).sum::<usize>()
 }
 
@@ -407,7 +378,10 @@ fn proposal(
         payloads.extend(own);
         since = since.max(followed);
     }
-    let conclude = Conclude {
+    let plans = events
+        .iter()
+        .map(|it| (&it.event.deliveries, &it.event.parked));
+    let command = Conclude {
         queue: queue.id,
         sequence,
         once: Once {
@@ -416,10 +390,9 @@ fn proposal(
         },
         revision: catalog.revision,
         since,
-        elsewhere: Elsewhere::default(),
+        elsewhere: cross_group::elsewhere(catalog, queue.group, plans),
         events,
     };
-    let command = cross_group::conclude(catalog, queue.group, conclude);
     Proposal { command, payloads }
 }
 

@@ -1,5 +1,4 @@
-//! Explains an event that a topic keeps: what each subscription decided, and where the event is
-//! now.
+//! Explains a retained event: what each subscription decided, and where the event is now.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,17 +6,16 @@ use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::decision::Verdict;
 use millrace_model::plugin_log::{LogPosition, LogQuery};
-use millrace_model::query::{KeptEvent, States};
+use millrace_model::query::KeptEvent;
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{
-    Answer, Decision, Decisions, Event, Name, Query, QueueId, Refusal, Revision, SubscriptionId,
-    Timestamp, TopicId, limit,
+    Decision, Decisions, Event, Name, Query, QueueId, Refusal, Revision, SubscriptionId, Timestamp,
+    TopicId, limit,
 };
 
 use crate::auth::access::Resource;
 use crate::base::lookup;
 use crate::limits::memory::Listed;
-use crate::messaging::peek::PeekRequest;
 use crate::observe::explanation::{
     DeliveryState, DeliveryStatus, Explanation, SubscriptionDecision,
 };
@@ -52,13 +50,9 @@ impl Observe<'_> {
         let route = lookup::topic(&catalog, name)?;
         let topic = route.topic.id;
         let question = Query::Decisions { topic, sequence };
-        let decisions = self
-            .context
-            .query(route.topic.group, question, |answer| match answer {
-                Answer::Decisions(decisions) => Some(decisions),
-                _ => None,
-            });
-        let decisions = decisions.await??.ok_or_else(|| {
+        let decisions = self.context.read(route.topic.group, question);
+        let decisions: Option<Vec<Decisions>> = decisions.await??;
+        let decisions = decisions.ok_or_else(|| {
             let detail = format!("topic {name} has just deleted the event");
             ServiceError::problem("", "event_not_kept", detail)
         })?;
@@ -350,29 +344,18 @@ impl Explainer<'_> {
                 ..DeliveryStatus::default()
             });
         }
+        let messaging = self.observe.messaging();
         let state = match queue.as_ref().filter(is_there) {
             _ if sequence == 0 => DeliveryState::Carried,
             None => DeliveryState::Gone,
-            Some(name) => {
-                let request = PeekRequest {
-                    states: States::ALL,
-                    after: Some(sequence - 1),
-                    limit: 1,
-                };
-                let found = match self
-                    .observe
-                    .messaging()
-                    .entries(name.as_str(), request)
-                    .await
-                {
-                    Ok((_, found)) => found,
-                    // It was deleted in this moment.
-                    Err(ServiceError::Refused(Refusal::QueueNotFound(_))) => Vec::new(),
-                    Err(denied) => return Err(denied),
-                };
-                let found = found.first().filter(|entry| entry.sequence == sequence);
-                found.map_or(DeliveryState::Gone, |entry| entry.state.into())
-            }
+            Some(name) => match messaging.entry(name.as_str(), sequence).await {
+                Ok(Some(entry)) => entry.state.into(),
+                // The queue may have been deleted just now.
+                Ok(None) | Err(ServiceError::Refused(Refusal::QueueNotFound(_))) => {
+                    DeliveryState::Gone
+                }
+                Err(error) => return Err(error),
+            },
         };
         Ok(DeliveryStatus {
             queue,
@@ -391,26 +374,11 @@ impl Explainer<'_> {
         let state = if sequence == 0 {
             DeliveryState::Carried
         } else {
-            let question = Query::Parked {
-                subscription: list,
-                after: Some(sequence - 1),
-                limit: 1,
-            };
-            let found = self
-                .observe
-                .context
-                .query(self.route.topic.group, question, |answer| match answer {
-                    Answer::Parked(events) => Some(events),
-                    _ => None,
-                });
-            let found = found.await??;
-            let is_there = found
-                .first()
-                .is_some_and(|event| event.sequence == sequence);
-            if is_there {
-                DeliveryState::Parked
-            } else {
-                DeliveryState::Gone
+            let (messaging, group) = (self.observe.messaging(), self.route.topic.group);
+            let found = messaging.parked_page(group, list, Some(sequence - 1), 1);
+            match found.await?.first() {
+                Some(event) if event.sequence == sequence => DeliveryState::Parked,
+                _ => DeliveryState::Gone,
             }
         };
         Ok(DeliveryStatus {

@@ -1,4 +1,4 @@
-//! The words of an explanation: what became of an event.
+//! The result types of an event's explanation.
 
 use millrace_model::Name;
 use millrace_model::decision::Verdict;

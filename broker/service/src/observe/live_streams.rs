@@ -1,4 +1,4 @@
-//! Who has a stream of figures or tasks open. Each costs the node something all the time.
+//! Counts and limits open stats and task streams, each of which costs the node continuous work.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -1,4 +1,4 @@
-//! What plugins wrote to their logs, over all nodes.
+//! Reads and follows the log of a plugin version across all nodes.
 
 use std::future::Future;
 use std::time::Duration;
@@ -41,7 +41,7 @@ impl Observe<'_> {
     /// waits for a line while the node runs and the client is there.
     ///
     /// # Errors
-    /// `plugin_not_found`, `invalid_version`, `overloaded`, or what keeps the node from telling.
+    /// `plugin_not_found`, `invalid_version`, `overloaded`, or an availability error.
     pub async fn plugin_log(
         self,
         principal: Principal,

@@ -1,4 +1,4 @@
-//! The right to send to a queue or topic, directly or through a subscription.
+//! Authorizes sending to a queue or topic, directly or through a subscription.
 
 use millrace_model::access::{Action, Asker, Deed, Kind, Resource, decide};
 use millrace_model::subscription::DestinationRef;

@@ -1,4 +1,4 @@
-//! Ends requests that wait when their caller loses the credentials or the right.
+//! Ends waiting requests when their caller loses its credentials or permission.
 
 use std::future::pending;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! Access keys: the keys with which SDKs of AWS and Tencent Cloud sign their requests.
+//! Access keys, with which the AWS and Tencent Cloud SDKs sign their requests.
 //!
-//! Whoever checks a signature must know the secret that made it, and no secret of a user is kept:
-//! each is derived from the id of the key and a secret that all nodes share. The catalog has the
-//! digest, which tells from which of the shared secrets, if there are several.
+//! Verifying a signature requires the secret, but user secrets are never stored: each is derived
+//! from the key's id and a secret that all nodes share. The catalog stores its digest, which
+//! identifies the shared secret if there are several.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -37,13 +37,8 @@ pub struct Signer {
 
 impl SharedSecrets {
     fn all(&self) -> Arc<[[u8; 32]]> {
-        Arc::clone(
-            &self
-                .0
-                .read()
-                .unwrap_or_else(PoisonError::into_inner)
-                .current,
-        )
+        let secrets = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(&secrets.current)
     }
 
     /// All secrets that stored data may depend on.
@@ -129,7 +124,7 @@ impl Auth<'_> {
     /// Finds out who signs with an access key. The signature is still to be checked.
     ///
     /// # Errors
-    /// `invalid_credentials`, `secrets_missing`, or what keeps the node from telling.
+    /// `invalid_credentials`, `secrets_missing`, or an availability error.
     pub async fn signer(self, access_key_id: &str) -> Result<Signer, ServiceError> {
         let id = AccessKeyId::read(access_key_id).ok_or_else(unknown)?;
         if self.state.lease.is_current()

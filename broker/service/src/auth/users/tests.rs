@@ -1,4 +1,4 @@
-//! What a key may do, whatever its restriction says.
+//! A key's restriction never grants a permission.
 
 use std::sync::Arc;
 

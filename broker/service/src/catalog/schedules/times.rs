@@ -1,4 +1,4 @@
-//! When a schedule is due.
+//! Computes when a schedule is due.
 
 use std::sync::LazyLock;
 

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
-use millrace_model::router::Scope;
 use millrace_model::topic::SchemaMode;
-use millrace_model::{Event, PlanRequest, Problem, problem};
+use millrace_model::{Event, Problem, problem};
 
 use super::CheckedEvents;
 use crate::messaging::event::{CheckedEvent, lacks_key, too_large};
@@ -47,15 +46,7 @@ impl Messaging<'_> {
     ) -> Result<(), ServiceError> {
         let asked: Arc<[Event]> = events.iter().flatten().map(|it| it.event.clone()).collect();
         let count = asked.len();
-        let request = PlanRequest {
-            catalog: Arc::clone(catalog),
-            route: Arc::clone(route),
-            scope: Scope::Topic,
-            events: asked,
-            accepted_at: self.context.clock().now(),
-            explain: false,
-            memory: None,
-        };
+        let request = self.plan_request(catalog, route, asked);
         let answers = self.context.router().admit(request).await?;
         if answers.len() != count {
             return Err(ServiceError::bug(
@@ -161,7 +152,7 @@ impl Messaging<'_> {
         if topic.settings.config.schema_mode == SchemaMode::Warn {
             let (topic, event) = (&topic.name, problem::excerpt(event.id.as_str()));
             tracing::warn!(%topic, event, pointer, detail, "data violates the schema");
-            self.state.metrics.warned();
+            self.state.metrics.warned.inc();
             return None;
         }
         Some(ServiceError::Problems(problems))

@@ -1,12 +1,11 @@
-//! Plans events and commits them with their plans, again as often as the catalog changes in
-//! between.
+//! Plans events and commits them with their plans. Retries if the catalog changes in between.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
-use millrace_model::command::{Elsewhere, EventOptions, Publish, Routed};
-use millrace_model::router::{Plan, PlanRequest, Scope};
+use millrace_model::command::{EventOptions, Publish, Routed};
+use millrace_model::router::Plan;
 use millrace_model::trace::SPANS;
 use millrace_model::{Proposal, Refusal, limit};
 use tracing::{Instrument as _, info_span};
@@ -69,8 +68,12 @@ impl Publishing<'_> {
                 ..*self
             });
             let refusals = own.refusals(&catalog, route).await?;
-            let span = info_span!(target: SPANS, "plan", "messaging.batch.message_count" = own.request.going.stored.len());
-            let plans = own.plan(&catalog, route).instrument(span).await?;
+            let count = own.request.going.stored.len();
+            let span = info_span!(target: SPANS, "plan", "messaging.batch.message_count" = count);
+            let events = Arc::clone(&own.request.going.events);
+            let mut request = self.messaging.plan_request(&catalog, route, events);
+            request.explain = self.explain;
+            let plans = self.messaging.plan(request).instrument(span).await?;
             let changed = admitted.iter().flat_map(|request| &request.going.stored);
             let changed = changed.map(Bytes::len).sum::<usize>();
             permit.grow_to(body_bytes + changed + plans.iter().map(size::memory).sum::<usize>())?;
@@ -130,31 +133,6 @@ impl Publishing<'_> {
             .await
     }
 
-    /// One plan for each event that goes on.
-    async fn plan(
-        &self,
-        catalog: &Arc<Catalog>,
-        route: &Arc<TopicRoute>,
-    ) -> Result<Vec<Plan>, ServiceError> {
-        let events = &self.request.going.events;
-        let request = PlanRequest {
-            catalog: Arc::clone(catalog),
-            route: Arc::clone(route),
-            scope: Scope::Topic,
-            events: Arc::clone(events),
-            accepted_at: self.messaging.context.clock().now(),
-            explain: self.explain,
-            memory: None,
-        };
-        let plans = self.messaging.context.router().plan(request).await?;
-        if plans.len() != events.len() {
-            return Err(ServiceError::bug(
-                "the number of plans differs from the number of events",
-            ));
-        }
-        Ok(plans)
-    }
-
     /// The events with their plans, ready to be committed.
     fn planned(
         &self,
@@ -196,15 +174,15 @@ impl Publishing<'_> {
         let fates: Vec<_> = slots.iter().map(fate).collect();
         let key = self.options.deduplication;
         let window_ms = self.options.window_ms.unwrap_or(window_ms);
-        let publish = Publish {
+        let plans = events.iter().map(|it| (&it.deliveries, &it.parked));
+        let command = Publish {
             topic: route.topic.id,
             revision: catalog.revision,
             since: since.unwrap_or_default(),
-            elsewhere: Elsewhere::default(),
+            elsewhere: cross_group::elsewhere(catalog, route.topic.group, plans),
             deduplication: key.map(|key| deduplication(key, window_ms, &fates)),
             events,
         };
-        let command = cross_group::publish(catalog, route.topic.group, publish);
         (Proposal { command, payloads }, fates)
     }
 }

@@ -1,5 +1,4 @@
-//! What becomes of each event of a request: refused before the command is made, or told by its
-//! outcome.
+//! Merges the refusals made before a command with its outcome, into one result for each event.
 
 use millrace_model::command::Deduplication;
 use millrace_model::outcome::Accepted;

@@ -1,4 +1,4 @@
-//! How much memory plans take until their events are accepted.
+//! Estimates the memory that a plan takes until its event is accepted.
 
 use std::mem::size_of;
 

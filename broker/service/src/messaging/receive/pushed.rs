@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use millrace_model::Feature;
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Receive, ReceiveAfter};
 use millrace_model::ports::Message;
-use millrace_model::{Feature, Proposal};
 use tokio::time::Instant;
 
 use super::{Leased, ReceiveRequest, Received};
 use crate::context::commit::GroupResult;
 use crate::limits::memory::answer_bytes;
 use crate::limits::memory::shares::Holder;
+use crate::messaging::attempt::without_events;
 use crate::{Messaging, ServiceError};
 
 impl Messaging<'_> {
@@ -49,8 +50,12 @@ impl Messaging<'_> {
                 // Giving the rest back would use up their attempts.
                 share.grow(leased.messages[fitting..].iter().map(bytes).sum());
             } else if fitting < leased.messages.len() {
-                let rest = leased.messages.split_off(fitting);
-                self.give_back(self.leased_like(&leased, rest)).await;
+                let rest = Leased {
+                    messages: leased.messages.split_off(fitting),
+                    context: self.context.clone(),
+                    ..leased
+                };
+                self.give_back(rest).await;
             }
             if !leased.messages.is_empty() {
                 return self.hand_out(leased, Some(share)).await;
@@ -92,25 +97,12 @@ impl Messaging<'_> {
         let reservation = self.state.rates.reserve(queue, receive.max, until).await;
         let max = reservation.count;
         let receive = Receive { max, ..receive };
-        let command = Proposal::bare(ReceiveAfter { after, receive });
-        let leases = self.context.commit(queue.group, command).await?;
+        let command = ReceiveAfter { after, receive };
+        let leases = self.context.commit_bare(queue.group, command).await?;
         Ok(leases.map(|leases| {
             reservation.spend(leases.len());
-            let unread = |lease| Message {
-                lease,
-                event: bytes::Bytes::new(),
-            };
-            self.leased(queue, leases.into_iter().map(unread).collect())
+            self.leased(queue, without_events(leases))
         }))
-    }
-
-    fn leased_like(self, other: &Leased, messages: Vec<Message>) -> Leased {
-        Leased {
-            context: self.context.clone(),
-            group: other.group,
-            holder: other.holder,
-            messages,
-        }
     }
 }
 

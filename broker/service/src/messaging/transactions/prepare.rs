@@ -1,11 +1,10 @@
-//! The prepare of a transaction. It refuses events that a commit could not accept, because the
-//! producer can still turn back at this point.
+//! Prepares a transaction. Events that a commit could not accept are refused here, while the
+//! producer can still abort.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue, TopicRoute};
-use millrace_model::query::States;
 use millrace_model::queue::Overflow;
 use millrace_model::subscription::Destination;
 use millrace_model::topic::SchemaMode;
@@ -16,7 +15,7 @@ use super::{Held, HeldEvent, KIND, checked, groups_differ};
 use crate::base::lookup;
 use crate::context::fifo_order::reachable;
 use crate::messaging::event::outlives;
-use crate::{IdempotencyKey, Incoming, Messaging, Options, PeekRequest, Principal, ServiceError};
+use crate::{IdempotencyKey, Incoming, Messaging, Options, Principal, ServiceError};
 
 /// How often one idempotency key prepares again after a rollback. Further prepares ignore the key.
 const PREPARES_PER_KEY_MAX: u64 = 16;
@@ -176,14 +175,7 @@ impl Messaging<'_> {
     /// When a transaction was prepared, or the present time if that is not known any more. `None`
     /// if it was rolled back: a producer that prepares it again wants to commit it.
     async fn prepared_at(self, queue: &str, sequence: u64) -> Option<Timestamp> {
-        let request = PeekRequest {
-            states: States::ALL,
-            after: sequence.checked_sub(1),
-            limit: 1,
-        };
-        let entries = self.entries(queue, request).await;
-        let entry = entries.ok().and_then(|(_, mut entries)| entries.pop());
-        if let Some(entry) = entry.filter(|entry| entry.sequence == sequence) {
+        if let Ok(Some(entry)) = self.entry(queue, sequence).await {
             return Some(entry.enqueued_at);
         }
         match self.ended(queue, sequence, true).await {

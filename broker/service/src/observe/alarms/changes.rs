@@ -1,4 +1,4 @@
-//! What has changed since an alarm was looked at last.
+//! The state changes of an alarm since its last evaluation.
 
 use millrace_model::alarm::{AlarmConfig, Fired, Firing, News, NewsKind, Seen};
 use millrace_model::{Timestamp, limit};

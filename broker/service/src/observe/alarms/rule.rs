@@ -1,4 +1,4 @@
-//! When an alarm fires: a pure function of its rule and the past.
+//! Decides whether an alarm fires: a pure function of its rule and a time series.
 
 use millrace_model::alarm::{AlarmConfig, Statistic};
 use serde_json::Number;

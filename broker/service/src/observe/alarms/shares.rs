@@ -1,4 +1,4 @@
-//! How much alarms look at, so that many rules on many objects take a bounded time.
+//! Limits how many objects each alarm evaluates, so that evaluation takes bounded time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};

@@ -1,4 +1,4 @@
-//! How alarms stand, and what they have said.
+//! Reads the current states of alarms, and the alarm log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -103,7 +103,7 @@ impl Observe<'_> {
     /// Tells how alarms stand for the objects that `principal` may see.
     ///
     /// # Errors
-    /// `forbidden`, `alarm_not_found`, `invalid_name`, or what keeps the node from telling.
+    /// `forbidden`, `alarm_not_found`, `invalid_name`, or an availability error.
     pub async fn alarm_states(
         self,
         principal: Principal,
@@ -237,7 +237,7 @@ impl Observe<'_> {
     /// Objects that `principal` may not see are counted, but not named.
     ///
     /// # Errors
-    /// `forbidden`, or what keeps the node from telling.
+    /// `forbidden`, or an availability error.
     pub async fn alarm_log(
         self,
         principal: Principal,

@@ -1,4 +1,4 @@
-//! What there is for alarms to watch.
+//! Lists the objects that the alarms of an account can watch.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

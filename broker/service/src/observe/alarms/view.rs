@@ -1,4 +1,4 @@
-//! What an alarm sees: the objects that it watches, and their past.
+//! Selects the objects that an alarm watches, and reads their time series.
 
 use millrace_model::alarm::{AlarmConfig, Missing, SAMPLE_SECONDS, Statistic};
 use millrace_model::board::Thing;

@@ -1,4 +1,4 @@
-//! The rules of a diagnosis, over what was found out before.
+//! The rules that turn the facts about a queue into findings.
 
 use millrace_model::catalog::Queue;
 use millrace_model::finding::{Cause, Evidence, Finding, Severity};
@@ -144,9 +144,8 @@ impl Facts<'_> {
         let (ready, age) = (self.counters.ready, self.age());
         let config = &self.queue.settings.config;
         let evidence = Evidence {
-            messages: Some(ready),
             seconds: Some(age),
-            ..Evidence::default()
+            ..counted(ready)
         };
         if ready > 0 && config.push.as_ref().is_some_and(|push| push.paused) {
             let text = format!("Push delivery is paused: {} waiting.", are(ready));
@@ -198,10 +197,7 @@ impl Facts<'_> {
             "The endpoint accepts no messages: {} waiting for a retry.",
             are(messages)
         );
-        let evidence = Evidence {
-            messages: Some(messages),
-            ..Evidence::default()
-        };
+        let evidence = counted(messages);
         let found = finding(Cause::PushFails, Severity::Bad, text, evidence);
         Some(found.with(ENDPOINT))
     }
@@ -212,10 +208,7 @@ impl Facts<'_> {
             "{} leased, which is the limit: no more can be received.",
             are(leased)
         );
-        let evidence = Evidence {
-            messages: Some(leased),
-            ..Evidence::default()
-        };
+        let evidence = counted(leased);
         let found = finding(Cause::LeasedLimit, Severity::Bad, text, evidence);
         let fix = "Consumers must ack or nack the messages that they hold.";
         (leased >= limit::QUEUE_LEASED_MAX).then(|| found.with(fix))
@@ -232,9 +225,8 @@ impl Facts<'_> {
         };
         let text = format!("Unhandled: {}{from}.", letters(ready));
         let evidence = Evidence {
-            messages: Some(ready),
             names: self.letters_of.clone(),
-            ..Evidence::default()
+            ..counted(ready)
         };
         let fix = format!(
             "Find out why they failed with {}, then redrive them with {}.",
@@ -256,9 +248,8 @@ impl Facts<'_> {
              messages are acked."
         );
         let evidence = Evidence {
-            messages: Some(lately.redelivered),
             ratio: Some(ratio),
-            ..Evidence::default()
+            ..counted(lately.redelivered)
         };
         let seconds = self.queue.settings.config.visibility_seconds;
         let fix = format!(
@@ -271,10 +262,7 @@ impl Facts<'_> {
     fn poison(&self) -> Option<Finding> {
         let times = self.receives;
         let text = format!("The oldest message was received {times} times and never acked.");
-        let evidence = Evidence {
-            messages: Some(times.into()),
-            ..Evidence::default()
-        };
+        let evidence = counted(times.into());
         let config = &self.queue.settings.config;
         let peek = self.command("peek", &self.queue.name);
         let fix = match config.dead_letter {
@@ -291,18 +279,11 @@ impl Facts<'_> {
         let (lately, seconds) = self.flow.lately().filter(|(it, _)| it.dead_lettered > 0)?;
         let rule = self.queue.settings.config.dead_letter.as_ref()?;
         let count = lately.dead_lettered;
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "a few minutes"
-        )]
-        let seconds = seconds as u64;
         let text = format!("{} within {}.", became(count), time(seconds));
         let evidence = Evidence {
-            messages: Some(count),
             seconds: Some(seconds),
             names: vec![rule.queue.to_string()],
-            ..Evidence::default()
+            ..counted(count)
         };
         let fix = format!(
             "{} shows them with the reasons.",
@@ -356,10 +337,7 @@ impl Facts<'_> {
     /// Nothing is wrong.
     fn calm(&self) -> Finding {
         let (entries, growth) = (self.counters.entries(), self.flow.growth());
-        let mut evidence = Evidence {
-            messages: Some(entries),
-            ..Evidence::default()
-        };
+        let mut evidence = counted(entries);
         if entries == 0 {
             let text = "The queue is empty.".to_owned();
             return finding(Cause::Empty, Severity::Good, text, evidence);
@@ -400,6 +378,13 @@ fn finding(code: Cause, severity: Severity, text: String, evidence: Evidence) ->
         text,
         evidence,
         fix: None,
+    }
+}
+
+fn counted(messages: u64) -> Evidence {
+    Evidence {
+        messages: Some(messages),
+        ..Evidence::default()
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a diagnosis says of queues in all kinds of trouble.
+//! The findings for queues with each kind of problem.
 
 use millrace_model::catalog::Queue;
 use millrace_model::finding::Cause;

@@ -1,4 +1,4 @@
-//! How much went through a queue or topic lately.
+//! The recent throughput of a queue or topic.
 
 use millrace_model::Watch;
 use millrace_model::board::Thing;
@@ -54,21 +54,21 @@ impl Throughput {
     }
 
     /// What happened in the last `seconds`, and in how many seconds; nothing if that is not known.
-    fn since(&self, seconds: u64) -> Option<(Point, f64)> {
+    fn since(&self, seconds: u64) -> Option<(Point, u64)> {
         let last = self.0.last()?;
         let first = self.0.iter().find(|point| point.at + seconds >= last.at)?;
         between(first, last)
     }
 
     /// What happened lately.
-    pub(super) fn lately(&self) -> Option<(Point, f64)> {
+    pub(super) fn lately(&self) -> Option<(Point, u64)> {
         self.since(LATELY)
     }
 
     /// How fast the queue grows, in messages a second; below 0 when it shrinks.
     pub(super) fn growth(&self) -> f64 {
         self.since(NOW).map_or(0.0, |(point, seconds)| {
-            (number(point.came) - number(point.left)) / seconds
+            (number(point.came) - number(point.left)) / number(seconds)
         })
     }
 
@@ -92,12 +92,12 @@ impl Throughput {
         let Some((before, length)) = turn.and_then(|turn| between(first, turn)) else {
             return false;
         };
-        let rate = number(now.came) / seconds;
-        rate >= JUMP_MIN && length >= number(LATELY) && rate >= JUMP * number(before.came) / length
+        let rate = number(now.came) / number(seconds);
+        rate >= JUMP_MIN && length >= LATELY && rate >= JUMP * number(before.came) / number(length)
     }
 }
 
-fn between(first: &Point, last: &Point) -> Option<(Point, f64)> {
+fn between(first: &Point, last: &Point) -> Option<(Point, u64)> {
     let seconds = last
         .at
         .checked_sub(first.at)
@@ -110,7 +110,7 @@ fn between(first: &Point, last: &Point) -> Option<(Point, f64)> {
         redelivered: last.redelivered.saturating_sub(first.redelivered),
         dead_lettered: last.dead_lettered.saturating_sub(first.dead_lettered),
     };
-    Some((point, number(seconds)))
+    Some((point, seconds))
 }
 
 fn point(thing: Thing, figures: &[u64], at: u64) -> Option<Point> {

@@ -1,4 +1,4 @@
-//! What somebody asks the figures of: a thing, or all queues or topics of an account together.
+//! The subject of a stats query: one object, or the sum of an account's queues or topics.
 
 use millrace_model::board::Thing;
 use millrace_model::metric::{Figures, Object};

@@ -1,4 +1,4 @@
-//! Who receives from queues, as all nodes together tell.
+//! Stats of the consumers of each queue, summed over all nodes.
 
 use std::collections::BTreeMap;
 
