@@ -3,6 +3,7 @@
 
 use std::cell::RefMut;
 
+use millrace_model::catalog::User;
 use millrace_model::query::States;
 use millrace_model::user::{KeyConfig, UserConfig};
 use millrace_service::{PeekRequest, Precondition, Principal, ServiceError, Tag};
@@ -75,8 +76,8 @@ impl Client {
             let any = Precondition::default();
             let config = UserConfig::default();
             service
-                .auth()
-                .put_user(CLIENT, name(USER), config, &any)
+                .catalog()
+                .put::<User>(CLIENT, name(USER), config, &any)
                 .await?;
             let key = service
                 .auth()
@@ -84,7 +85,7 @@ impl Client {
             let token = key.await?.secret;
             changing.rights().token = Some(token);
         }
-        let present = service.auth().user(CLIENT, USER).await?;
+        let present = service.catalog().get::<User>(CLIENT, USER).await?;
         // A change that arrives late comes to nothing: another one was made since.
         let unchanged = Precondition {
             matches: vec![Tag::Version(present.settings.version)],
@@ -96,8 +97,8 @@ impl Client {
             ..UserConfig::default()
         };
         let put = service
-            .auth()
-            .put_user(CLIENT, name(USER), config, &unchanged);
+            .catalog()
+            .put::<User>(CLIENT, name(USER), config, &unchanged);
         put.await?;
         let mut rights = changing.rights();
         rights.shut_out = (!gives).then_some(rights.begun);

@@ -1,33 +1,28 @@
-//! Every route, one line each. The paths, the metrics and the served document are all made from
-//! this table.
+//! The route table, from which routing, metric labels and the OpenAPI document are generated.
 
 use std::sync::LazyLock;
 
+use millrace_model::SubscriptionConfig;
 use millrace_model::access::{PolicyConfig, ResourcePolicyConfig};
-use millrace_model::alarm::{AlarmConfig, NotifierConfig, SilenceConfig};
+use millrace_model::alarm::AlarmConfig;
 use millrace_model::backtest::Backtest;
+use millrace_model::catalog::{
+    Account, Alarm, Collaborator, Notifier, Policy, Queue, Schedule, Silence, Team, Topic, User,
+};
 use millrace_model::deployment::{Candidate, Deploy, Permissions};
-use millrace_model::schedule::ScheduleConfig;
 use millrace_model::trial::Trial;
-use millrace_model::user::{AccountConfig, CollaboratorConfig, TeamConfig, UserConfig};
-use millrace_model::{QueueConfig, SubscriptionConfig, TopicConfig};
 
-use crate::api::auth::account::{self, AccountView};
 use crate::api::auth::audit::{self, RecordView};
-use crate::api::auth::collaborator::{self, CollaboratorView};
-use crate::api::auth::policy::{self, ConvertBody, PolicyView};
+use crate::api::auth::policy::{self, ConvertBody};
 use crate::api::auth::resource_policy::{self, ResourcePolicyView};
 use crate::api::auth::session::{self, SessionView};
-use crate::api::auth::team::{self, TeamView};
-use crate::api::auth::user::{self, AccessAnswer, KeyBody, KeyView, MeView, NewKeyView, UserView};
+use crate::api::auth::user::{self, AccessAnswer, KeyBody, KeyView, MeView, NewKeyView};
 use crate::api::catalog::dry_run::{self, DryRunBody, DryRunResponse};
 use crate::api::catalog::plugin::{
     self, CheckView, PluginView, StoredView, SummaryView, VersionView,
 };
-use crate::api::catalog::queue::{self, QueueView};
-use crate::api::catalog::schedule::{self, ScheduleView};
+use crate::api::catalog::resource::{ASK, CHANGE, DELETE, READ, routes};
 use crate::api::catalog::subscription::{self, SubscriptionView};
-use crate::api::catalog::topic::{self, TopicView};
 use crate::api::cluster::backup;
 use crate::api::cluster::members::{self, AddBody, Cluster, TransferBody};
 use crate::api::cluster::moving::{self, MoveAnswer, MoveBody};
@@ -40,10 +35,9 @@ use crate::api::jobs::redrives::{self, RedriveView, StartRedriveBody};
 use crate::api::messaging;
 use crate::api::messaging::import::{self, ImportResponse, MessageImport, ParkedImport};
 use crate::api::messaging::publish::{self, PublishAnswer};
-use crate::api::observe::alarm::notifier::{self, NotifierTest, NotifierView};
-use crate::api::observe::alarm::silence::{self, SilenceView};
+use crate::api::observe::alarm::notifier::{self, NotifierTest};
 use crate::api::observe::alarm::state::{self, AlarmRecordView, StatesPage};
-use crate::api::observe::alarm::{self, AlarmCheck, AlarmView};
+use crate::api::observe::alarm::{self, AlarmCheck};
 use crate::api::observe::events::{self, EventView};
 use crate::api::observe::health::{self, Health};
 use crate::api::observe::history::{self, Diagnosis, HistoryView, SeriesList};
@@ -56,7 +50,7 @@ use crate::api::rollout::redo::{self, RedoBody, RedoView};
 use crate::api::rollout::trial::{self, TrialAnswer};
 use crate::http::metrics::FORMATS;
 use crate::http::page::Page;
-use crate::http::query::{COUNTED, COUNTED_PAGE, Kind, PAGE, Param};
+use crate::http::query::{COUNTED_PAGE, Kind, PAGE, Param};
 use crate::http::route::{Route, delete, get, post, put};
 use crate::http::router::Router;
 use crate::openapi;
@@ -73,26 +67,14 @@ const EXPLAIN: &[Param] = &[Param {
 const LOOK: &[u16] = &[400, 429, 500];
 /// Refusals of what a node has or has not.
 const FIND: &[u16] = &[400, 404, 429, 500];
-/// Refusals of what lists the catalog.
-const LIST: &[u16] = &[400, 404, 429, 500, 503];
-/// Refusals of what reads one thing of the catalog, or a list below one.
-const READ: &[u16] = &[400, 404, 429, 500, 503];
 /// Refusals of questions about the past.
 const PAST: &[u16] = &[400, 404, 422, 429, 500, 503];
 /// Refusals of a change of the members.
 const MEMBERS: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503];
 /// Refusals of the removal of a member.
 const REMOVE: &[u16] = &[400, 404, 409, 429, 500, 503];
-/// Refusals of what asks a group.
-const ASK: &[u16] = &[400, 404, 429, 500, 503, 504, 507];
 /// Refusals of the deletion of one message.
 const CANCEL: &[u16] = &[400, 404, 409, 429, 500, 503, 504, 507];
-/// Refusals of a change of the catalog.
-const CHANGE: &[u16] = &[
-    400, 404, 408, 409, 412, 413, 415, 422, 429, 500, 503, 504, 507,
-];
-/// Refusals of a deletion.
-const DELETE: &[u16] = &[400, 404, 409, 412, 429, 500, 503, 504, 507];
 /// Refusals of what brings events in, and of the verbs of queues.
 const VERB: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503, 504, 507];
 /// Refusals of a check of a component.
@@ -105,24 +87,16 @@ const READY: &[u16] = &[400, 500, 503];
 #[rustfmt::skip]
 fn table() -> Vec<Route> {
     vec![
-        get("/v1/topics", "list_topics", topic::list).query(COUNTED_PAGE).gives::<Page<TopicView<'_>>>(200).refuses(LIST),
-        get("/v1/topics/{topic}", "get_topic", topic::show).versioned().query(COUNTED).gives::<TopicView<'_>>(200).refuses(ASK),
-        put("/v1/topics/{topic}", "put_topic", topic::put).versioned().takes::<TopicConfig>(false).gives::<TopicView<'_>>(200).gives::<TopicView<'_>>(201).refuses(CHANGE),
-        delete("/v1/topics/{topic}", "delete_topic", topic::delete).versioned().query(topic::DELETE).gives_nothing(204).refuses(DELETE),
         post("/v1/topics/{topic}/messages", "publish", publish::publish).query(EXPLAIN).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
         get("/v1/topics/{topic}/events", "list_events", events::list).query(events::LIST).gives::<Page<EventView<'_>>>(200).refuses(ASK),
         get("/v1/topics/{topic}/events/{sequence}", "get_event", events::show).query(events::SHOW).gives::<EventView<'_>>(200).refuses(ASK),
 
         get("/v1/topics/{topic}/subscriptions", "list_subscriptions", subscription::list).query(COUNTED_PAGE).gives::<Page<SubscriptionView<'_>>>(200).refuses(READ),
-        get("/v1/subscriptions", "list_all_subscriptions", subscription::list_all).query(COUNTED_PAGE).gives::<Page<SubscriptionView<'_>>>(200).refuses(LIST),
+        get("/v1/subscriptions", "list_all_subscriptions", subscription::list_all).query(COUNTED_PAGE).gives::<Page<SubscriptionView<'_>>>(200).refuses(READ),
         get("/v1/topics/{topic}/subscriptions/{subscription}", "get_subscription", subscription::show).versioned().gives::<SubscriptionView<'_>>(200).refuses(READ),
         put("/v1/topics/{topic}/subscriptions/{subscription}", "put_subscription", subscription::put).versioned().takes::<SubscriptionConfig>(true).gives::<SubscriptionView<'_>>(200).gives::<SubscriptionView<'_>>(201).refuses(CHANGE),
         delete("/v1/topics/{topic}/subscriptions/{subscription}", "delete_subscription", subscription::delete).versioned().gives_nothing(204).refuses(DELETE),
 
-        get("/v1/queues", "list_queues", queue::list).query(COUNTED_PAGE).gives::<Page<QueueView<'_>>>(200).refuses(LIST),
-        get("/v1/queues/{queue}", "get_queue", queue::show).versioned().gives::<QueueView<'_>>(200).refuses(ASK),
-        put("/v1/queues/{queue}", "put_queue", queue::put).versioned().takes::<QueueConfig>(false).gives::<QueueView<'_>>(200).gives::<QueueView<'_>>(201).refuses(CHANGE),
-        delete("/v1/queues/{queue}", "delete_queue", queue::delete).versioned().query(queue::DELETE).gives_nothing(204).refuses(DELETE),
         get("/v1/queues/{queue}/messages", "peek", messaging::peek).query(messaging::PEEK).gives::<Page<messaging::PeekedMessage<'_>>>(200).refuses(ASK),
         post("/v1/queues/{queue}/messages", "send", messaging::send).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
         delete("/v1/queues/{queue}/messages/{sequence}", "delete_message", messaging::cancel).gives_nothing(204).refuses(CANCEL),
@@ -149,12 +123,7 @@ fn table() -> Vec<Route> {
         get("/v1/history", "get_history", history::show).query(history::HISTORY).gives::<HistoryView>(200).refuses(PAST),
         get("/v1/live", "get_live", live::show).query(live::LIVE).gives::<LiveView>(200).or_gives_stream().refuses(READ),
 
-        get("/v1/schedules", "list_schedules", schedule::list).query(PAGE).gives::<Page<ScheduleView<'_>>>(200).refuses(LIST),
-        get("/v1/schedules/{schedule}", "get_schedule", schedule::show).gives::<ScheduleView<'_>>(200).refuses(READ),
-        put("/v1/schedules/{schedule}", "put_schedule", schedule::put).versioned().takes::<ScheduleConfig>(true).gives::<ScheduleView<'_>>(200).gives::<ScheduleView<'_>>(201).refuses(CHANGE),
-        delete("/v1/schedules/{schedule}", "delete_schedule", schedule::delete).versioned().gives_nothing(204).refuses(DELETE),
-
-        get("/v1/plugins", "list_plugins", plugin::list).query(PAGE).gives::<Page<SummaryView<'_>>>(200).refuses(LIST),
+        get("/v1/plugins", "list_plugins", plugin::list).query(PAGE).gives::<Page<SummaryView<'_>>>(200).refuses(READ),
         get("/v1/plugins/{plugin}", "get_plugin", plugin::show).gives::<PluginView<'_>>(200).refuses(READ),
         get("/v1/plugins/{plugin}/versions/{version}", "get_plugin_version", plugin::show_version).query(plugin::SHOW).gives::<VersionView<'_>>(200).or_gives_component().refuses(ASK),
         get("/v1/plugins/{plugin}/versions/{version}/logs", "get_plugin_logs", plugin_log::read).never_held_back().query(plugin_log::READ).gives::<LogAnswer<'_>>(200).refuses(READ),
@@ -199,24 +168,11 @@ fn subscribing() -> Vec<Route> {
 #[rustfmt::skip]
 fn watching() -> Vec<Route> {
     vec![
-        get("/v1/alarms", "list_alarms", alarm::list).query(PAGE).gives::<Page<AlarmView<'_>>>(200).refuses(LIST),
         post("/v1/alarms/check", "check_alarm", alarm::check).query(alarm::CHECK).takes::<AlarmConfig>(true).gives::<AlarmCheck>(200).refuses(CHECK),
-        get("/v1/alarms/{alarm}", "get_alarm", alarm::show).versioned().gives::<AlarmView<'_>>(200).refuses(READ),
-        put("/v1/alarms/{alarm}", "put_alarm", alarm::put).versioned().takes::<AlarmConfig>(true).gives::<AlarmView<'_>>(200).gives::<AlarmView<'_>>(201).refuses(CHANGE),
-        delete("/v1/alarms/{alarm}", "delete_alarm", alarm::delete).versioned().gives_nothing(204).refuses(DELETE),
         get("/v1/alarm-states", "list_alarm_states", state::list).query(state::STATES_OF).gives::<StatesPage<'_>>(200).refuses(READ),
-        get("/v1/alarm-log", "list_alarm_log", state::log).query(state::LOG).gives::<Page<AlarmRecordView<'_>>>(200).refuses(LIST),
+        get("/v1/alarm-log", "list_alarm_log", state::log).query(state::LOG).gives::<Page<AlarmRecordView<'_>>>(200).refuses(READ),
 
-        get("/v1/notifiers", "list_notifiers", notifier::list).query(PAGE).gives::<Page<NotifierView<'_>>>(200).refuses(LIST),
-        get("/v1/notifiers/{notifier}", "get_notifier", notifier::show).versioned().gives::<NotifierView<'_>>(200).refuses(READ),
-        put("/v1/notifiers/{notifier}", "put_notifier", notifier::put).versioned().takes::<NotifierConfig>(true).gives::<NotifierView<'_>>(200).gives::<NotifierView<'_>>(201).refuses(CHANGE),
-        delete("/v1/notifiers/{notifier}", "delete_notifier", notifier::delete).versioned().gives_nothing(204).refuses(DELETE),
         post("/v1/notifiers/{notifier}/test", "test_notifier", notifier::test).gives::<NotifierTest>(200).refuses(VERB),
-
-        get("/v1/silences", "list_silences", silence::list).query(PAGE).gives::<Page<SilenceView<'_>>>(200).refuses(LIST),
-        get("/v1/silences/{silence}", "get_silence", silence::show).versioned().gives::<SilenceView<'_>>(200).refuses(READ),
-        put("/v1/silences/{silence}", "put_silence", silence::put).versioned().takes::<SilenceConfig>(true).gives::<SilenceView<'_>>(200).gives::<SilenceView<'_>>(201).refuses(CHANGE),
-        delete("/v1/silences/{silence}", "delete_silence", silence::delete).versioned().gives_nothing(204).refuses(DELETE),
     ]
 }
 
@@ -229,7 +185,7 @@ fn operating() -> Vec<Route> {
         delete("/v1/cluster/members/{node}", "remove_member", members::remove).never_held_back().gives_nothing(204).refuses(REMOVE),
         post("/v1/cluster/transfer", "transfer_leadership", members::transfer).never_held_back().takes::<TransferBody>(true).gives_nothing(204).refuses(MEMBERS),
         post("/v1/cluster/move", "move_queue", moving::start).never_held_back().takes::<MoveBody>(true).gives::<MoveAnswer<'_>>(200).gives::<MoveAnswer<'_>>(202).refuses(VERB),
-        post("/v1/cluster/backup", "take_backup", backup::take).never_held_back().gives_bytes().refuses(LIST),
+        post("/v1/cluster/backup", "take_backup", backup::take).never_held_back().gives_bytes().refuses(READ),
         post("/v1/dry-run", "dry_run", |call| dry_run::run(call, router())).takes::<DryRunBody<'_>>(true).gives::<DryRunResponse>(200).refuses(DRY_RUN),
         get("/", "get_front_page", front::show).gives_text(front::FORMS).gives_nothing(307).refuses(LOOK),
         get("/console", "find_console", console::lead).gives_nothing(307).refuses(FIND),
@@ -243,6 +199,10 @@ fn operating() -> Vec<Route> {
         get("/metrics", "get_metrics", health::metrics).gives_text(FORMATS).refuses(LOOK),
         get("/metrics/objects", "get_object_metrics", object_metrics::show).query(object_metrics::OBJECTS_OF).gives_text(FORMATS).refuses(LOOK),
         get("/openapi.json", "get_openapi", |call| openapi::show(call, all())).gives_object(200).refuses(LOOK),
+        get("/v1/audit", "list_changes", audit::list).query(audit::LIST).gives::<Page<RecordView<'_>>>(200).refuses(ASK),
+        get("/v1/me", "get_me", user::me).gives::<MeView<'_>>(200).refuses(LOOK),
+        post("/v1/session", "begin_session", session::begin).never_held_back().gives::<SessionView>(201).refuses(READ),
+        delete("/v1/session", "end_session", session::end).never_held_back().gives_nothing(204).refuses(LOOK),
     ]
 }
 
@@ -250,35 +210,11 @@ fn operating() -> Vec<Route> {
 #[rustfmt::skip]
 fn rights() -> Vec<Route> {
     vec![
-        get("/v1/audit", "list_changes", audit::list).query(audit::LIST).gives::<Page<RecordView<'_>>>(200).refuses(ASK),
-        get("/v1/me", "get_me", user::me).gives::<MeView<'_>>(200).refuses(LOOK),
-        post("/v1/session", "begin_session", session::begin).never_held_back().gives::<SessionView>(201).refuses(READ),
-        delete("/v1/session", "end_session", session::end).never_held_back().gives_nothing(204).refuses(LOOK),
-        get("/v1/users", "list_users", user::list).query(PAGE).gives::<Page<UserView<'_>>>(200).refuses(LIST),
-        get("/v1/users/{user}", "get_user", user::show).versioned().gives::<UserView<'_>>(200).refuses(READ),
-        put("/v1/users/{user}", "put_user", user::put).versioned().takes::<UserConfig>(false).gives::<UserView<'_>>(200).gives::<UserView<'_>>(201).refuses(CHANGE),
-        delete("/v1/users/{user}", "delete_user", user::delete).versioned().gives_nothing(204).refuses(DELETE),
         get("/v1/users/{user}/access", "get_access", user::access).query(user::ACCESS).gives::<AccessAnswer>(200).refuses(READ),
         get("/v1/users/{user}/keys", "list_keys", user::keys).gives::<Page<KeyView<'_>>>(200).refuses(READ),
         post("/v1/users/{user}/keys", "create_key", user::add_key).takes::<KeyBody>(false).gives::<NewKeyView<'_>>(201).refuses(VERB),
         delete("/v1/users/{user}/keys/{key}", "delete_key", user::delete_key).gives_nothing(204).refuses(ASK),
-        get("/v1/teams", "list_teams", team::list).query(PAGE).gives::<Page<TeamView<'_>>>(200).refuses(LIST),
-        get("/v1/teams/{team}", "get_team", team::show).versioned().gives::<TeamView<'_>>(200).refuses(READ),
-        put("/v1/teams/{team}", "put_team", team::put).versioned().takes::<TeamConfig>(false).gives::<TeamView<'_>>(200).gives::<TeamView<'_>>(201).refuses(CHANGE),
-        delete("/v1/teams/{team}", "delete_team", team::delete).versioned().gives_nothing(204).refuses(DELETE),
-        get("/v1/accounts", "list_accounts", account::list).query(PAGE).gives::<Page<AccountView<'_>>>(200).refuses(LIST),
-        get("/v1/accounts/{account}", "get_account", account::show).versioned().gives::<AccountView<'_>>(200).refuses(READ),
-        put("/v1/accounts/{account}", "put_account", account::put).versioned().takes::<AccountConfig>(false).gives::<AccountView<'_>>(200).gives::<AccountView<'_>>(201).refuses(CHANGE),
-        delete("/v1/accounts/{account}", "delete_account", account::delete).versioned().gives_nothing(204).refuses(DELETE),
-        get("/v1/collaborators", "list_collaborators", collaborator::list).query(PAGE).gives::<Page<CollaboratorView<'_>>>(200).refuses(LIST),
-        get("/v1/collaborators/{collaborator}", "get_collaborator", collaborator::show).versioned().gives::<CollaboratorView<'_>>(200).refuses(READ),
-        put("/v1/collaborators/{collaborator}", "put_collaborator", collaborator::put).versioned().takes::<CollaboratorConfig>(false).gives::<CollaboratorView<'_>>(200).gives::<CollaboratorView<'_>>(201).refuses(CHANGE),
-        delete("/v1/collaborators/{collaborator}", "delete_collaborator", collaborator::delete).versioned().gives_nothing(204).refuses(DELETE),
-        get("/v1/policies", "list_policies", policy::list).query(PAGE).gives::<Page<PolicyView<'_>>>(200).refuses(LIST),
-        get("/v1/policies/{policy}", "get_policy", policy::show).versioned().gives::<PolicyView<'_>>(200).refuses(READ),
-        put("/v1/policies/{policy}", "put_policy", policy::put).versioned().takes::<PolicyConfig>(true).gives::<PolicyView<'_>>(200).gives::<PolicyView<'_>>(201).refuses(CHANGE),
         post("/v1/policies/convert", "convert_policy", policy::convert).takes::<ConvertBody>(true).gives::<PolicyConfig>(200).refuses(CHECK),
-        delete("/v1/policies/{policy}", "delete_policy", policy::delete).versioned().gives_nothing(204).refuses(DELETE),
         get("/v1/queues/{queue}/policy", "get_queue_policy", resource_policy::show).versioned().gives::<ResourcePolicyView<'_>>(200).refuses(READ),
         put("/v1/queues/{queue}/policy", "put_queue_policy", resource_policy::put).versioned().takes::<ResourcePolicyConfig>(true).gives::<ResourcePolicyView<'_>>(200).gives::<ResourcePolicyView<'_>>(201).refuses(CHANGE),
         delete("/v1/queues/{queue}/policy", "delete_queue_policy", resource_policy::delete).versioned().gives_nothing(204).refuses(DELETE),
@@ -291,11 +227,25 @@ fn rights() -> Vec<Route> {
 /// The routes of this broker.
 pub(crate) fn all() -> &'static [Route] {
     static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
-        let mut routes = table();
-        routes.extend(subscribing());
-        routes.extend(watching());
-        routes.extend(operating());
-        routes.extend(rights());
+        let groups = [
+            routes::<Topic>(),
+            routes::<Queue>(),
+            routes::<Schedule>(),
+            table(),
+            subscribing(),
+            routes::<Alarm>(),
+            routes::<Notifier>(),
+            routes::<Silence>(),
+            watching(),
+            operating(),
+            routes::<User>(),
+            routes::<Team>(),
+            routes::<Account>(),
+            routes::<Collaborator>(),
+            routes::<Policy>(),
+            rights(),
+        ];
+        let mut routes: Vec<_> = groups.into_iter().flatten().collect();
         (routes.iter_mut().enumerate()).for_each(|(index, route)| route.index = index);
         routes
     });

@@ -12,9 +12,9 @@
 //! |---|---|---|
 //! | `base`, `limits`, `schema` | | errors, memory budgets, rate limits, quotas, JSON Schema |
 //! | `context` | [`Context`] | the account scope; commits and queries |
-//! | `auth` | [`Auth`] | authentication, authorization, users, the audit log |
+//! | `auth` | [`Auth`] | authentication, authorization, keys, the audit log |
 //! | `messaging` | [`Messaging`] | publish, send, receive, settle; stored events |
-//! | `catalog` | [`CatalogApi`] | topics, queues, subscriptions, plugins, schedules |
+//! | `catalog` | [`CatalogApi`] | named resources, subscriptions, plugins |
 //! | `rollout` | [`Rollout`] | trials, backtests, deployments, redos |
 //! | `jobs` | [`Jobs`] | cursors, schedules, redrives, idle queues |
 //! | `observe` | [`Observe`] | stats, diagnoses, explanations, alarms |
@@ -40,6 +40,7 @@ pub use admin::backup::Backup;
 pub use admin::members::NODE_MAX;
 pub use auth::Auth;
 pub use auth::access::{Principal, Signer, Who};
+pub use auth::changes::CatalogEntry;
 pub use auth::logins::{Identity, LoggedIn, Login, LoginId, Subject};
 pub use auth::users::{Me, NewKey};
 pub use base::clock::Clock;
@@ -52,7 +53,7 @@ pub use catalog::candidate::{PermissionReport, VersionInUse};
 pub use catalog::moves::QueuePlacement;
 pub use catalog::plugins::{CheckedComponent, PluginVersions, check_version};
 pub use catalog::queues::CountedQueue;
-pub use catalog::schedules::Scheduled;
+pub use catalog::resource::{Change, NamedResource, Stored};
 pub use catalog::usage::{Subscribed, TopicUsage};
 pub use context::Context;
 pub use context::idempotency::IdempotencyKey;

@@ -150,7 +150,7 @@ impl Service {
         &self.context
     }
 
-    /// Authentication and authorization; users, accounts, policies and the audit log.
+    /// Authentication and authorization; keys, resource policies and the audit log.
     #[must_use]
     pub fn auth(&self) -> Auth<'_> {
         Part::new(&self.context, &self.parts.auth)
@@ -162,7 +162,7 @@ impl Service {
         Part::new(&self.context, &self.parts.messaging)
     }
 
-    /// Topics, queues, subscriptions, plugins and schedules.
+    /// Named resources (topics, queues, users, alarms and others), subscriptions and plugins.
     #[must_use]
     pub fn catalog(&self) -> CatalogApi<'_> {
         Part::new(&self.context, &self.parts.catalog)

@@ -73,7 +73,7 @@ pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn topics(call: &Call) -> Result<Output, Fault> {
     let page = topic_page(call).await?;
     let name = list_name(call, "topic");
-    Ok(page.told(&name, |route| topic_of::of(call, &route.topic)))
+    Ok(page.told(&name, |topic| topic_of::of(call, topic)))
 }
 
 /// `DescribeCmqTopicDetail`.

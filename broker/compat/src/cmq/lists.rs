@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_model::catalog::{Queue, Subscription, TopicRoute};
+use millrace_model::catalog::{Queue, Subscription, Topic};
 use millrace_service::Span;
 use serde_json::{Value, json};
 
@@ -81,7 +81,8 @@ impl<T> Page<T> {
 
 /// The page of queues that a request asks for, without those behind HTTP endpoints.
 pub(super) async fn queue_page(call: &Call) -> Result<Page<Arc<Queue>>, Fault> {
-    let mut all = call.service().catalog().queues(call.principal, ALL).await?;
+    let catalog = call.service().catalog();
+    let mut all = catalog.list::<Queue>(call.principal, ALL).await?;
     all.retain(|queue| !endpoint::is_one(&queue.settings.config));
     if let Some(key) = call.parameters.text("tagKey") {
         all.retain(|queue| queue.settings.config.labels.get(key).is_some());
@@ -92,13 +93,14 @@ pub(super) async fn queue_page(call: &Call) -> Result<Page<Arc<Queue>>, Fault> {
 }
 
 /// The page of topics that a request asks for.
-pub(super) async fn topic_page(call: &Call) -> Result<Page<Arc<TopicRoute>>, Fault> {
-    let mut all = call.service().catalog().topics(call.principal, ALL).await?;
+pub(super) async fn topic_page(call: &Call) -> Result<Page<Arc<Topic>>, Fault> {
+    let catalog = call.service().catalog();
+    let mut all = catalog.list::<Topic>(call.principal, ALL).await?;
     if let Some(key) = call.parameters.text("tagKey") {
-        all.retain(|route| route.topic.settings.config.labels.get(key).is_some());
+        all.retain(|topic| topic.settings.config.labels.get(key).is_some());
     }
-    Page::of(call, ("topicName", PAGE_MAX), all, |route| {
-        route.topic.name.as_str()
+    Page::of(call, ("topicName", PAGE_MAX), all, |topic| {
+        topic.name.as_str()
     })
 }
 
@@ -128,7 +130,7 @@ pub(super) async fn topics(call: &Call) -> Result<Output, Fault> {
     let page = topic_page(call).await?;
     Ok(page.told(
         "topicList",
-        |route| json!({ "topicId": topic_id(&route.topic), "topicName": route.topic.name }),
+        |topic| json!({ "topicId": topic_id(topic), "topicName": topic.name }),
     ))
 }
 

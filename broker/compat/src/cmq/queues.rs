@@ -25,7 +25,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let service = call.service();
     let put = service
         .catalog()
-        .put_queue(call.principal, name, config, &new);
+        .put::<Queue>(call.principal, name, config, &new);
     match put.await {
         Ok(put) => Ok(Output::of(&json!({ "queueId": queue_id(&put.thing) }))),
         Err(denied) if denied.code() == "precondition_failed" => {
@@ -82,7 +82,11 @@ async fn unbind_once(call: &Call) -> Result<Output, Fault> {
 
 async fn queue(call: &Call, parameter: &str) -> Result<Arc<Queue>, Fault> {
     let name = call.parameters.required(parameter)?;
-    Ok(call.service().catalog().queue(call.principal, name).await?)
+    Ok(call
+        .service()
+        .catalog()
+        .get::<Queue>(call.principal, name)
+        .await?)
 }
 
 /// Changes a queue that nobody has changed since it was read.
@@ -91,7 +95,7 @@ pub(super) async fn put(call: &Call, queue: &Queue, config: QueueConfig) -> Resu
     let unchanged = unchanged(queue.settings.version);
     service
         .catalog()
-        .put_queue(call.principal, name, config, &unchanged)
+        .put::<Queue>(call.principal, name, config, &unchanged)
         .await?;
     Ok(Output::nothing())
 }
@@ -135,7 +139,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let any = Precondition::default();
     match service
         .catalog()
-        .delete_queue(principal, name.clone(), false, &any)
+        .delete::<Queue>(principal, name.clone(), &any)
         .await
     {
         Ok(()) => return Ok(Output::nothing()),

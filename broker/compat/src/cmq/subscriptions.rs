@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_model::catalog::{Subscription, Topic};
+use millrace_model::catalog::{Queue, Subscription, Topic};
 use millrace_model::filter::FilterConfig;
 use millrace_model::{Name, QueueConfig, SubscriptionConfig};
 use millrace_service::{Precondition, ServiceError};
@@ -107,7 +107,7 @@ async fn create_endpoint(
     let (service, principal, absent) = (call.service(), call.principal, absent());
     let put = service
         .catalog()
-        .put_queue(principal, queue.clone(), behind, &absent);
+        .put::<Queue>(principal, queue.clone(), behind, &absent);
     put.await.map_err(|denied| match denied.code() {
         "precondition_failed" => exists(),
         _ => denied.into(),
@@ -115,9 +115,7 @@ async fn create_endpoint(
     let created = put_new(call, topic, name, config(&queue, filter.as_ref(), None)).await;
     if created.is_err() {
         let any = Precondition::default();
-        let deleted = service
-            .catalog()
-            .delete_queue(principal, queue, false, &any);
+        let deleted = service.catalog().delete::<Queue>(principal, queue, &any);
         // The client is told why there is no subscription, whatever comes of the deletion.
         drop(deleted.await);
     }

@@ -56,7 +56,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let (service, absent) = (call.service(), absent());
     let put = service
         .catalog()
-        .put_topic(call.principal, name, config, &absent);
+        .put::<Topic>(call.principal, name, config, &absent);
     match put.await {
         Ok(put) => Ok(Output::of(&json!({ "topicId": topic_id(&put.thing) }))),
         Err(denied) => Err(match denied.code() {
@@ -83,7 +83,11 @@ fn set(call: &Call, config: &mut TopicConfig) -> Result<(), Fault> {
 /// The topic that a request names.
 pub(super) async fn topic(call: &Call) -> Result<Arc<Topic>, Fault> {
     let name = call.parameters.required("topicName")?;
-    Ok(call.service().catalog().topic(call.principal, name).await?)
+    Ok(call
+        .service()
+        .catalog()
+        .get::<Topic>(call.principal, name)
+        .await?)
 }
 
 /// `SetTopicAttributes`.
@@ -99,7 +103,7 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
     let unchanged = unchanged(topic.settings.version);
     service
         .catalog()
-        .put_topic(call.principal, name, config, &unchanged)
+        .put::<Topic>(call.principal, name, config, &unchanged)
         .await?;
     Ok(Output::nothing())
 }
@@ -142,7 +146,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let deleted = call
         .service()
         .catalog()
-        .delete_topic(call.principal, name, false, &any);
+        .delete::<Topic>(call.principal, name, &any);
     match deleted.await {
         Ok(()) => Ok(Output::nothing()),
         Err(denied) if denied.code() == "in_use" => {

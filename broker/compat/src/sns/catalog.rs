@@ -50,14 +50,14 @@ pub(super) async fn edit_topic(
 ) -> Result<(), Fault> {
     let service = call.service();
     retry_conflicts(|| async {
-        let topic = service.catalog().topic(call.principal, name).await?;
+        let topic = service.catalog().get::<Topic>(call.principal, name).await?;
         let mut config = topic.settings.config.clone();
         change(&mut config)?;
         let unchanged = unchanged(topic.settings.version);
         let put =
             service
                 .catalog()
-                .put_topic(call.principal, topic.name.clone(), config, &unchanged);
+                .put::<Topic>(call.principal, topic.name.clone(), config, &unchanged);
         put.await?;
         Ok(())
     })

@@ -59,7 +59,7 @@ pub(super) async fn certificate_pem(service: &Service, id: Uuid) -> Option<Strin
     let name = format!("{QUEUE}{id}");
     let queue = service
         .catalog()
-        .queue(Principal::BROKER, &name)
+        .get::<Queue>(Principal::BROKER, &name)
         .await
         .ok()?;
     let key = queue.settings.config.push.as_ref()?.signing_key.as_ref()?;
@@ -102,7 +102,7 @@ pub(super) async fn create(
     let put = call
         .service()
         .catalog()
-        .put_queue(call.principal, own, queue, &absent);
+        .put::<Queue>(call.principal, own, queue, &absent);
     match put.await {
         Ok(_) => Ok(()),
         Err(denied) if denied.code() == "precondition_failed" => Ok(()),
@@ -128,7 +128,10 @@ pub(super) async fn change(
 /// topic covers that, except where changing a queue is explicitly denied.
 pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), Fault> {
     let service = call.service();
-    let topic = service.catalog().topic(Principal::BROKER, topic).await?;
+    let topic = service
+        .catalog()
+        .get::<Topic>(Principal::BROKER, topic)
+        .await?;
     let all = catalog::subscriptions(call, topic.name.as_str()).await?;
     for subscription in all {
         if !has_own_queue(call, &topic, &subscription) {
@@ -196,7 +199,7 @@ async fn edit(
         }
         let put = service
             .catalog()
-            .put_queue(principal, own.clone(), config, &unchanged);
+            .put::<Queue>(principal, own.clone(), config, &unchanged);
         put.await?;
         Ok(())
     })
@@ -258,7 +261,7 @@ pub(super) async fn remove_all(call: &Call, topic: &Name) -> Result<(), Fault> {
     for queue in call
         .service()
         .catalog()
-        .queues(Principal::BROKER, all)
+        .list::<Queue>(Principal::BROKER, all)
         .await?
     {
         remove_queue(call, topic, &queue).await?;

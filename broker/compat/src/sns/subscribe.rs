@@ -48,11 +48,8 @@ pub(super) async fn subscribe(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let wants_arn = optional_flag("ReturnSubscriptionArn", &request.return_subscription_arn)?;
     let topic = call.topic_of("TopicArn", request.topic_arn.as_deref())?;
-    let topic = call
-        .service()
-        .catalog()
-        .topic(call.principal, topic)
-        .await?;
+    let catalog = call.service().catalog();
+    let topic = catalog.get::<Topic>(call.principal, topic).await?;
     let protocol = request.protocol.as_str();
     let subscription = match protocol {
         QUEUES => subscribe_queue(call, &topic, &request).await?,

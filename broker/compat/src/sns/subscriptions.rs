@@ -59,7 +59,9 @@ pub(super) async fn find(
         .subscription(principal, topic.as_str(), name.as_str());
     let subscription = subscription.await.map_err(gone)?;
     // The settings of its topic hold for the subscription.
-    let topic = service.catalog().topic(Principal::BROKER, topic.as_str());
+    let topic = service
+        .catalog()
+        .get::<Topic>(Principal::BROKER, topic.as_str());
     Ok((topic.await.map_err(gone)?, subscription))
 }
 
@@ -172,19 +174,16 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         after: topic,
         limit: u32::MAX - 1,
     };
-    let topics = call
-        .service()
-        .catalog()
-        .topics(call.principal, span)
-        .await?;
+    let catalog = call.service().catalog();
+    let topics = catalog.list::<Topic>(call.principal, span).await?;
     let topics = topics
         .iter()
-        .filter(|route| !route.subscriptions.is_empty());
-    for route in topics {
+        .filter(|topic| call.service().catalog().has_subscriptions(topic));
+    for topic in topics {
         if found.len() > list::PAGE {
             break;
         }
-        found.extend(of_topic(call, route.topic.name.as_str(), "").await?);
+        found.extend(of_topic(call, topic.name.as_str(), "").await?);
     }
     Ok(page(call, found))
 }

@@ -67,7 +67,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let (service, new) = (call.service(), absent());
     let put = service
         .catalog()
-        .put_topic(call.principal, name.clone(), config, &new);
+        .put::<Topic>(call.principal, name.clone(), config, &new);
     match put.await {
         Ok(_) => {
             if let Some(policy) = policy {
@@ -77,7 +77,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         Err(denied) if denied.code() == "precondition_failed" => {
             let present = service
                 .catalog()
-                .topic(call.principal, name.as_str())
+                .get::<Topic>(call.principal, name.as_str())
                 .await?;
             check_same(call, &present, is_fifo, &request)?;
         }
@@ -126,7 +126,8 @@ fn check_same(call: &Call, topic: &Topic, is_fifo: bool, request: &Request) -> R
 pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
-    let topic = call.service().catalog().topic(call.principal, name).await?;
+    let catalog = call.service().catalog();
+    let topic = catalog.get::<Topic>(call.principal, name).await?;
     let subscriptions = catalog::subscriptions(call, name).await?;
     let shown = attributes::of(call, &topic, &subscriptions);
     Ok(Output::of(&json!({ "Attributes": shown })))
@@ -166,18 +167,15 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         after: &after,
         limit: u32::try_from(list::PAGE).unwrap_or(u32::MAX),
     };
-    let topics = call
-        .service()
-        .catalog()
-        .topics(call.principal, span)
-        .await?;
-    let shown = topics.iter().take(list::PAGE).map(|route| {
-        let arn = call.topic_arn(route.topic.name.as_str());
+    let catalog = call.service().catalog();
+    let topics = catalog.list::<Topic>(call.principal, span).await?;
+    let shown = topics.iter().take(list::PAGE).map(|topic| {
+        let arn = call.topic_arn(topic.name.as_str());
         json!({ "TopicArn": arn })
     });
     let mut page = json!({ "Topics": shown.collect::<Vec<_>>() });
     if topics.len() > list::PAGE {
-        let last = &topics[list::PAGE - 1].topic.name;
+        let last = &topics[list::PAGE - 1].name;
         page["NextToken"] = list::token(last.as_str()).into();
     }
     Ok(Output::of(&page))
@@ -191,10 +189,10 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
         return Ok(Output::nothing());
     };
     let any = Precondition::default();
-    let deleted = call
-        .service()
-        .catalog()
-        .delete_topic(call.principal, name.clone(), true, &any);
+    let deleted =
+        call.service()
+            .catalog()
+            .delete_topic_cascading(call.principal, name.clone(), &any);
     if let Err(denied) = deleted.await
         && denied.code() != "topic_not_found"
     {

@@ -67,13 +67,13 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let absent = absent();
     let put = service
         .catalog()
-        .put_queue(call.principal, name.clone(), config, &absent);
+        .put::<Queue>(call.principal, name.clone(), config, &absent);
     match put.await {
         Ok(_) => set_policy(call, &name, policy).await?,
         Err(denied) if denied.code() == "precondition_failed" => {
             let present = service
                 .catalog()
-                .queue(call.principal, name.as_str())
+                .get::<Queue>(call.principal, name.as_str())
                 .await?;
             check_same(call, &present, &request.attributes)?;
         }
@@ -196,7 +196,8 @@ pub(super) async fn find(call: &Call) -> Result<Output, Fault> {
     if request.owner.is_some_and(|it| it != call.settings.account) {
         return Err(missing_queue());
     }
-    let queue = call.service().catalog().queue(call.principal, &name).await;
+    let catalog = call.service().catalog();
+    let queue = catalog.get::<Queue>(call.principal, &name).await;
     let queue = queue.map_err(unnamed)?;
     Ok(Output::of(
         &json!({ "QueueUrl": call.queue_url(queue.name.as_str()) }),
@@ -271,7 +272,7 @@ pub(super) async fn edit(
     retry_conflicts(|| async {
         let queue = service
             .catalog()
-            .queue(call.principal, name)
+            .get::<Queue>(call.principal, name)
             .await
             .map_err(unnamed)?;
         let mut config = queue.settings.config.clone();
@@ -280,7 +281,7 @@ pub(super) async fn edit(
         let put =
             service
                 .catalog()
-                .put_queue(call.principal, queue.name.clone(), config, &unchanged);
+                .put::<Queue>(call.principal, queue.name.clone(), config, &unchanged);
         let put = put
             .await
             .map_err(|error| config_fault(error, name, attributes));
@@ -300,7 +301,10 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
                 after: &after,
                 limit: limit_of(None),
             };
-            call.service().catalog().queues(call.principal, span).await
+            call.service()
+                .catalog()
+                .list::<Queue>(call.principal, span)
+                .await
         }
     };
     let max = request.max_results;

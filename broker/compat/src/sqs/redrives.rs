@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use millrace_model::Name;
 use millrace_model::access::{Action, Resource};
+use millrace_model::catalog::Queue;
 use millrace_model::job::JobState;
 use millrace_model::redrive::RedriveTask;
 use millrace_service::{Principal, RedriveOrder, ServiceError};
@@ -149,7 +150,11 @@ async fn destination(call: &Call, arn: &str) -> Result<Name, Fault> {
         .auth()
         .authorize(call.principal, Action::Send, resource)
         .await?;
-    match service.catalog().queue(Principal::BROKER, name).await {
+    match service
+        .catalog()
+        .get::<Queue>(Principal::BROKER, name)
+        .await
+    {
         Ok(queue) => Ok(queue.name.clone()),
         Err(denied) => Err(match denied.code() {
             "queue_not_found" | "invalid_name" => missing(),

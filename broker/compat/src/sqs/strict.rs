@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use millrace_model::access::{Action, Resource};
+use millrace_model::catalog::Queue;
 use millrace_model::{Name, QueueConfig, QueueKind, Timestamp};
 use millrace_service::Principal;
 
@@ -101,7 +102,10 @@ pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
         .auth()
         .authorize(call.principal, Action::Purge, resource)
         .await?;
-    let queue = service.catalog().queue(Principal::BROKER, name).await?;
+    let queue = service
+        .catalog()
+        .get::<Queue>(Principal::BROKER, name)
+        .await?;
     let (mut config, now) = (
         queue.settings.config.clone(),
         service.context().clock().now(),
@@ -121,7 +125,7 @@ pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
     let principal = call.principal.with_broker_rights();
     let put = service
         .catalog()
-        .put_queue(principal, queue.name.clone(), config, &unchanged);
+        .put::<Queue>(principal, queue.name.clone(), config, &unchanged);
     match put.await {
         // Most likely another purge.
         Err(denied) if denied.code() == "precondition_failed" => Err(refused()),

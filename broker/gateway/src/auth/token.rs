@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
-use millrace_service::{LoginId, Service, Who};
+use millrace_service::{LoginId, Who};
 use millrace_trust::sigv4;
 
 use crate::auth::cookie;

@@ -136,7 +136,7 @@ impl Failure {
 
     /// 500: a bug of ours, met where the request can still be answered.
     pub(crate) fn internal(detail: &str) -> Self {
-        tracing::error!(detail, "a request hit a bug");
+        tracing::error!(detail, "a request failed with an internal error");
         Self::bug()
     }
 

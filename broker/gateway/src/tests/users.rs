@@ -194,7 +194,12 @@ pub(super) async fn ask(door: &Door, token: &str, route: &Route) -> Answer {
 async fn codes(door: &Door, token: &str) -> Vec<(&'static str, String)> {
     let mut codes = Vec::new();
     for route in routes::all() {
-        codes.push((route.id, ask(door, token, route).await.code()));
+        let response = match route.id {
+            // The stream of an existing queue would never end.
+            "stream" => as_user(door, token, "GET", "/v1/queues/missing/stream", "").await,
+            _ => ask(door, token, route).await,
+        };
+        codes.push((route.id, response.code()));
     }
     codes
 }

@@ -3,10 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::{
-    Account, Alarm, Collaborator, Notifier, Policy, Queue, ResourcePolicy, Schedule, Silence,
-    Subscription, Team, Topic, User,
-};
+use millrace_model::catalog::{Queue, ResourcePolicy, Subscription, Topic};
 use millrace_model::command::CatalogCommand;
 use millrace_model::user::Key;
 use millrace_model::{GroupId, Outcome, PluginVersion, Proposal, Refusal};
@@ -83,9 +80,9 @@ impl Auth<'_> {
     }
 }
 
-/// Something that the catalog keeps.
-pub(crate) trait CatalogEntry: Sized {
-    /// The thing as it is now, and whether it is new.
+/// An entry of the catalog that a command returns.
+pub trait CatalogEntry: Sized {
+    /// The entry in the outcome of its command, and whether it is new.
     fn read(outcome: Outcome) -> Option<(Arc<Self>, bool)>;
 }
 
@@ -101,8 +98,9 @@ impl CatalogEntry for Key {
 /// Implements [`CatalogEntry`] for types whose outcome has the entry in one field, and `created`.
 macro_rules! catalog_entries {
     ($($entry:ty => $variant:ident.$field:ident,)*) => {$(
-        impl CatalogEntry for $entry {
-            fn read(outcome: Outcome) -> Option<(Arc<Self>, bool)> {
+        impl $crate::auth::changes::CatalogEntry for $entry {
+            fn read(outcome: millrace_model::Outcome) -> Option<(Arc<Self>, bool)> {
+                use millrace_model::Outcome;
                 match outcome {
                     Outcome::$variant { $field, created } => Some(($field, created)),
                     _ => None,
@@ -112,19 +110,12 @@ macro_rules! catalog_entries {
     )*};
 }
 
+pub(crate) use catalog_entries;
+
 catalog_entries! {
     Topic => Topic.topic,
     Subscription => Subscription.subscription,
     Queue => Queue.queue,
-    Alarm => Alarm.alarm,
-    Notifier => Notifier.notifier,
-    Silence => Silence.silence,
-    Schedule => Schedule.schedule,
-    User => User.user,
-    Team => Team.team,
-    Policy => Policy.policy,
     ResourcePolicy => ResourcePolicy.policy,
-    Account => Account.account,
-    Collaborator => Collaborator.collaborator,
     PluginVersion => Plugin.version,
 }

@@ -1,4 +1,4 @@
-//! Authentication, authorization and the audit log, with users, accounts and policies.
+//! Authentication, authorization and the audit log, with keys and resource policies.
 
 pub(crate) mod access;
 pub(crate) mod accounts;
@@ -17,7 +17,7 @@ use crate::Part;
 use access::{AuthLease, SharedSecrets};
 use logins::Logins;
 
-/// Authentication and authorization; users, accounts, policies and the audit log.
+/// Authentication and authorization; keys, resource policies and the audit log.
 pub type Auth<'a> = Part<'a, AuthState>;
 
 /// The state of [`Auth`].

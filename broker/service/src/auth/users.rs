@@ -1,25 +1,21 @@
-//! Users, their teams, their keys and their policies.
-//!
-//! Whoever changes these can give himself any right, so a key with a restriction may not.
+//! The identity of a caller, and the keys of users.
 
-mod teams;
 #[cfg(test)]
 mod tests;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use millrace_model::access::{Deed, Effect, PolicyConfig, shipped};
-use millrace_model::catalog::{Named, Policy, SharedMap, User};
+use millrace_model::access::Deed;
+use millrace_model::catalog::User;
 use millrace_model::command::CatalogCommand;
 use millrace_model::id::KeyId;
-use millrace_model::user::{Key, KeyConfig, UserConfig};
-use millrace_model::{Account, Name, Refusal, Revision, Timestamp, Versioned, digest, problem};
+use millrace_model::user::{Key, KeyConfig};
+use millrace_model::{Account, Name, Refusal, Timestamp, digest, problem};
 
 use crate::auth::access::{Action, ForeignDecision, Resource, Who, enabled, may_user, token};
-use crate::auth::changes::CatalogEntry;
 use crate::base::lookup;
-use crate::{Auth, Identity, Precondition, Principal, Put, ServiceError, Span, Subject};
+use crate::{Auth, Identity, Principal, ServiceError, Subject};
 
 /// The identity of the caller.
 #[derive(Clone, Debug, Default)]
@@ -82,36 +78,11 @@ impl Auth<'_> {
             .await
     }
 
-    /// Lists users by name, one more than [`Span::limit`] if there is one.
-    ///
-    /// # Errors
-    /// `forbidden`, or what keeps the node from telling.
-    pub async fn users(
-        self,
-        principal: Principal,
-        span: Span<'_>,
-    ) -> Result<Vec<Arc<User>>, ServiceError> {
-        self.authorize(principal, Action::List, Resource::User(span.prefix))
-            .await?;
-        Ok(span.of(&self.context.fresh().await?.users))
-    }
-
-    /// Shows a user.
-    ///
-    /// # Errors
-    /// `forbidden`, `user_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn user(self, principal: Principal, name: &str) -> Result<Arc<User>, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::User(name))
-            .await?;
-        let found = self.context.fresh().await?.users.get(name).cloned();
-        found.ok_or_else(|| lookup::missing("user", name, Refusal::UserNotFound))
-    }
-
     /// Whether a user may do something, with a key that has no restriction: `action` as in
     /// `queue:receive`, `thing` as in `queue/orders`, asked for `from` an address.
     ///
     /// # Errors
-    /// Those of [`Self::user`], and `invalid_parameter`.
+    /// `forbidden`, `user_not_found`, `invalid_name`, `invalid_parameter`, or an availability error.
     pub async fn may_user(
         self,
         principal: Principal,
@@ -131,58 +102,10 @@ impl Auth<'_> {
         Ok(user.is_some_and(|user| may_user(&whole, user, &deed, ForeignDecision::IsAsked)))
     }
 
-    /// Creates, changes or confirms a user. No node honours the withdrawn rights once this returns,
-    /// which takes a few seconds in a cluster.
-    ///
-    /// # Errors
-    /// `forbidden`, `policy_not_found`, `precondition_failed`, `limit_reached`, `out_of_range`, or
-    /// what keeps the catalog from being changed.
-    pub async fn put_user(
-        self,
-        principal: Principal,
-        name: Name,
-        config: UserConfig,
-        precondition: &Precondition,
-    ) -> Result<Put<User>, ServiceError> {
-        self.authorize_rights(principal, Action::Put, Resource::User(name.as_str()))
-            .await?;
-        ServiceError::check(config.problems())?;
-        let present = version(&self.context.fresh().await?.users, &name);
-        let expect = precondition.expect(present)?;
-        self.put_rights(
-            principal,
-            CatalogCommand::PutUser {
-                name,
-                config,
-                expect,
-            },
-        )
-        .await
-    }
-
-    /// Deletes a user with all keys. No node accepts them once this returns.
-    ///
-    /// # Errors
-    /// `forbidden`, `user_not_found`, `precondition_failed`, or what keeps the catalog from being
-    /// changed.
-    pub async fn delete_user(
-        self,
-        principal: Principal,
-        name: Name,
-        precondition: &Precondition,
-    ) -> Result<(), ServiceError> {
-        self.authorize_rights(principal, Action::Delete, Resource::User(name.as_str()))
-            .await?;
-        let present = version(&self.context.fresh().await?.users, &name);
-        let expect = precondition.expect(present)?;
-        self.delete_rights(principal, CatalogCommand::DeleteUser { name, expect })
-            .await
-    }
-
     /// The keys of a user, the oldest first.
     ///
     /// # Errors
-    /// Those of [`Self::user`].
+    /// `forbidden`, `user_not_found`, `invalid_name`, or an availability error.
     pub async fn keys(
         self,
         principal: Principal,
@@ -241,101 +164,18 @@ impl Auth<'_> {
     ) -> Result<(), ServiceError> {
         self.authorize_rights(principal, Action::DeleteKey, Resource::User(user.as_str()))
             .await?;
-        self.delete_rights(principal, CatalogCommand::DeleteKey { user, key })
-            .await
+        self.delete(principal, CatalogCommand::DeleteKey { user, key })
+            .await?;
+        self.outlast_old_rights().await;
+        Ok(())
     }
 
-    /// Lists policies by name, one more than [`Span::limit`] if there is one. Those that every
-    /// broker has are among them.
-    ///
-    /// # Errors
-    /// `forbidden`, or what keeps the node from telling.
-    pub async fn policies(
-        self,
-        principal: Principal,
-        span: Span<'_>,
-    ) -> Result<Vec<Arc<Policy>>, ServiceError> {
-        self.authorize(principal, Action::List, Resource::Policy(span.prefix))
+    /// Looks up a user whom `principal` may read.
+    async fn user(self, principal: Principal, name: &str) -> Result<Arc<User>, ServiceError> {
+        self.authorize(principal, Action::Get, Resource::User(name))
             .await?;
-        let mut all = self.context.fresh().await?.policies.clone();
-        all.extend(shipped().keys().filter_map(|name| {
-            let policy = own(name)?;
-            Some((policy.name.clone(), policy))
-        }));
-        Ok(span.of(&all))
-    }
-
-    /// Shows a policy.
-    ///
-    /// # Errors
-    /// `forbidden`, `policy_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn policy(
-        self,
-        principal: Principal,
-        name: &str,
-    ) -> Result<Arc<Policy>, ServiceError> {
-        self.authorize(principal, Action::Get, Resource::Policy(name))
-            .await?;
-        let catalog = self.context.fresh().await?;
-        let found = own(name).or_else(|| catalog.policies.get(name).cloned());
-        found.ok_or_else(|| lookup::missing("policy", name, Refusal::PolicyNotFound))
-    }
-
-    /// Creates, changes or confirms a policy, as [`Self::put_user`] does a user.
-    ///
-    /// # Errors
-    /// `forbidden`, `already_exists` for a policy that every broker has, `precondition_failed`,
-    /// `limit_reached`, `out_of_range`, or what keeps the catalog from being changed.
-    pub async fn put_policy(
-        self,
-        principal: Principal,
-        name: Name,
-        config: PolicyConfig,
-        precondition: &Precondition,
-    ) -> Result<Put<Policy>, ServiceError> {
-        self.authorize_rights(principal, Action::Put, Resource::Policy(name.as_str()))
-            .await?;
-        check_own(&name)?;
-        ServiceError::check(config.problems())?;
-        let catalog = self.context.fresh().await?;
-        let stored = catalog.policies.get(&name);
-        if stored.is_none_or(|it| it.settings.config != config) {
-            ServiceError::check(config.void_denies())?;
-        }
-        let expect = precondition.expect(version(&catalog.policies, &name))?;
-        let denies = config.statements.iter().any(|it| it.effect == Effect::Deny);
-        let command = CatalogCommand::PutPolicy {
-            name,
-            config,
-            expect,
-        };
-        let put = self.put_rights::<Policy>(principal, command).await?;
-        // Subjects of identity providers can have a policy before the catalog has it.
-        if put.is_new && denies {
-            self.outlast_old_rights().await;
-        }
-        Ok(put)
-    }
-
-    /// Deletes a policy that no user has. No node honours the policy once this returns.
-    ///
-    /// # Errors
-    /// `forbidden`, `policy_not_found`, `in_use`, `already_exists` for a policy that every broker
-    /// has, `precondition_failed`, or what keeps the catalog from being changed.
-    pub async fn delete_policy(
-        self,
-        principal: Principal,
-        name: Name,
-        precondition: &Precondition,
-    ) -> Result<(), ServiceError> {
-        self.authorize_rights(principal, Action::Delete, Resource::Policy(name.as_str()))
-            .await?;
-        check_own(&name)?;
-        let present = version(&self.context.fresh().await?.policies, &name);
-        let expect = precondition.expect(present)?;
-        // No user has the policy, but subjects of identity providers may have it.
-        self.delete_rights(principal, CatalogCommand::DeletePolicy { name, expect })
-            .await
+        let found = self.context.fresh().await?.users.get(name).cloned();
+        found.ok_or_else(|| lookup::missing("user", name, Refusal::UserNotFound))
     }
 
     /// Refuses whoever may not change the rights of others.
@@ -354,57 +194,6 @@ impl Auth<'_> {
         }
         Ok(())
     }
-
-    /// Changes who may do what. No node honours the old rights once this returns.
-    pub(crate) async fn put_rights<T: CatalogEntry>(
-        self,
-        principal: Principal,
-        command: CatalogCommand,
-    ) -> Result<Put<T>, ServiceError> {
-        let put = self.put(principal, command).await?;
-        // An earlier request, whose answer was lost, may have made the change that this one
-        // confirms.
-        if !put.is_new {
-            self.outlast_old_rights().await;
-        }
-        Ok(put)
-    }
-
-    /// Like `put_rights`, for a deletion.
-    pub(crate) async fn delete_rights(
-        self,
-        principal: Principal,
-        command: CatalogCommand,
-    ) -> Result<(), ServiceError> {
-        self.delete(principal, command).await?;
-        self.outlast_old_rights().await;
-        Ok(())
-    }
-}
-
-fn version<C>(all: &SharedMap<Name, Arc<Named<C>>>, name: &Name) -> Option<Revision> {
-    Some(all.get(name)?.settings.version)
-}
-
-/// A policy that every broker has, as if it were one of the catalog.
-fn own(name: &str) -> Option<Arc<Policy>> {
-    let config = shipped().get(name)?.clone();
-    let settings = Versioned {
-        version: Revision::default(),
-        created_at: Timestamp::default(),
-        updated_at: Timestamp::default(),
-        config,
-    };
-    let name = Name::new(name).ok()?;
-    Some(Arc::new(Policy { name, settings }))
-}
-
-fn check_own(name: &Name) -> Result<(), ServiceError> {
-    if !shipped().contains_key(name.as_str()) {
-        return Ok(());
-    }
-    let detail = format!("policy {name:?} is built in and cannot be changed: choose another name");
-    Err(Refusal::AlreadyExists(detail).into())
 }
 
 fn check_end(config: &KeyConfig, now: Timestamp) -> Result<(), ServiceError> {

@@ -4,10 +4,12 @@ use millrace_model::catalog::Queue;
 use millrace_model::command::{CatalogCommand, Close, CloseIf, Expect};
 use millrace_model::{Catalog, Feature, Name, Proposal, Timestamp};
 
+use crate::auth::access::Action;
 use crate::catalog::detach::{leading_only_to, sources};
+use crate::catalog::resource;
 use crate::context::commit::GroupResult;
 use crate::context::locate::moving;
-use crate::{CatalogApi, Principal, ServiceError};
+use crate::{CatalogApi, Precondition, Principal, ServiceError};
 
 /// Permission to delete, which a [`Close`] gave.
 #[derive(Clone, Copy)]
@@ -55,12 +57,19 @@ impl CatalogApi<'_> {
     }
 
     /// Deletes a queue unless it has messages.
-    pub(crate) async fn delete_empty_queue(
+    ///
+    /// # Errors
+    /// `queue_not_empty`, and those of `CatalogApi::delete`.
+    pub async fn delete_empty_queue(
         self,
         principal: Principal,
         name: Name,
-        expect: Expect,
+        precondition: &Precondition,
     ) -> Result<(), ServiceError> {
+        let name = self
+            .may_change::<Queue>(principal, Action::Delete, name)
+            .await?;
+        let expect = resource::expect::<Queue>(&*self.context.fresh().await?, &name, precondition)?;
         let not_empty = |messages: &str| {
             let detail = format!("queue {name} has messages{messages}");
             ServiceError::problem("if_empty", "queue_not_empty", detail)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_model::catalog::TopicRoute;
+use millrace_model::catalog::{Queue, TopicRoute};
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{Catalog, Name, Revision};
 
@@ -45,7 +45,7 @@ impl CatalogApi<'_> {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let deleted = self.delete_queue(principal, name.clone(), false, &any);
+            let deleted = self.delete::<Queue>(principal, name.clone(), &any);
             match deleted.await {
                 Err(denied) if denied.code() == "in_use" && attempt < ATTEMPTS_MAX => {
                     match self.detach(principal, &name).await {
@@ -78,7 +78,7 @@ impl CatalogApi<'_> {
             let mut config = queue.settings.config.clone();
             config.dead_letter = None;
             let unchanged = unchanged(queue.settings.version);
-            self.put_queue(principal, source, config, &unchanged)
+            self.put::<Queue>(principal, source, config, &unchanged)
                 .await?;
         }
         Ok(())

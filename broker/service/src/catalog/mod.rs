@@ -1,5 +1,6 @@
-//! Configuration of topics, queues, subscriptions, plugins and schedules.
+//! Configuration: named resources (see [`resource`]), subscriptions and plugins.
 
+mod accounts;
 pub(crate) mod candidate;
 pub(crate) mod close;
 pub(crate) mod detach;
@@ -8,10 +9,12 @@ pub(crate) mod moves;
 pub(crate) mod plugins;
 pub(crate) mod pushes;
 pub(crate) mod queues;
+pub(crate) mod resource;
 pub(crate) mod schedules;
 pub(crate) mod subscriptions;
 pub(crate) mod topics;
 pub(crate) mod usage;
+mod users;
 
 use std::sync::Arc;
 
@@ -21,7 +24,7 @@ use crate::auth::AuthState;
 use crate::messaging::MessagingState;
 use crate::{Auth, Messaging, Part};
 
-/// Topics, queues, subscriptions, plugins and schedules.
+/// Named resources (topics, queues, users, alarms and others), subscriptions and plugins.
 pub type CatalogApi<'a> = Part<'a, CatalogState>;
 
 /// The state of [`CatalogApi`], and the handles that it uses.
@@ -46,7 +49,7 @@ impl CatalogState {
 }
 
 impl<'a> CatalogApi<'a> {
-    fn auth(self) -> Auth<'a> {
+    pub(crate) fn auth(self) -> Auth<'a> {
         Part::new(self.context, &self.state.auth)
     }
 

@@ -19,7 +19,7 @@ impl CatalogApi<'_> {
     /// queue meanwhile.
     ///
     /// # Errors
-    /// As [`Self::put_queue`].
+    /// As `CatalogApi::put`.
     pub async fn pause_push(self, principal: Principal, queue: &Queue) -> Result<(), ServiceError> {
         let mut config = queue.settings.config.clone();
         if let Some(push) = &mut config.push {
@@ -29,7 +29,7 @@ impl CatalogApi<'_> {
             matches: vec![Tag::Version(queue.settings.version)],
             matches_none: Vec::new(),
         };
-        let put = self.put_queue(principal, queue.name.clone(), config, &unchanged);
+        let put = self.put::<Queue>(principal, queue.name.clone(), config, &unchanged);
         put.await.map(|_| ())
     }
 }

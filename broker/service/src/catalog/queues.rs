@@ -1,17 +1,19 @@
-//! Queues: list, show, put, delete.
+//! Queues as named resources, and their counters.
 
 use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::CatalogCommand;
+use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::query::States;
 use millrace_model::queue::QueueCounters;
-use millrace_model::{Answer, Catalog, Feature, GroupId, Name, Push, Query, QueueConfig, Revision};
+use millrace_model::{
+    Answer, Catalog, Feature, GroupId, Name, Push, Query, QueueConfig, Refusal, Versioned,
+};
 
 use crate::auth::access::{Action, Resource};
-use crate::base::lookup;
+use crate::catalog::resource::{Change, NamedResource, Stored};
 use crate::context::commit::GroupResult;
-use crate::{CatalogApi, Precondition, Principal, Put, ServiceError, Span};
+use crate::{CatalogApi, Principal, ServiceError, Span};
 
 /// A queue with what is in it.
 #[derive(Debug)]
@@ -25,40 +27,88 @@ pub struct CountedQueue {
     pub entries_left: Option<u64>,
 }
 
-impl CatalogApi<'_> {
-    /// Lists queues by name, one more than [`Span::limit`] if there is one.
-    ///
-    /// # Errors
-    /// What keeps the node from telling.
-    pub async fn queues(
-        self,
-        principal: Principal,
-        span: Span<'_>,
-    ) -> Result<Vec<Arc<Queue>>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::List, Resource::Queue(span.prefix))
-            .await?;
-        Ok(span.of(&self.context.fresh().await?.queues))
+impl Stored for Queue {
+    type Config = QueueConfig;
+    const KIND: &'static str = "queue";
+    const NOT_FOUND: fn(String) -> Refusal = |name| Refusal::QueueNotFound(name.into());
+
+    fn resource(name: &str) -> Resource<'_> {
+        Resource::Queue(name)
     }
 
-    /// Shows a queue without its counters.
-    ///
-    /// # Errors
-    /// `queue_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn queue(self, principal: Principal, name: &str) -> Result<Arc<Queue>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Get, Resource::Queue(name))
-            .await?;
-        Ok(Arc::clone(lookup::queue(
-            &*self.context.fresh().await?,
+    fn name(&self) -> &Name {
+        &self.name
+    }
+
+    fn settings(&self) -> &Versioned<QueueConfig> {
+        &self.settings
+    }
+
+    fn find(catalog: &Catalog, name: &str) -> Option<Arc<Self>> {
+        catalog.queues.get(name).cloned()
+    }
+
+    fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>> {
+        span.of(&catalog.queues)
+    }
+
+    fn put_command(
+        change: Change<'_>,
+        catalog: &Catalog,
+        mut config: QueueConfig,
+        expect: Expect,
+    ) -> Result<CatalogCommand, ServiceError> {
+        if let Some(push) = &mut config.push {
+            check_push(catalog, change.name, push)?;
+        }
+        Ok(CatalogCommand::PutQueue {
+            group: GroupId::DATA,
+            among: change.api.context.placement_groups(),
+            name: change.name.clone(),
+            config,
+            expect,
+        })
+    }
+
+    fn delete_command(name: Name, expect: Expect) -> CatalogCommand {
+        CatalogCommand::DeleteQueue { name, expect }
+    }
+}
+
+impl NamedResource for Queue {
+    async fn validate(change: Change<'_>, config: &mut QueueConfig) -> Result<(), ServiceError> {
+        if let Some(dead_letter) = &config.dead_letter {
+            let queue = Resource::Queue(dead_letter.queue.as_str());
+            change.authorize(Action::Send, queue).await?;
+        }
+        if config.push.is_some() {
+            // A caller who chooses the push endpoint can read the messages there.
+            let queue = Resource::Queue(change.name.as_str());
+            change.authorize(Action::Receive, queue).await?;
+        }
+        ServiceError::check(config.problems())
+    }
+
+    async fn check(
+        change: Change<'_>,
+        catalog: &Catalog,
+        config: &QueueConfig,
+    ) -> Result<(), ServiceError> {
+        let Change {
+            api,
+            principal,
             name,
-        )?))
+        } = change;
+        api.authorize_queue_effects(principal, catalog, name, config)
+            .await
     }
+}
 
+impl CatalogApi<'_> {
     /// Shows a queue with its counters.
     ///
     /// # Errors
-    /// As [`Self::queue`]; `queue_moving`, or what keeps the queue's group from answering.
+    /// As [`Self::get`]; `queue_moving`, or what keeps the queue's group from answering.
     pub async fn counted_queue(
         self,
         principal: Principal,
@@ -112,76 +162,6 @@ impl CatalogApi<'_> {
         }
         Ok(Ok(counted))
     }
-
-    /// Creates, changes or confirms a queue.
-    ///
-    /// # Errors
-    /// What is wrong with the configuration, what its names do not find, `precondition_failed`,
-    /// `limit_reached`, or what keeps the catalog from being changed.
-    pub async fn put_queue(
-        self,
-        principal: Principal,
-        name: Name,
-        mut config: QueueConfig,
-        precondition: &Precondition,
-    ) -> Result<Put<Queue>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Put, Resource::Queue(name.as_str()))
-            .await?;
-        if let Some(dead_letter) = &config.dead_letter {
-            let queue = Resource::Queue(dead_letter.queue.as_str());
-            self.auth()
-                .authorize(principal, Action::Send, queue)
-                .await?;
-        }
-        if config.push.is_some() {
-            // Whoever chooses where messages are pushed to can read them there.
-            let queue = Resource::Queue(name.as_str());
-            self.auth()
-                .authorize(principal, Action::Receive, queue)
-                .await?;
-        }
-        ServiceError::check(config.problems())?;
-        let catalog = self.context.fresh().await?;
-        self.authorize_queue_effects(principal, &catalog, &name, &config)
-            .await?;
-        let expect = precondition.expect(version(&catalog, &name))?;
-        if let Some(push) = &mut config.push {
-            check_push(&catalog, &name, push)?;
-        }
-        let command = CatalogCommand::PutQueue {
-            group: GroupId::DATA,
-            among: self.context.placement_groups(),
-            name,
-            config,
-            expect,
-        };
-        self.auth().put(principal, command).await
-    }
-
-    /// Deletes a queue with everything in it; with `if_empty` only when it has no message.
-    ///
-    /// # Errors
-    /// `queue_not_found`, `queue_not_empty`, `in_use`, `precondition_failed`, or what keeps the
-    /// catalog from being changed.
-    pub async fn delete_queue(
-        self,
-        principal: Principal,
-        name: Name,
-        if_empty: bool,
-        precondition: &Precondition,
-    ) -> Result<(), ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Delete, Resource::Queue(name.as_str()))
-            .await?;
-        let expect = precondition.expect(version(&*self.context.fresh().await?, &name))?;
-        if if_empty {
-            return self.delete_empty_queue(principal, name, expect).await;
-        }
-        self.auth()
-            .delete(principal, CatalogCommand::DeleteQueue { name, expect })
-            .await
-    }
 }
 
 /// Refuses a push whose headers would lack a value, or that the cluster's format cannot store.
@@ -210,8 +190,4 @@ pub(crate) fn counters(answer: Answer) -> Option<QueueCounters> {
         Answer::Counters(counters) => Some(counters),
         _ => None,
     }
-}
-
-fn version(catalog: &Catalog, name: &Name) -> Option<Revision> {
-    Some(catalog.queues.get(name)?.settings.version)
 }

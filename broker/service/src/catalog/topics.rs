@@ -1,42 +1,115 @@
-//! Topics: list, show, put, delete.
+//! Topics as named resources.
 
 use std::sync::Arc;
 
-use millrace_model::catalog::{Topic, TopicRoute};
-use millrace_model::command::CatalogCommand;
+use millrace_model::catalog::Topic;
+use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::subscription::PluginBinding;
-use millrace_model::{Catalog, Name, Revision, TopicConfig, problem};
+use millrace_model::{Catalog, Name, Refusal, TopicConfig, Versioned, problem};
 
 use crate::auth::access::{Action, Resource};
-use crate::base::lookup;
-use crate::{CatalogApi, Precondition, Principal, Put, ServiceError, Span, schema};
+use crate::catalog::resource::{self, Change, NamedResource, Stored};
+use crate::{CatalogApi, Precondition, Principal, ServiceError, Span, schema};
 
-impl CatalogApi<'_> {
-    /// Lists topics by name, one more than [`Span::limit`] if there is one.
-    ///
-    /// # Errors
-    /// What keeps the node from telling.
-    pub async fn topics(
-        self,
-        principal: Principal,
-        span: Span<'_>,
-    ) -> Result<Vec<Arc<TopicRoute>>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::List, Resource::Topic(span.prefix))
-            .await?;
-        Ok(span.of(&self.context.fresh().await?.topics))
+impl Stored for Topic {
+    type Config = TopicConfig;
+    const KIND: &'static str = "topic";
+    const NOT_FOUND: fn(String) -> Refusal = Refusal::TopicNotFound;
+
+    fn resource(name: &str) -> Resource<'_> {
+        Resource::Topic(name)
     }
 
-    /// Shows a topic.
+    fn name(&self) -> &Name {
+        &self.name
+    }
+
+    fn settings(&self) -> &Versioned<TopicConfig> {
+        &self.settings
+    }
+
+    fn find(catalog: &Catalog, name: &str) -> Option<Arc<Self>> {
+        catalog.topics.get(name).map(|it| Arc::clone(&it.topic))
+    }
+
+    fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>> {
+        let routes = span.of(&catalog.topics);
+        routes.iter().map(|it| Arc::clone(&it.topic)).collect()
+    }
+
+    fn put_command(
+        change: Change<'_>,
+        _: &Catalog,
+        config: TopicConfig,
+        expect: Expect,
+    ) -> Result<CatalogCommand, ServiceError> {
+        Ok(CatalogCommand::PutTopic {
+            name: change.name.clone(),
+            config,
+            among: change.api.context.placement_groups(),
+            expect,
+        })
+    }
+
+    fn delete_command(name: Name, expect: Expect) -> CatalogCommand {
+        CatalogCommand::DeleteTopic {
+            name,
+            cascade: false,
+            expect,
+        }
+    }
+}
+
+impl NamedResource for Topic {
+    async fn validate(change: Change<'_>, config: &mut TopicConfig) -> Result<(), ServiceError> {
+        if let Some(admission) = &config.admission {
+            let plugin = Resource::Plugin(admission.plugin.name.as_str());
+            change.authorize(Action::Use, plugin).await?;
+        }
+        ServiceError::check(config.problems())?;
+        change.api.check_new_schema(change.name, config).await
+    }
+
+    async fn check(
+        change: Change<'_>,
+        catalog: &Catalog,
+        config: &TopicConfig,
+    ) -> Result<(), ServiceError> {
+        let Some(admission) = &config.admission else {
+            return Ok(());
+        };
+        let (api, plugin) = (change.api, &admission.plugin);
+        let checked = api.check_admission(change.principal, catalog, change.name, plugin);
+        checked.await.map_err(|error| error.below("/admission"))
+    }
+}
+
+impl CatalogApi<'_> {
+    /// Deletes a topic together with its subscriptions.
     ///
     /// # Errors
-    /// `topic_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn topic(self, principal: Principal, name: &str) -> Result<Arc<Topic>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Get, Resource::Topic(name))
+    /// Those of `CatalogApi::delete`.
+    pub async fn delete_topic_cascading(
+        self,
+        principal: Principal,
+        name: Name,
+        precondition: &Precondition,
+    ) -> Result<(), ServiceError> {
+        let name = self
+            .may_change::<Topic>(principal, Action::Delete, name)
             .await?;
-        let catalog = self.context.fresh().await?;
-        Ok(Arc::clone(&lookup::topic(&catalog, name)?.topic))
+        let (auth, catalog) = (self.auth(), self.context.fresh().await?);
+        let route = catalog.topics.get(&name);
+        for subscription in route.iter().flat_map(|route| route.subscriptions.keys()) {
+            let resource = Resource::Subscription(name.as_str(), subscription.as_str());
+            auth.authorize(principal, Action::Delete, resource).await?;
+        }
+        let command = CatalogCommand::DeleteTopic {
+            expect: resource::expect::<Topic>(&catalog, &name, precondition)?,
+            name,
+            cascade: true,
+        };
+        auth.delete(principal, command).await
     }
 
     /// A topic in this node's copy of the catalog. The caller must already be authorized.
@@ -53,46 +126,6 @@ impl CatalogApi<'_> {
         let catalog = self.context.log().catalog();
         let route = catalog.topics.get(&topic.name);
         route.is_some_and(|route| !route.subscriptions.is_empty())
-    }
-
-    /// Creates, changes or confirms a topic; its admission plugin has taken its configuration then.
-    ///
-    /// # Errors
-    /// What is wrong with the configuration, `plugin_not_found`, `plugin_refused_config`,
-    /// `impure_plugin`, `precondition_failed`, `limit_reached`, or what keeps the catalog from
-    /// being changed.
-    pub async fn put_topic(
-        self,
-        principal: Principal,
-        name: Name,
-        config: TopicConfig,
-        precondition: &Precondition,
-    ) -> Result<Put<Topic>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Put, Resource::Topic(name.as_str()))
-            .await?;
-        let admission = config.admission.as_ref().map(|admission| &admission.plugin);
-        if let Some(plugin) = admission {
-            let plugin = Resource::Plugin(plugin.name.as_str());
-            self.auth()
-                .authorize(principal, Action::Use, plugin)
-                .await?;
-        }
-        ServiceError::check(config.problems())?;
-        self.check_new_schema(&name, &config).await?;
-        let catalog = self.context.fresh().await?;
-        if let Some(plugin) = admission {
-            let checked = self.check_admission(principal, &catalog, &name, plugin);
-            checked.await.map_err(|denied| denied.below("/admission"))?;
-        }
-        let expect = precondition.expect(version(&catalog, &name))?;
-        let command = CatalogCommand::PutTopic {
-            name,
-            config,
-            among: self.context.placement_groups(),
-            expect,
-        };
-        self.auth().put(principal, command).await
     }
 
     /// Checks the schema of a configuration. A topic may keep a stored schema that exceeds the
@@ -134,45 +167,4 @@ impl CatalogApi<'_> {
         self.check_purity(principal, topic.as_str(), None, plugin)
             .await
     }
-
-    /// Deletes a topic, with `cascade` its subscriptions too.
-    ///
-    /// # Errors
-    /// `topic_not_found`, `in_use`, `precondition_failed`, or what keeps the catalog from being
-    /// changed.
-    pub async fn delete_topic(
-        self,
-        principal: Principal,
-        name: Name,
-        cascade: bool,
-        precondition: &Precondition,
-    ) -> Result<(), ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Delete, Resource::Topic(name.as_str()))
-            .await?;
-        let catalog = self.context.fresh().await?;
-        let route = catalog.topics.get(&name).filter(|_| cascade);
-        for subscription in route.iter().flat_map(|route| route.subscriptions.keys()) {
-            let resource = Resource::Subscription(name.as_str(), subscription.as_str());
-            self.auth()
-                .authorize(principal, Action::Delete, resource)
-                .await?;
-        }
-        let expect = precondition.expect(version(&catalog, &name))?;
-        self.auth()
-            .delete(
-                principal,
-                CatalogCommand::DeleteTopic {
-                    name,
-                    cascade,
-                    expect,
-                },
-            )
-            .await
-    }
-}
-
-fn version(catalog: &Catalog, name: &Name) -> Option<Revision> {
-    let route = catalog.topics.get(name)?;
-    Some(route.topic.settings.version)
 }

@@ -73,13 +73,13 @@ impl CatalogApi<'_> {
     /// Counts the events of one topic.
     ///
     /// # Errors
-    /// As [`Self::topic`], or what keeps the topic's group from answering.
+    /// As [`Self::get`], or what keeps the topic's group from answering.
     pub async fn counted_topic(
         self,
         principal: Principal,
         name: &str,
     ) -> Result<TopicUsage, ServiceError> {
-        let topic = self.topic(principal, name).await?;
+        let topic = self.get::<Topic>(principal, name).await?;
         self.events_of(&topic).await
     }
 

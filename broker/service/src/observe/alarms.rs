@@ -1,25 +1,21 @@
-//! Alarms: list, show, put, delete, and try on the past. [`crate::Observe::follow_alarms`] looks at them.
+//! Alarms and silences as named resources, and the trial of an alarm on past data.
 
 mod changes;
 mod evaluate;
 mod notifiers;
 mod rule;
 mod shares;
-mod silences;
 mod states;
 mod targets;
 mod view;
 
-use std::sync::Arc;
-
-use millrace_model::alarm::AlarmConfig;
-use millrace_model::catalog::{Alarm, Named, SharedMap};
-use millrace_model::command::CatalogCommand;
-use millrace_model::{Account, Name, Refusal, Revision, limit};
+use millrace_model::alarm::{AlarmConfig, SilenceConfig};
+use millrace_model::catalog::{Alarm, Silence};
+use millrace_model::{Account, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};
-use crate::base::lookup;
-use crate::{Observe, Precondition, Principal, Put, ServiceError, Span};
+use crate::catalog::resource::{Change, NamedResource, stored};
+use crate::{Auth, Observe, Principal, ServiceError};
 use targets::Targets;
 use view::View;
 
@@ -41,127 +37,37 @@ pub struct AlarmTrial {
     pub step_seconds: u64,
 }
 
-impl Observe<'_> {
-    /// Lists alarms by name, one more than [`Span::limit`] if there is one.
-    ///
-    /// # Errors
-    /// `forbidden`, or what keeps the node from telling.
-    pub async fn alarms(
-        self,
-        principal: Principal,
-        span: Span<'_>,
-    ) -> Result<Vec<Arc<Alarm>>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::List, Resource::Alarm(span.prefix))
-            .await?;
-        Ok(span.of(&self.context.fresh().await?.alarms))
-    }
+stored! {
+    Alarm(AlarmConfig) as alarm in |catalog| catalog.alarms;
+    PutAlarm, DeleteAlarm, AlarmNotFound
+}
 
-    /// Shows an alarm.
-    ///
-    /// # Errors
-    /// `forbidden`, `alarm_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn alarm(self, principal: Principal, name: &str) -> Result<Arc<Alarm>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Get, Resource::Alarm(name))
-            .await?;
-        let found = self.context.fresh().await?.alarms.get(name).cloned();
-        found.ok_or_else(|| lookup::missing("alarm", name, Refusal::AlarmNotFound))
-    }
-
-    /// Creates, changes or confirms an alarm.
-    ///
-    /// # Errors
-    /// `forbidden`, what is wrong with the configuration, `other_account`, `default_account_only`,
-    /// `notifier_not_found`, `precondition_failed`, `limit_reached`, or what keeps the catalog from
-    /// being changed.
-    pub async fn put_alarm(
-        self,
-        principal: Principal,
-        name: Name,
-        config: AlarmConfig,
-        precondition: &Precondition,
-    ) -> Result<Put<Alarm>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Put, Resource::Alarm(name.as_str()))
-            .await?;
-        ServiceError::check(config.problems())?;
-        let config = self.own_alarm(config)?;
-        self.auth()
-            .authorize(principal, Action::Get, view::of(&config))
-            .await?;
+impl NamedResource for Alarm {
+    async fn validate(change: Change<'_>, config: &mut AlarmConfig) -> Result<(), ServiceError> {
+        validate(change.api.auth(), change.principal, config).await?;
         for notifier in &config.notify {
-            self.auth()
-                .authorize(
-                    principal,
-                    Action::Use,
-                    Resource::Notifier(notifier.as_str()),
-                )
-                .await?;
+            let notifier = Resource::Notifier(notifier.as_str());
+            change.authorize(Action::Use, notifier).await?;
         }
-        let command = CatalogCommand::PutAlarm {
-            expect: precondition.expect(version(&self.context.fresh().await?.alarms, &name))?,
-            name,
-            config,
-        };
-        self.auth().put(principal, command).await
+        Ok(())
     }
+}
 
-    /// The alarm with the names that this account gives to things. An alarm can watch only its
-    /// account's things; an alarm of the default account can watch everything.
-    fn own_alarm(self, mut config: AlarmConfig) -> Result<AlarmConfig, Refusal> {
-        if let Some(object) = config.object().filter(|_| config.is_on_broker())
-            && !self.context.account().is_default()
-        {
-            return Err(Refusal::DefaultAccountOnly(object.word().to_owned()));
-        }
-        self.own_names(&mut config.matches)?;
-        config
-            .except
-            .as_mut()
-            .map_or(Ok(()), |it| self.own_names(it))?;
-        Ok(config)
+stored! {
+    Silence(SilenceConfig) as silence in |catalog| catalog.silences;
+    PutSilence, DeleteSilence, SilenceNotFound
+}
+
+impl NamedResource for Silence {
+    async fn validate(change: Change<'_>, config: &mut SilenceConfig) -> Result<(), ServiceError> {
+        ServiceError::check(config.problems())?;
+        let account = change.api.context.account();
+        shorten(account, &mut config.alarm)?;
+        Ok(shorten(account, &mut config.object)?)
     }
+}
 
-    /// Strips this account's number from a name pattern. Names of other accounts are refused,
-    /// except in the default account.
-    fn own_names(self, names: &mut String) -> Result<(), Refusal> {
-        *names = self
-            .context
-            .account()
-            .short(&self.context.account().full(names))
-            .into_owned();
-        match Account::split(names) {
-            (Some(_), _) if !self.context.account().is_default() => {
-                Err(Refusal::OtherAccount(format!(
-                    "{names:?} belongs to another account: an alarm can only watch resources of \
-                     its own account"
-                )))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Deletes an alarm. Whoever was told that it fires is told that it does no more.
-    ///
-    /// # Errors
-    /// `forbidden`, `alarm_not_found`, `already_exists` for one that every account has,
-    /// `precondition_failed`, or what keeps the catalog from being changed.
-    pub async fn delete_alarm(
-        self,
-        principal: Principal,
-        name: Name,
-        precondition: &Precondition,
-    ) -> Result<(), ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Delete, Resource::Alarm(name.as_str()))
-            .await?;
-        let expect = precondition.expect(version(&self.context.fresh().await?.alarms, &name))?;
-        self.auth()
-            .delete(principal, CatalogCommand::DeleteAlarm { name, expect })
-            .await
-    }
-
+impl Observe<'_> {
     /// Tells when an alarm would have fired in the last hours, and stores nothing.
     ///
     /// # Errors
@@ -170,14 +76,10 @@ impl Observe<'_> {
     pub async fn try_alarm(
         self,
         principal: Principal,
-        config: AlarmConfig,
+        mut config: AlarmConfig,
         hours: u64,
     ) -> Result<AlarmTrial, ServiceError> {
-        ServiceError::check(config.problems())?;
-        let config = self.own_alarm(config)?;
-        self.auth()
-            .authorize(principal, Action::Get, view::of(&config))
-            .await?;
+        validate(self.auth(), principal, &mut config).await?;
         // Two weeks of many queues take a moment: one at a time.
         let _turn = self.state.alarm_checks.acquire().await;
         let owned = self.overseen_by(principal);
@@ -217,6 +119,36 @@ impl Observe<'_> {
     }
 }
 
-fn version<C>(all: &SharedMap<Name, Arc<Named<C>>>, name: &Name) -> Option<Revision> {
-    Some(all.get(name)?.settings.version)
+/// Validates an alarm, shortens its names, and authorizes reading the resources that it watches.
+/// Only an alarm of the default account can watch the broker itself or other accounts.
+async fn validate(
+    auth: Auth<'_>,
+    principal: Principal,
+    config: &mut AlarmConfig,
+) -> Result<(), ServiceError> {
+    ServiceError::check(config.problems())?;
+    let account = auth.context.account();
+    if let Some(object) = config.object().filter(|_| config.is_on_broker())
+        && !account.is_default()
+    {
+        return Err(Refusal::DefaultAccountOnly(object.word().to_owned()).into());
+    }
+    shorten(account, &mut config.matches)?;
+    if let Some(except) = &mut config.except {
+        shorten(account, except)?;
+    }
+    auth.authorize(principal, Action::Get, view::of(config))
+        .await
+}
+
+/// Strips the account's own number from a name pattern. Only the default account may name others.
+fn shorten(account: Account, names: &mut String) -> Result<(), Refusal> {
+    *names = account.short(&account.full(names)).into_owned();
+    if Account::split(names).0.is_some() && !account.is_default() {
+        return Err(Refusal::OtherAccount(format!(
+            "{names:?} belongs to another account: an alarm can only watch resources of \
+                     its own account"
+        )));
+    }
+    Ok(())
 }

@@ -31,14 +31,14 @@ impl Observe<'_> {
         principal: Principal,
         name: &str,
     ) -> Result<Vec<Finding>, ServiceError> {
-        let queue = self.catalog().queue(principal, name).await?;
+        let queue = self.catalog().get::<Queue>(principal, name).await?;
         Ok(self.findings_for(Some(principal), &queue).await)
     }
 
     /// The same for readers who are not known yet, as those of an alarm: without the names of the
     /// queues, topics and subscriptions that lead to the queue.
     pub(crate) async fn diagnose_alone(self, name: &str) -> Result<Vec<Finding>, ServiceError> {
-        let queue = self.catalog().queue(Principal::BROKER, name).await?;
+        let queue = self.catalog().get::<Queue>(Principal::BROKER, name).await?;
         Ok(self.findings_for(None, &queue).await)
     }
 

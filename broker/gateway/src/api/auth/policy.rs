@@ -2,64 +2,29 @@
 
 use http::StatusCode;
 use millrace_model::access::{PolicyConfig, clouds};
+use millrace_model::catalog::Policy;
 use millrace_model::document::JsonDocument;
 use millrace_model::limit;
 use millrace_service::ServiceError;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::api::catalog::named;
-use crate::api::catalog::view::{ADDED, View};
+use crate::api::catalog::resource::Endpoint;
+use crate::api::catalog::view::Kind;
 use crate::http::call::Call;
-use crate::http::{etag, json};
+use crate::http::json;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// A policy as answers show it.
-pub(crate) type PolicyView<'a> = View<'a, PolicyConfig>;
-
-/// Lists policies.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
-    let query = call.query()?;
-    let policies = call.service().auth().policies(call.principal, query.span());
-    let policies = policies.await?;
-    Ok(named::list(&policies, query.limit()))
+impl Kind for PolicyConfig {
+    const NAME: &'static str = "Policy";
+    const BUILT_IN: bool = true;
 }
 
-/// Shows a policy.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let policy = call
-        .service()
-        .auth()
-        .policy(call.principal, call.param("policy"));
-    named::show(&call, &*policy.await?)
-}
-
-/// Creates, changes or confirms a policy.
-pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let name = call.name_other_than("policy", "convert")?;
-    let config: PolicyConfig = json::config(&mut call, &name, ADDED).await?;
-    let precondition = etag::precondition(&call.head.headers)?;
-    let put = call
-        .service()
-        .auth()
-        .put_policy(call.principal, name, config, &precondition);
-    Ok(named::put(&put.await?))
-}
-
-/// Deletes a policy.
-pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let precondition = etag::precondition(&call.head.headers)?;
-    let name = call.name("policy")?;
-    let deleted = call
-        .service()
-        .auth()
-        .delete_policy(call.principal, name, &precondition);
-    deleted.await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+impl Endpoint for Policy {
+    const COLLECTION: &'static str = "policies";
+    const RESERVED: Option<&'static str> = Some("convert");
+    const BODY_REQUIRED: bool = true;
 }
 
 /// A policy of another cloud.

@@ -3,8 +3,8 @@
 use http::StatusCode;
 use millrace_model::access::{PolicyOwner, ResourcePolicyConfig};
 
-use crate::api::catalog::named;
-use crate::api::catalog::view::{ADDED, View};
+use crate::api::catalog::resource::read_config;
+use crate::api::catalog::view::{Kind, View};
 use crate::http::call::Call;
 use crate::http::{etag, json};
 use crate::problem::Failure;
@@ -12,6 +12,10 @@ use crate::response::Response;
 
 /// The policy of a queue or topic as answers show it.
 pub(crate) type ResourcePolicyView<'a> = View<'a, ResourcePolicyConfig>;
+
+impl Kind for ResourcePolicyConfig {
+    const NAME: &'static str = "ResourcePolicy";
+}
 
 /// The queue or topic of the path.
 fn owner(call: &Call) -> Result<PolicyOwner, Failure> {
@@ -29,20 +33,23 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         .service()
         .auth()
         .resource_policy(call.principal, &owner);
-    named::show(&call, &*policy.await?)
+    let policy = policy.await?;
+    View::new(&policy.name, &policy.settings).conditional_response(&call)
 }
 
 /// Sets the policy.
 pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let owner = owner(&call)?;
-    let config: ResourcePolicyConfig = json::config(&mut call, owner.name(), ADDED).await?;
+    let config = read_config(&mut call, owner.name()).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let put =
         call.service()
             .auth()
             .put_resource_policy(call.principal, owner, config, &precondition);
-    Ok(named::put(&put.await?))
+    let put = put.await?;
+    let view = View::new(&put.thing.name, &put.thing.settings);
+    Ok(view.response(json::put_status(put.is_new)))
 }
 
 /// Takes the policy away.

@@ -1,25 +1,41 @@
-//! `/v1/users`, the keys of users, and `/v1/me`.
+//! `/v1/users`, `/v1/teams`, the keys of users, and `/v1/me`.
 
 use http::StatusCode;
 use millrace_model::access::PolicyConfig;
+use millrace_model::catalog::{Team, User};
 use millrace_model::id::KeyId;
-use millrace_model::user::{AccessSalt, Key, KeyConfig, UserConfig};
+use millrace_model::user::{AccessSalt, Key, KeyConfig, TeamConfig, UserConfig};
 use millrace_model::{Name, limit};
 use millrace_service::ServiceError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::api::catalog::named;
-use crate::api::catalog::view::{ADDED, View};
+use crate::api::catalog::resource::Endpoint;
+use crate::api::catalog::view::{Kind, View};
 use crate::http::call::{Call, bad_name};
 use crate::http::page::Page;
-use crate::http::query::{Kind, Param};
-use crate::http::{etag, json, rfc3339};
+use crate::http::query::{self, Param};
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// A user as answers show it.
-pub(crate) type UserView<'a> = View<'a, UserConfig>;
+type UserView<'a> = View<'a, UserConfig>;
+
+impl Kind for UserConfig {
+    const NAME: &'static str = "User";
+}
+
+impl Endpoint for User {
+    const COLLECTION: &'static str = "users";
+}
+
+impl Kind for TeamConfig {
+    const NAME: &'static str = "Team";
+}
+
+impl Endpoint for Team {
+    const COLLECTION: &'static str = "teams";
+}
 
 /// Who asks.
 #[derive(Serialize, ToSchema)]
@@ -112,17 +128,17 @@ pub(crate) struct AccessAnswer {
 pub(crate) const ACCESS: &[Param] = &[
     Param {
         name: "action",
-        kind: Kind::Text,
+        kind: query::Kind::Text,
         about: "The action, as in `queue:receive`.",
     },
     Param {
         name: "resource",
-        kind: Kind::Text,
+        kind: query::Kind::Text,
         about: "The thing, as in `queue/orders`.",
     },
     Param {
         name: "from",
-        kind: Kind::Text,
+        kind: query::Kind::Text,
         about: "The address that the request would come from: some policies name networks.",
     },
 ];
@@ -154,54 +170,6 @@ pub(crate) async fn me(call: Call) -> Result<Response, Failure> {
         }),
     };
     Ok(json::answer(StatusCode::OK, &view))
-}
-
-/// Lists users.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
-    let query = call.query()?;
-    let users = call
-        .service()
-        .auth()
-        .users(call.principal, query.span())
-        .await?;
-    Ok(named::list(&users, query.limit()))
-}
-
-/// Shows a user.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let user = call
-        .service()
-        .auth()
-        .user(call.principal, call.param("user"))
-        .await?;
-    named::show(&call, &user)
-}
-
-/// Creates, changes or confirms a user.
-pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let name = call.name("user")?;
-    let config: UserConfig = json::config(&mut call, &name, ADDED).await?;
-    let precondition = etag::precondition(&call.head.headers)?;
-    let put = call
-        .service()
-        .auth()
-        .put_user(call.principal, name, config, &precondition);
-    Ok(named::put(&put.await?))
-}
-
-/// Deletes a user.
-pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let precondition = etag::precondition(&call.head.headers)?;
-    let name = call.name("user")?;
-    let deleted = call
-        .service()
-        .auth()
-        .delete_user(call.principal, name, &precondition);
-    deleted.await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
 }
 
 /// Tells whether a user may do something.
@@ -240,7 +208,7 @@ pub(crate) async fn add_key(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let user = call.name("user")?;
     let body: KeyBody = json::body(&mut call).await?;
-    let config = call.key_config(body)?;
+    let config = key_config(&call, body)?;
     let new = call
         .service()
         .auth()
@@ -272,19 +240,17 @@ pub(crate) async fn delete_key(call: Call) -> Result<Response, Failure> {
     Ok(json::empty(StatusCode::NO_CONTENT))
 }
 
-impl Call {
-    fn key_config(&self, body: KeyBody) -> Result<KeyConfig, Failure> {
-        if let Some(seconds) = body.lifetime_seconds {
-            let most = limit::DURATION_SECONDS_MAX;
-            ServiceError::check_range("/lifetime_seconds", seconds, 1, most)?;
-        }
-        let now = self.service().context().clock().now();
-        let end = body.lifetime_seconds.map(|it| now.plus_ms(it * 1_000));
-        Ok(KeyConfig {
-            expires_at: end,
-            restriction: body.restriction,
-            access: { body.access_key }
-                .then(|| AccessSalt(self.service().context().entropy().number())),
-        })
+fn key_config(call: &Call, body: KeyBody) -> Result<KeyConfig, Failure> {
+    if let Some(seconds) = body.lifetime_seconds {
+        let most = limit::DURATION_SECONDS_MAX;
+        ServiceError::check_range("/lifetime_seconds", seconds, 1, most)?;
     }
+    let now = call.service().context().clock().now();
+    let end = body.lifetime_seconds.map(|it| now.plus_ms(it * 1_000));
+    Ok(KeyConfig {
+        expires_at: end,
+        restriction: body.restriction,
+        access: { body.access_key }
+            .then(|| AccessSalt(call.service().context().entropy().number())),
+    })
 }

@@ -1,104 +1,104 @@
-//! `PUT|GET|DELETE /v1/queues/{queue}` and `GET /v1/queues`.
+//! `/v1/queues`.
+
+use std::borrow::Cow;
+use std::sync::Arc;
 
 use http::StatusCode;
-use millrace_model::QueueConfig;
+use millrace_model::catalog::Queue;
+use millrace_model::queue::QueueCounters;
+use millrace_model::{Name, QueueConfig};
+use millrace_service::Precondition;
 
 use super::secrets;
-use crate::api::catalog::view::{self, View};
+use crate::api::catalog::resource::Endpoint;
+use crate::api::catalog::usage::Counters;
+use crate::api::catalog::view::{Kind, View};
 use crate::api::cluster::moving::MoveView;
 use crate::http::call::Call;
-use crate::http::query::{Kind, Param};
-use crate::http::{etag, json, page};
+use crate::http::query::{self, Param, Query};
+use crate::http::shape::Shape;
+use crate::http::{etag, json};
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// A queue as answers show it.
-pub(crate) type QueueView<'a> = View<'a, QueueConfig>;
+impl Kind for QueueConfig {
+    const NAME: &'static str = "Queue";
+    const PLACED: bool = true;
+    const GUARDED: bool = true;
 
-/// Lists queues, with `?usage=true` each with its counters.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
-    let query = call.query()?;
-    let (service, principal, span) = (call.service(), call.principal, query.span());
-    let queues = service.catalog().queues(principal, span).await?;
-    let mut counters = Vec::new();
-    if query.flag("usage") {
-        let shown = &queues[..queues.len().min(span.limit as usize)];
-        counters = service
-            .catalog()
-            .queue_usage(principal, span.prefix, shown)
-            .await?;
+    fn counters() -> Option<Shape> {
+        Some(Shape::of::<QueueCounters>())
     }
-    counters.resize(queues.len(), None);
-    let queues: Vec<_> = queues.into_iter().zip(counters).collect();
-    let page = page::by_name(
-        &queues,
-        query.limit(),
-        |(queue, _)| &queue.name,
-        |(queue, counters)| View::of_queue(queue, MoveView::of(queue)).counted(counters.clone()),
-    );
-    Ok(json::answer(StatusCode::OK, &page))
+
+    fn shown(&self) -> Cow<'_, Self> {
+        let mut shown = Cow::Borrowed(self);
+        if self.push.is_some()
+            && let Some(push) = &mut shown.to_mut().push
+        {
+            push.hide_secrets();
+        }
+        shown
+    }
 }
 
-/// Shows a queue with its counters.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let (service, name) = (call.service(), call.param("queue"));
-    let queue = service.catalog().queue(call.principal, name).await?;
-    if etag::is_known(&call.head.headers, queue.settings.version)? {
-        return Ok(json::not_modified(queue.settings.version));
+impl Endpoint for Queue {
+    const COLLECTION: &'static str = "queues";
+    const DELETE_PARAMS: &'static [Param] = &[Param {
+        name: "if_empty",
+        kind: query::Kind::Flag,
+        about: "Delete the queue only if it has no messages.",
+    }];
+
+    async fn read_config(call: &mut Call, name: &Name) -> Result<QueueConfig, Failure> {
+        let body = json::read(call).await?;
+        let mut config: QueueConfig = json::parse_config(&body, name, &QueueConfig::read_only())?;
+        json::deprecated::check_fifo(&body)?;
+        if let Some(push) = &mut config.push {
+            secrets::prepare(call.service(), push)?;
+        }
+        Ok(config)
     }
-    let counted = service
-        .catalog()
-        .counted_queue(call.principal, name)
-        .await?;
-    let queue = &counted.queue;
-    let moving = MoveView::of(queue).map(|view| view.counted(counted.entries_left));
-    let view = View::of_queue(queue, moving).counted(Some(counted.counters));
-    Ok(json::versioned(
-        StatusCode::OK,
-        queue.settings.version,
-        &view,
-    ))
-}
 
-/// Creates, changes or confirms a queue.
-pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let name = call.name("queue")?;
-    let body = json::read(&mut call).await?;
-    let mut config: QueueConfig = json::parse_config(&body, &name, view::ADDED_TO_QUEUES)?;
-    json::deprecated::check_fifo(&body)?;
-    if let Some(push) = &mut config.push {
-        secrets::prepare(call.service(), push)?;
+    async fn view<'a>(&'a self, _: &'a Call) -> View<'a, QueueConfig> {
+        View::of_queue(self, MoveView::of(self))
     }
-    let precondition = etag::precondition(&call.head.headers)?;
-    let put = call
-        .service()
-        .catalog()
-        .put_queue(call.principal, name, config, &precondition);
-    let put = put.await?;
-    let queue = &put.thing;
-    let view = View::of_queue(queue, MoveView::of(queue));
-    let status = json::put_status(put.is_new);
-    Ok(json::versioned(status, queue.settings.version, &view))
-}
 
-/// The parameters of a deletion.
-pub(crate) const DELETE: &[Param] = &[Param {
-    name: "if_empty",
-    kind: Kind::Flag,
-    about: "Delete the queue only if it has no messages.",
-}];
+    async fn count(
+        call: &Call,
+        prefix: &str,
+        listed: &[Arc<Self>],
+    ) -> Result<Vec<Option<Counters>>, Failure> {
+        let catalog = call.service().catalog();
+        let usage = catalog.queue_usage(call.principal, prefix, listed).await?;
+        Ok(usage.into_iter().map(|it| it.map(Into::into)).collect())
+    }
 
-/// Deletes a queue with all that is in it.
-pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
-    let if_empty = call.query()?.flag("if_empty");
-    let precondition = etag::precondition(&call.head.headers)?;
-    let name = call.name("queue")?;
-    let deleted =
-        call.service()
-            .catalog()
-            .delete_queue(call.principal, name, if_empty, &precondition);
-    deleted.await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+    /// Adds the counters, unless the response is 304.
+    async fn show(&self, call: &Call, _: &Query) -> Result<Response, Failure> {
+        if etag::is_known(&call.head.headers, self.settings.version)? {
+            return Ok(json::not_modified(self.settings.version));
+        }
+        let (catalog, name) = (call.service().catalog(), self.name.as_str());
+        let counted = catalog.counted_queue(call.principal, name).await?;
+        let moving = MoveView::of(&counted.queue).map(|view| view.counted(counted.entries_left));
+        let view = View::of_queue(&counted.queue, moving).counted(Some(counted.counters));
+        Ok(view.response(StatusCode::OK))
+    }
+
+    async fn remove(
+        call: &Call,
+        query: &Query,
+        name: Name,
+        precondition: &Precondition,
+    ) -> Result<(), Failure> {
+        let (catalog, principal) = (call.service().catalog(), call.principal);
+        if query.flag("if_empty") {
+            return Ok(catalog
+                .delete_empty_queue(principal, name, precondition)
+                .await?);
+        }
+        Ok(catalog
+            .delete::<Self>(principal, name, precondition)
+            .await?)
+    }
 }

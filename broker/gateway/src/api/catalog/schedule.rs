@@ -1,73 +1,32 @@
-//! `PUT|GET|DELETE /v1/schedules/{schedule}` and `GET /v1/schedules`.
+//! `/v1/schedules`.
 
 use http::StatusCode;
+use millrace_model::catalog::Schedule;
 use millrace_model::schedule::ScheduleConfig;
-use millrace_service::Scheduled;
 
-use crate::api::catalog::view::{self, View};
+use crate::api::catalog::resource::Endpoint;
+use crate::api::catalog::view::{Kind, View};
 use crate::http::call::Call;
-use crate::http::{etag, json, page};
+use crate::http::query::Query;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// A schedule as answers show it.
-pub(crate) type ScheduleView<'a> = View<'a, ScheduleConfig>;
-
-fn shown((schedule, next): &Scheduled) -> ScheduleView<'_> {
-    View::new(&schedule.name, &schedule.settings).due(*next)
+impl Kind for ScheduleConfig {
+    const NAME: &'static str = "Schedule";
+    const TIMED: bool = true;
 }
 
-/// Lists schedules.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
-    let query = call.query()?;
-    let schedules = call
-        .service()
-        .catalog()
-        .schedules(call.principal, query.span());
-    let schedules = schedules.await?;
-    let page = page::by_name(&schedules, query.limit(), |(it, _)| &it.name, shown);
-    Ok(json::answer(StatusCode::OK, &page))
-}
+impl Endpoint for Schedule {
+    const COLLECTION: &'static str = "schedules";
+    const BODY_REQUIRED: bool = true;
 
-/// Shows a schedule.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let name = call.param("schedule");
-    let schedule = call
-        .service()
-        .catalog()
-        .schedule(call.principal, name)
-        .await?;
-    let version = schedule.0.settings.version;
-    Ok(json::versioned(StatusCode::OK, version, &shown(&schedule)))
-}
+    async fn view<'a>(&'a self, call: &'a Call) -> View<'a, ScheduleConfig> {
+        let next = call.service().catalog().next_run(&self.settings.config);
+        View::new(&self.name, &self.settings).due(next.await)
+    }
 
-/// Creates, changes or confirms a schedule.
-pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let name = call.name("schedule")?;
-    let config: ScheduleConfig = json::config(&mut call, &name, view::ADDED_TO_SCHEDULES).await?;
-    let precondition = etag::precondition(&call.head.headers)?;
-    let put = call
-        .service()
-        .catalog()
-        .put_schedule(call.principal, name, config, &precondition);
-    let put = put.await?;
-    let version = put.thing.settings.version;
-    let schedule = call.service().catalog().scheduled(put.thing).await;
-    let status = json::put_status(put.is_new);
-    Ok(json::versioned(status, version, &shown(&schedule)))
-}
-
-/// Deletes a schedule.
-pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let precondition = etag::precondition(&call.head.headers)?;
-    let name = call.name("schedule")?;
-    let deleted = call
-        .service()
-        .catalog()
-        .delete_schedule(call.principal, name, &precondition);
-    deleted.await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+    /// Never 304, because `next_at` changes without a new version.
+    async fn show(&self, call: &Call, _: &Query) -> Result<Response, Failure> {
+        Ok(self.view(call).await.response(StatusCode::OK))
+    }
 }

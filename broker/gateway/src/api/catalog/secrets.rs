@@ -6,7 +6,7 @@ use millrace_service::{Service, ServiceError};
 use millrace_trust::{ClientTls, seal};
 
 /// Turns the header values that a client gave into their stored form. Call it after the URL is set,
-/// and before [`millrace_service::CatalogApi::put_queue`], which reports invalid headers.
+/// and before [`millrace_service::CatalogApi::put`], which reports invalid headers.
 pub fn seal_push_headers(service: &Service, push: &mut Push) {
     let key = service.auth().sealing_keys().first().copied();
     push.seal_headers(|value| key.map(|key| seal(&key, value)));

@@ -1,19 +1,43 @@
 //! `PUT|GET|DELETE /v1/topics/{topic}/subscriptions/{subscription}` and the list of them.
 
+use std::borrow::Cow;
+
 use http::StatusCode;
 use millrace_model::SubscriptionConfig;
 use millrace_service::Subscribed;
 
-use crate::api::catalog::usage::ParkedCount;
-use crate::api::catalog::view::{self, View};
+use crate::api::catalog::resource::read_config;
+use crate::api::catalog::usage::{ParkedCount, SubscriptionCounters};
+use crate::api::catalog::view::{Kind, View};
 use crate::http::call::Call;
 use crate::http::query::Query;
+use crate::http::shape::Shape;
 use crate::http::{etag, json, page};
 use crate::problem::Failure;
 use crate::response::Response;
 
 /// A subscription as answers show it.
 pub(crate) type SubscriptionView<'a> = View<'a, SubscriptionConfig>;
+
+impl Kind for SubscriptionConfig {
+    const NAME: &'static str = "Subscription";
+    const HAS_TOPIC: bool = true;
+
+    fn counters() -> Option<Shape> {
+        Some(Shape::of::<SubscriptionCounters>())
+    }
+
+    fn shown(&self) -> Cow<'_, Self> {
+        let mut shown = Cow::Borrowed(self);
+        let notification = self.notification.as_ref();
+        if let Some(link) = notification.and_then(|it| it.link_without_token())
+            && let Some(notification) = &mut shown.to_mut().notification
+        {
+            notification.unsubscribe_url = Some(link.to_owned());
+        }
+        shown
+    }
+}
 
 /// Lists the subscriptions of a topic, with `?usage=true` each with its counters.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
@@ -82,12 +106,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         .catalog()
         .subscription(call.principal, topic, name);
     let found = found.await?;
-    let version = found.settings.version;
-    if etag::is_known(&call.head.headers, version)? {
-        return Ok(json::not_modified(version));
-    }
-    let view = View::new(&found.name, &found.settings);
-    Ok(json::versioned(StatusCode::OK, version, &view))
+    View::new(&found.name, &found.settings).conditional_response(&call)
 }
 
 /// Creates or changes a subscription, once its plugin has accepted the configuration. A repeated
@@ -95,8 +114,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let (topic, name) = (call.name("topic")?, call.name("subscription")?);
-    let config: SubscriptionConfig =
-        json::config(&mut call, &name, view::ADDED_TO_SUBSCRIPTIONS).await?;
+    let config = read_config(&mut call, &name).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let service = call.service();
     let put =
@@ -105,8 +123,7 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
             .put_subscription(call.principal, topic, name, config, &precondition);
     let put = put.await?;
     let view = View::new(&put.thing.name, &put.thing.settings);
-    let status = json::put_status(put.is_new);
-    Ok(json::versioned(status, put.thing.settings.version, &view))
+    Ok(view.response(json::put_status(put.is_new)))
 }
 
 /// Deletes a subscription with its parked events.

@@ -1,110 +1,85 @@
-//! `PUT|GET|DELETE /v1/topics/{topic}` and `GET /v1/topics`.
+//! `/v1/topics`.
 
 use std::sync::Arc;
 
 use http::StatusCode;
-use millrace_model::TopicConfig;
+use millrace_model::catalog::Topic;
+use millrace_model::{Name, TopicConfig};
+use millrace_service::Precondition;
 
-use crate::api::catalog::view::{self, View};
+use crate::api::catalog::resource::Endpoint;
+use crate::api::catalog::usage::{Counters, TopicCounters};
+use crate::api::catalog::view::{Kind, View};
 use crate::http::call::Call;
-use crate::http::query::{Kind, Param};
-use crate::http::{etag, json, page};
+use crate::http::json;
+use crate::http::query::{self, COUNTED, Param, Query};
+use crate::http::shape::Shape;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// A topic as answers show it.
-pub(crate) type TopicView<'a> = View<'a, TopicConfig>;
+impl Kind for TopicConfig {
+    const NAME: &'static str = "Topic";
+    const GUARDED: bool = true;
 
-/// The parameters of a deletion.
-pub(crate) const DELETE: &[Param] = &[Param {
-    name: "cascade",
-    kind: Kind::Flag,
-    about: "Delete the topic's subscriptions too.",
-}];
-
-/// Lists topics, with `?usage=true` each with its counters.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
-    let query = call.query()?;
-    let (service, principal, span) = (call.service(), call.principal, query.span());
-    let routes = service.catalog().topics(principal, span).await?;
-    let topics: Vec<_> = (routes.iter().map(|route| Arc::clone(&route.topic))).collect();
-    let mut counters = Vec::new();
-    if query.flag("usage") {
-        let shown = &topics[..topics.len().min(span.limit as usize)];
-        counters = service
-            .catalog()
-            .topic_usage(principal, span.prefix, shown)
-            .await?;
+    fn counters() -> Option<Shape> {
+        Some(Shape::of::<TopicCounters>())
     }
-    counters.resize(topics.len(), None);
-    let topics: Vec<_> = topics.into_iter().zip(counters).collect();
-    let page = page::by_name(
-        &topics,
-        query.limit(),
-        |(topic, _)| &topic.name,
-        |(topic, counters)| View::of_topic(topic).counted(*counters),
-    );
-    Ok(json::answer(StatusCode::OK, &page))
 }
 
-/// Shows a topic, with `?usage=true` with its counters.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    let with_usage = call.query()?.flag("usage");
-    let topic = call
-        .service()
-        .catalog()
-        .topic(call.principal, call.param("topic"))
-        .await?;
-    if !with_usage && etag::is_known(&call.head.headers, topic.settings.version)? {
-        return Ok(json::not_modified(topic.settings.version));
+impl Endpoint for Topic {
+    const COLLECTION: &'static str = "topics";
+    const GET_PARAMS: &'static [Param] = COUNTED;
+    const DELETE_PARAMS: &'static [Param] = &[Param {
+        name: "cascade",
+        kind: query::Kind::Flag,
+        about: "Delete the topic's subscriptions too.",
+    }];
+
+    async fn read_config(call: &mut Call, name: &Name) -> Result<TopicConfig, Failure> {
+        let body = json::read(call).await?;
+        let mut config = json::parse_config(&body, name, &TopicConfig::read_only())?;
+        json::deprecated::translate_retention(&mut config, &body)?;
+        Ok(config)
     }
-    let counters = match with_usage {
-        true => {
-            let name = topic.name.as_str();
-            Some(
-                call.service()
-                    .catalog()
-                    .counted_topic(call.principal, name)
-                    .await?,
-            )
+
+    async fn view<'a>(&'a self, _: &'a Call) -> View<'a, TopicConfig> {
+        View::of_topic(self)
+    }
+
+    async fn count(
+        call: &Call,
+        prefix: &str,
+        listed: &[Arc<Self>],
+    ) -> Result<Vec<Option<Counters>>, Failure> {
+        let catalog = call.service().catalog();
+        let usage = catalog.topic_usage(call.principal, prefix, listed).await?;
+        Ok(usage.into_iter().map(|it| it.map(Into::into)).collect())
+    }
+
+    async fn show(&self, call: &Call, query: &Query) -> Result<Response, Failure> {
+        let view = View::of_topic(self);
+        if !query.flag("usage") {
+            return view.conditional_response(call);
         }
-        false => None,
-    };
-    let view = View::of_topic(&topic).counted(counters);
-    Ok(json::versioned(
-        StatusCode::OK,
-        topic.settings.version,
-        &view,
-    ))
-}
+        let (catalog, name) = (call.service().catalog(), self.name.as_str());
+        let usage = catalog.counted_topic(call.principal, name).await?;
+        Ok(view.counted(Some(usage)).response(StatusCode::OK))
+    }
 
-/// Creates, changes or confirms a topic.
-pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let name = call.name("topic")?;
-    let body = json::read(&mut call).await?;
-    let mut config: TopicConfig = json::parse_config(&body, &name, view::ADDED_TO_TOPICS)?;
-    json::deprecated::translate_retention(&mut config, &body)?;
-    let precondition = etag::precondition(&call.head.headers)?;
-    let put = call
-        .service()
-        .catalog()
-        .put_topic(call.principal, name, config, &precondition);
-    let put = put.await?;
-    let view = View::of_topic(&put.thing);
-    let status = json::put_status(put.is_new);
-    Ok(json::versioned(status, put.thing.settings.version, &view))
-}
-
-/// Deletes a topic, with `?cascade=true` its subscriptions too.
-pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
-    let cascade = call.query()?.flag("cascade");
-    let precondition = etag::precondition(&call.head.headers)?;
-    let name = call.name("topic")?;
-    let deleted =
-        call.service()
-            .catalog()
-            .delete_topic(call.principal, name, cascade, &precondition);
-    deleted.await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+    async fn remove(
+        call: &Call,
+        query: &Query,
+        name: Name,
+        precondition: &Precondition,
+    ) -> Result<(), Failure> {
+        let (catalog, principal) = (call.service().catalog(), call.principal);
+        if query.flag("cascade") {
+            return Ok(catalog
+                .delete_topic_cascading(principal, name, precondition)
+                .await?);
+        }
+        Ok(catalog
+            .delete::<Self>(principal, name, precondition)
+            .await?)
+    }
 }

@@ -1,69 +1,31 @@
-//! Things of the catalog as answers show them: name, configuration, version and times on one level.
+//! The JSON form of a resource: name, configuration, version and timestamps in one object.
 
 use std::borrow::Cow;
 
-use millrace_model::access::{PolicyConfig, ResourcePolicyConfig};
-use millrace_model::alarm::{AlarmConfig, NotifierConfig, SilenceConfig};
+use http::StatusCode;
 use millrace_model::catalog::{Queue, Topic};
-use millrace_model::queue::QueueCounters;
 use millrace_model::schedule::ScheduleConfig;
-use millrace_model::user::{AccountConfig, CollaboratorConfig, TeamConfig, UserConfig};
-use millrace_model::{Name, QueueConfig, SubscriptionConfig, Timestamp, TopicConfig, Versioned};
+use millrace_model::{
+    Name, QueueConfig, Revision, SubscriptionConfig, Timestamp, TopicConfig, Versioned,
+};
 use serde::Serialize;
 use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::{Ref, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
-use crate::api::catalog::usage::{Counters, SubscriptionCounters, TopicCounters};
+use crate::api::catalog::usage::Counters;
 use crate::api::cluster::moving::MoveView;
+use crate::http::call::Call;
 use crate::http::json::deprecated::ShownQueueFields;
-use crate::http::rfc3339;
 use crate::http::shape::Shape;
+use crate::http::{etag, json, rfc3339};
+use crate::problem::Failure;
+use crate::response::Response;
 
-/// The members that the broker adds to a configuration.
-pub(crate) const ADDED: &[&str] = &["name", "version", "created_at", "updated_at"];
-
-/// The members that the broker adds to the configuration of a topic.
-pub(crate) const ADDED_TO_TOPICS: &[&str] = &[
-    "name",
-    "version",
-    "created_at",
-    "updated_at",
-    "counters",
-    "has_policy",
-];
-
-/// The members that the broker adds to the configuration of a subscription.
-pub(crate) const ADDED_TO_SUBSCRIPTIONS: &[&str] = &[
-    "name",
-    "version",
-    "created_at",
-    "updated_at",
-    "counters",
-    "topic",
-];
-
-/// The members that the broker adds to the configuration of a queue.
-pub(crate) const ADDED_TO_QUEUES: &[&str] = &[
-    "name",
-    "version",
-    "created_at",
-    "updated_at",
-    "counters",
-    "group",
-    "moving",
-    "fifo",
-    "has_policy",
-];
-
-/// The members that the broker adds to the configuration of a schedule.
-pub(crate) const ADDED_TO_SCHEDULES: &[&str] =
-    &["name", "version", "created_at", "updated_at", "next_at"];
-
-/// A thing with its configuration.
+/// A resource with its configuration.
 #[derive(Serialize)]
 pub(crate) struct View<'a, T: Clone> {
-    name: &'a Name,
+    pub(super) name: &'a Name,
     #[serde(flatten)]
     config: Cow<'a, T>,
     version: u64,
@@ -119,6 +81,22 @@ impl<'a, T: Kind> View<'a, T> {
     pub(crate) fn counted(mut self, counters: Option<impl Into<Counters>>) -> Self {
         self.counters = counters.map(Into::into);
         self
+    }
+}
+
+impl<T: Kind + Serialize> View<'_, T> {
+    /// A response with this view, and its version as the entity tag.
+    pub(crate) fn response(&self, status: StatusCode) -> Response {
+        json::versioned(status, Revision(self.version), self)
+    }
+
+    /// The response to a `GET`: 304 if the client has this version already.
+    pub(crate) fn conditional_response(&self, call: &Call) -> Result<Response, Failure> {
+        let version = Revision(self.version);
+        if etag::is_known(&call.head.headers, version)? {
+            return Ok(json::not_modified(version));
+        }
+        Ok(self.response(StatusCode::OK))
     }
 }
 
@@ -183,101 +161,19 @@ pub(crate) trait Kind: ToSchema + Clone {
     fn shown(&self) -> Cow<'_, Self> {
         Cow::Borrowed(self)
     }
-}
 
-impl Kind for TopicConfig {
-    const NAME: &'static str = "Topic";
-    const GUARDED: bool = true;
-
-    fn counters() -> Option<Shape> {
-        Some(Shape::of::<TopicCounters>())
-    }
-}
-
-impl Kind for SubscriptionConfig {
-    const NAME: &'static str = "Subscription";
-    const HAS_TOPIC: bool = true;
-
-    fn counters() -> Option<Shape> {
-        Some(Shape::of::<SubscriptionCounters>())
-    }
-
-    fn shown(&self) -> Cow<'_, Self> {
-        let mut shown = Cow::Borrowed(self);
-        let notification = self.notification.as_ref();
-        if let Some(link) = notification.and_then(|it| it.link_without_token())
-            && let Some(notification) = &mut shown.to_mut().notification
-        {
-            notification.unsubscribe_url = Some(link.to_owned());
-        }
-        shown
-    }
-}
-
-impl Kind for UserConfig {
-    const NAME: &'static str = "User";
-}
-
-impl Kind for TeamConfig {
-    const NAME: &'static str = "Team";
-}
-
-impl Kind for AccountConfig {
-    const NAME: &'static str = "Account";
-}
-
-impl Kind for CollaboratorConfig {
-    const NAME: &'static str = "Collaborator";
-}
-
-impl Kind for PolicyConfig {
-    const NAME: &'static str = "Policy";
-    const BUILT_IN: bool = true;
-}
-
-impl Kind for AlarmConfig {
-    const NAME: &'static str = "Alarm";
-    const BUILT_IN: bool = true;
-}
-
-impl Kind for SilenceConfig {
-    const NAME: &'static str = "Silence";
-}
-
-impl Kind for NotifierConfig {
-    const NAME: &'static str = "Notifier";
-
-    fn shown(&self) -> Cow<'_, Self> {
-        Cow::Owned(self.clone().without_secrets())
-    }
-}
-
-impl Kind for ResourcePolicyConfig {
-    const NAME: &'static str = "ResourcePolicy";
-}
-
-impl Kind for ScheduleConfig {
-    const NAME: &'static str = "Schedule";
-    const TIMED: bool = true;
-}
-
-impl Kind for QueueConfig {
-    const NAME: &'static str = "Queue";
-    const PLACED: bool = true;
-    const GUARDED: bool = true;
-
-    fn counters() -> Option<Shape> {
-        Some(Shape::of::<QueueCounters>())
-    }
-
-    fn shown(&self) -> Cow<'_, Self> {
-        let mut shown = Cow::Borrowed(self);
-        if self.push.is_some()
-            && let Some(push) = &mut shown.to_mut().push
-        {
-            push.hide_secrets();
-        }
-        shown
+    /// The fields that a response adds to the configuration. A `PUT` may repeat them.
+    fn read_only() -> Vec<&'static str> {
+        let fields: [(bool, &[&str]); 6] = [
+            (true, &["name", "version", "created_at", "updated_at"]),
+            (Self::counters().is_some(), &["counters"]),
+            (Self::PLACED, &["group", "moving", "fifo"]),
+            (Self::GUARDED, &["has_policy"]),
+            (Self::HAS_TOPIC, &["topic"]),
+            (Self::TIMED, &["next_at"]),
+        ];
+        let present = fields.into_iter().filter(|(is_present, _)| *is_present);
+        present.flat_map(|(_, names)| names).copied().collect()
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream;
 use http::Method;
+use millrace_model::catalog::Queue;
 use millrace_model::limit;
 use millrace_service::{MessageStream, Received, ServiceError, StreamRequest};
 
@@ -63,7 +64,7 @@ pub(crate) async fn stream(call: Call) -> Result<Response, Failure> {
         // A `HEAD` request must not lease messages: its client would never get them.
         call.service()
             .catalog()
-            .queue(call.principal, queue)
+            .get::<Queue>(call.principal, queue)
             .await?;
         return Ok(headed(Body::default()));
     }

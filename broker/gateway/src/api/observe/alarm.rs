@@ -1,27 +1,44 @@
-//! `PUT|GET|DELETE /v1/alarms/{alarm}`, `GET /v1/alarms`, and `POST /v1/alarms/check`.
+//! `/v1/alarms` and `/v1/silences`.
 
 pub(crate) mod notifier;
-pub(crate) mod silence;
 pub(crate) mod state;
 
 use http::StatusCode;
 use millrace_model::Timestamp;
-use millrace_model::alarm::AlarmConfig;
+use millrace_model::alarm::{AlarmConfig, SilenceConfig};
+use millrace_model::catalog::{Alarm, Silence};
 use millrace_service::Episode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::catalog::named;
-use crate::api::catalog::view::{ADDED, View};
+use crate::api::catalog::resource::Endpoint;
+use crate::api::catalog::view::Kind;
 use crate::api::observe::history::Value;
 use crate::http::call::Call;
-use crate::http::query::{Kind, Param};
-use crate::http::{etag, json, rfc3339};
+use crate::http::query::{self, Param};
+use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// An alarm as answers show it.
-pub(crate) type AlarmView<'a> = View<'a, AlarmConfig>;
+impl Kind for AlarmConfig {
+    const NAME: &'static str = "Alarm";
+    const BUILT_IN: bool = true;
+}
+
+impl Endpoint for Alarm {
+    const COLLECTION: &'static str = "alarms";
+    const RESERVED: Option<&'static str> = Some("check");
+    const BODY_REQUIRED: bool = true;
+}
+
+impl Kind for SilenceConfig {
+    const NAME: &'static str = "Silence";
+}
+
+impl Endpoint for Silence {
+    const COLLECTION: &'static str = "silences";
+    const BODY_REQUIRED: bool = true;
+}
 
 /// Hours that a trial looks back when nobody says.
 const HOURS: u64 = 24;
@@ -32,7 +49,7 @@ const HOURS_MAX: u64 = 14 * 24;
 /// The parameters of a trial.
 pub(crate) const CHECK: &[Param] = &[Param {
     name: "hours",
-    kind: Kind::Number(1, HOURS_MAX),
+    kind: query::Kind::Number(1, HOURS_MAX),
     about: "How far to look back, 24 when absent.",
 }];
 
@@ -65,54 +82,6 @@ pub(crate) struct EpisodeView {
     /// The value furthest past the threshold.
     #[schema(value_type = f64)]
     peak: Value,
-}
-
-/// Lists alarms.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
-    let query = call.query()?;
-    let alarms = call
-        .service()
-        .observe()
-        .alarms(call.principal, query.span())
-        .await?;
-    Ok(named::list(&alarms, query.limit()))
-}
-
-/// Shows an alarm.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let alarm = call
-        .service()
-        .observe()
-        .alarm(call.principal, call.param("alarm"));
-    let alarm = alarm.await?;
-    named::show(&call, &*alarm)
-}
-
-/// Creates, changes or confirms an alarm.
-pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let name = call.name_other_than("alarm", "check")?;
-    let config: AlarmConfig = json::config(&mut call, &name, ADDED).await?;
-    let precondition = etag::precondition(&call.head.headers)?;
-    let put = call
-        .service()
-        .observe()
-        .put_alarm(call.principal, name, config, &precondition);
-    Ok(named::put(&put.await?))
-}
-
-/// Deletes an alarm.
-pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let precondition = etag::precondition(&call.head.headers)?;
-    let name = call.name("alarm")?;
-    let deleted = call
-        .service()
-        .observe()
-        .delete_alarm(call.principal, name, &precondition);
-    deleted.await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
 }
 
 /// Tells when an alarm would have fired, and stores nothing.

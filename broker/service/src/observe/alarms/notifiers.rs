@@ -1,5 +1,5 @@
-//! Notifiers: list, show, put, delete, try; and the calls for the sender of notifications
-//! (`broker/push`).
+//! Notifiers as named resources, test notifications, and the calls that `broker/push` makes to send
+//! notifications.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +8,15 @@ use millrace_model::alarm::{NotifierConfig, Record, Telling};
 use millrace_model::catalog::Notifier;
 use millrace_model::command::CatalogCommand;
 use millrace_model::subscription::Destination;
-use millrace_model::{Command, Event, GroupId, Name, Outcome, Proposal, Refusal, Timestamp};
+use millrace_model::{
+    Catalog, Command, Event, GroupId, Name, Outcome, Proposal, Refusal, Timestamp,
+};
 
-use super::version;
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
+use crate::catalog::resource::{Change, NamedResource, stored};
 use crate::messaging::event::key_of;
-use crate::{Observe, Options, Precondition, Principal, Put, ServiceError, Span};
+use crate::{Observe, Options, Principal, ServiceError};
 
 /// How long a trial waits until the notifier has answered.
 const TRIAL_MAX: Duration = Duration::from_secs(25);
@@ -26,88 +28,33 @@ const ONCE_MS: u64 = 3_600_000;
 /// How often a trial checks whether the notifier has answered.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-impl Observe<'_> {
-    /// Lists notifiers by name, one more than [`Span::limit`] if there is one.
-    ///
-    /// # Errors
-    /// `forbidden`, or what keeps the node from telling.
-    pub async fn notifiers(
-        self,
-        principal: Principal,
-        span: Span<'_>,
-    ) -> Result<Vec<Arc<Notifier>>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::List, Resource::Notifier(span.prefix))
-            .await?;
-        Ok(span.of(&self.context.fresh().await?.notifiers))
-    }
+stored! {
+    Notifier(NotifierConfig) as notifier in |catalog| catalog.notifiers;
+    PutNotifier, DeleteNotifier, NotifierNotFound
+}
 
-    /// Shows a notifier.
-    ///
-    /// # Errors
-    /// `forbidden`, `notifier_not_found`, `invalid_name`, or what keeps the node from telling.
-    pub async fn notifier(
-        self,
-        principal: Principal,
-        name: &str,
-    ) -> Result<Arc<Notifier>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Get, Resource::Notifier(name))
-            .await?;
-        let found = self.context.fresh().await?.notifiers.get(name).cloned();
-        found.ok_or_else(|| lookup::missing("notifier", name, Refusal::NotifierNotFound))
-    }
-
-    /// Creates, changes or confirms a notifier. Secrets that the configuration leaves out stay.
-    ///
-    /// # Errors
-    /// `forbidden`, what is wrong with the configuration, `queue_not_found`, `topic_not_found`,
-    /// `precondition_failed`, `limit_reached`, or what keeps the catalog from being changed.
-    pub async fn put_notifier(
-        self,
-        principal: Principal,
-        name: Name,
-        config: NotifierConfig,
-        precondition: &Precondition,
-    ) -> Result<Put<Notifier>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Put, Resource::Notifier(name.as_str()))
-            .await?;
+impl NamedResource for Notifier {
+    async fn validate(change: Change<'_>, config: &mut NotifierConfig) -> Result<(), ServiceError> {
         if let Some(to) = config.inside() {
-            self.auth().authorize_for(principal, to.as_ref()).await?;
+            let auth = change.api.auth();
+            auth.authorize_for(change.principal, to.as_ref()).await?;
         }
-        let catalog = self.context.fresh().await?;
-        let before = catalog.notifiers.get(&name);
-        let before = before.map(|before| &before.settings.config);
-        ServiceError::check(config.clone().with_secrets_of(before).problems())?;
-        let command = CatalogCommand::PutNotifier {
-            expect: precondition.expect(version(&catalog.notifiers, &name))?,
-            name,
-            config,
-        };
-        self.auth().put(principal, command).await
+        Ok(())
     }
 
-    /// Deletes a notifier that no alarm names.
-    ///
-    /// # Errors
-    /// `forbidden`, `notifier_not_found`, `in_use`, `precondition_failed`, or what keeps the
-    /// catalog from being changed.
-    pub async fn delete_notifier(
-        self,
-        principal: Principal,
-        name: Name,
-        precondition: &Precondition,
+    /// Secrets that the configuration omits keep their stored values.
+    async fn check(
+        change: Change<'_>,
+        catalog: &Catalog,
+        config: &NotifierConfig,
     ) -> Result<(), ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Delete, Resource::Notifier(name.as_str()))
-            .await?;
-        let expect = precondition.expect(version(&self.context.fresh().await?.notifiers, &name))?;
-        self.auth()
-            .delete(principal, CatalogCommand::DeleteNotifier { name, expect })
-            .await
+        let before = catalog.notifiers.get(change.name);
+        let before = before.map(|before| &before.settings.config);
+        ServiceError::check(config.clone().with_secrets_of(before).problems())
     }
+}
 
+impl Observe<'_> {
     /// Sends a test notification, and waits for the result: `None` if it took the notification, or
     /// else the reason, in words.
     ///

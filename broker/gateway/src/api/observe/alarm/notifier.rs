@@ -1,23 +1,41 @@
-//! `PUT|GET|DELETE /v1/notifiers/{notifier}`, `GET /v1/notifiers`, and
-//! `POST /v1/notifiers/{notifier}/test`.
+//! `/v1/notifiers`.
+
+use std::borrow::Cow;
 
 use http::StatusCode;
+use millrace_model::Name;
 use millrace_model::alarm::{HiddenUrl, NotifierConfig};
+use millrace_model::catalog::Notifier;
 use millrace_model::push::Secret;
 use millrace_service::{Service, ServiceError};
 use millrace_trust::seal;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::catalog::named;
-use crate::api::catalog::view::{ADDED, View};
+use crate::api::catalog::resource::{self, Endpoint};
+use crate::api::catalog::view::Kind;
 use crate::http::call::Call;
-use crate::http::{etag, json};
+use crate::http::json;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// A notifier as answers show it.
-pub(crate) type NotifierView<'a> = View<'a, NotifierConfig>;
+impl Kind for NotifierConfig {
+    const NAME: &'static str = "Notifier";
+
+    fn shown(&self) -> Cow<'_, Self> {
+        Cow::Owned(self.clone().without_secrets())
+    }
+}
+
+impl Endpoint for Notifier {
+    const COLLECTION: &'static str = "notifiers";
+    const BODY_REQUIRED: bool = true;
+
+    async fn read_config(call: &mut Call, name: &Name) -> Result<NotifierConfig, Failure> {
+        let config = resource::read_config(call, name).await?;
+        Ok(sealed(call.service(), config)?)
+    }
+}
 
 /// The result of a trial.
 #[derive(Serialize, ToSchema)]
@@ -28,42 +46,6 @@ pub(crate) struct NotifierTest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     reason: Option<String>,
-}
-
-/// Lists notifiers.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
-    let query = call.query()?;
-    let notifiers = call
-        .service()
-        .observe()
-        .notifiers(call.principal, query.span());
-    let notifiers = notifiers.await?;
-    Ok(named::list(&notifiers, query.limit()))
-}
-
-/// Shows a notifier without its secrets.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let notifier = call
-        .service()
-        .observe()
-        .notifier(call.principal, call.param("notifier"));
-    let notifier = notifier.await?;
-    named::show(&call, &*notifier)
-}
-
-/// Creates, changes or confirms a notifier.
-pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let name = call.name("notifier")?;
-    let config: NotifierConfig = json::config(&mut call, &name, ADDED).await?;
-    let config = sealed(call.service(), config)?;
-    let precondition = etag::precondition(&call.head.headers)?;
-    let put = call
-        .service()
-        .observe()
-        .put_notifier(call.principal, name, config, &precondition);
-    Ok(named::put(&put.await?))
 }
 
 /// The configuration with encrypted secrets, if the nodes share a key for that.
@@ -92,19 +74,6 @@ fn sealed(service: &Service, mut config: NotifierConfig) -> Result<NotifierConfi
         }
     }
     Ok(config)
-}
-
-/// Deletes a notifier.
-pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let precondition = etag::precondition(&call.head.headers)?;
-    let name = call.name("notifier")?;
-    let deleted = call
-        .service()
-        .observe()
-        .delete_notifier(call.principal, name, &precondition);
-    deleted.await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
 }
 
 /// Tells a notifier that somebody tries it.

@@ -1,0 +1,187 @@
+//! The list, get, put and delete handlers of all named resources, and their routes.
+
+use std::future::{Future, ready};
+use std::sync::Arc;
+
+use http::StatusCode;
+use millrace_model::Name;
+use millrace_service::{NamedResource, Precondition};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::api::catalog::usage::Counters;
+use crate::api::catalog::view::{Kind, View};
+use crate::http::call::Call;
+use crate::http::page::{self, Page};
+use crate::http::query::{COUNTED_PAGE, PAGE, Param, Query};
+use crate::http::route::{self, Route};
+use crate::http::{etag, json};
+use crate::problem::Failure;
+use crate::response::Response;
+
+/// Error statuses of a read of the catalog.
+pub(crate) const READ: &[u16] = &[400, 404, 429, 500, 503];
+/// Error statuses of a request to a data group.
+pub(crate) const ASK: &[u16] = &[400, 404, 429, 500, 503, 504, 507];
+/// Error statuses of a change of the catalog.
+pub(crate) const CHANGE: &[u16] = &[
+    400, 404, 408, 409, 412, 413, 415, 422, 429, 500, 503, 504, 507,
+];
+/// Error statuses of a deletion.
+pub(crate) const DELETE: &[u16] = &[400, 404, 409, 412, 429, 500, 503, 504, 507];
+
+/// How a named resource appears in the HTTP API. Only [`Self::COLLECTION`] has no default.
+pub(crate) trait Endpoint:
+    NamedResource<Config: Kind + Serialize + DeserializeOwned>
+{
+    /// The path segment after `/v1`, such as `queues`.
+    const COLLECTION: &'static str;
+    /// A name that is not allowed, because another route has its path.
+    const RESERVED: Option<&'static str> = None;
+    /// Whether a `PUT` needs a body, because some settings have no default.
+    const BODY_REQUIRED: bool = false;
+    /// The query parameters of a `GET`.
+    const GET_PARAMS: &'static [Param] = &[];
+    /// The query parameters of a `DELETE`.
+    const DELETE_PARAMS: &'static [Param] = &[];
+
+    /// Reads the configuration in the body of a `PUT`.
+    fn read_config(
+        call: &mut Call,
+        name: &Name,
+    ) -> impl Future<Output = Result<Self::Config, Failure>> + Send {
+        read_config(call, name)
+    }
+
+    /// The resource as a response shows it.
+    fn view<'a>(&'a self, _call: &'a Call) -> impl Future<Output = View<'a, Self::Config>> + Send {
+        ready(View::new(self.name(), self.settings()))
+    }
+
+    /// The counters of listed resources, for `?usage=true`.
+    fn count(
+        _call: &Call,
+        _prefix: &str,
+        _listed: &[Arc<Self>],
+    ) -> impl Future<Output = Result<Vec<Option<Counters>>, Failure>> + Send {
+        ready(Ok(Vec::new()))
+    }
+
+    /// The response to a `GET`.
+    fn show(
+        &self,
+        call: &Call,
+        _query: &Query,
+    ) -> impl Future<Output = Result<Response, Failure>> + Send {
+        show(self, call)
+    }
+
+    /// Performs a `DELETE`.
+    fn remove(
+        call: &Call,
+        _query: &Query,
+        name: Name,
+        precondition: &Precondition,
+    ) -> impl Future<Output = Result<(), Failure>> + Send {
+        let catalog = call.service().catalog();
+        async move {
+            Ok(catalog
+                .delete::<Self>(call.principal, name, precondition)
+                .await?)
+        }
+    }
+}
+
+/// The four routes of a resource. For teams their ids are `list_teams`, `get_team`, `put_team` and
+/// `delete_team`.
+pub(crate) fn routes<R: Endpoint>() -> Vec<Route> {
+    // The route table is built once, and lives as long as the process.
+    let keep = |text: String| -> &'static str { text.leak() };
+    let id = |verb: &str, noun: &str| keep(format!("{verb}_{noun}"));
+    let all = keep(format!("/v1/{}", R::COLLECTION));
+    let one = keep(format!("{all}/{{{}}}", R::KIND));
+    let is_counted = <R::Config as Kind>::counters().is_some();
+    let mut get_route = route::get(one, id("get", R::KIND), get::<R>);
+    // The time of the next run changes while the version does not.
+    get_route.has_version = !<R::Config as Kind>::TIMED;
+    vec![
+        route::get(all, id("list", R::COLLECTION), list::<R>)
+            .query(if is_counted { COUNTED_PAGE } else { PAGE })
+            .gives::<Page<View<'_, R::Config>>>(200)
+            .refuses(READ),
+        get_route
+            .query(R::GET_PARAMS)
+            .gives::<View<'_, R::Config>>(200)
+            .refuses(if is_counted { ASK } else { READ }),
+        route::put(one, id("put", R::KIND), put::<R>)
+            .versioned()
+            .takes::<R::Config>(R::BODY_REQUIRED)
+            .gives::<View<'_, R::Config>>(200)
+            .gives::<View<'_, R::Config>>(201)
+            .refuses(CHANGE),
+        route::delete(one, id("delete", R::KIND), delete::<R>)
+            .versioned()
+            .query(R::DELETE_PARAMS)
+            .gives_nothing(204)
+            .refuses(DELETE),
+    ]
+}
+
+async fn list<R: Endpoint>(call: Call) -> Result<Response, Failure> {
+    let query = call.query()?;
+    let (catalog, span) = (call.service().catalog(), query.span());
+    let found = catalog.list::<R>(call.principal, span).await?;
+    let mut counters = Vec::new();
+    if query.flag("usage") {
+        let listed = &found[..found.len().min(span.limit as usize)];
+        counters = R::count(&call, span.prefix, listed).await?;
+    }
+    let (mut views, mut counters) = (Vec::with_capacity(found.len()), counters.into_iter());
+    for resource in &found {
+        let view = resource.view(&call).await;
+        views.push(view.counted(counters.next().flatten()));
+    }
+    let page = page::by_name(&views, span.limit, |view| view.name, |view| view);
+    Ok(json::answer(StatusCode::OK, &page))
+}
+
+async fn get<R: Endpoint>(call: Call) -> Result<Response, Failure> {
+    let query = call.query()?;
+    let (catalog, name) = (call.service().catalog(), call.param(R::KIND));
+    let resource = catalog.get::<R>(call.principal, name).await?;
+    resource.show(&call, &query).await
+}
+
+async fn show<R: Endpoint>(resource: &R, call: &Call) -> Result<Response, Failure> {
+    resource.view(call).await.conditional_response(call)
+}
+
+async fn put<R: Endpoint>(mut call: Call) -> Result<Response, Failure> {
+    call.query()?;
+    let name = match R::RESERVED {
+        Some(reserved) => call.name_other_than(R::KIND, reserved)?,
+        None => call.name(R::KIND)?,
+    };
+    let config = R::read_config(&mut call, &name).await?;
+    let precondition = etag::precondition(&call.head.headers)?;
+    let catalog = call.service().catalog();
+    let put = catalog.put::<R>(call.principal, name, config, &precondition);
+    let put = put.await?;
+    let view = put.thing.view(&call).await;
+    Ok(view.response(json::put_status(put.is_new)))
+}
+
+async fn delete<R: Endpoint>(call: Call) -> Result<Response, Failure> {
+    let query = call.query()?;
+    let precondition = etag::precondition(&call.head.headers)?;
+    R::remove(&call, &query, call.name(R::KIND)?, &precondition).await?;
+    Ok(json::empty(StatusCode::NO_CONTENT))
+}
+
+/// Reads a configuration, and ignores the read-only fields that a `GET` adds to it.
+pub(crate) async fn read_config<C: Kind + DeserializeOwned>(
+    call: &mut Call,
+    name: &Name,
+) -> Result<C, Failure> {
+    json::config(call, name, &C::read_only()).await
+}

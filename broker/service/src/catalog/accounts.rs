@@ -1,0 +1,78 @@
+//! Accounts and their collaborators (users of other accounts) as named resources.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::{Account, Collaborator};
+use millrace_model::user::{AccountConfig, CollaboratorConfig};
+use millrace_model::{Name, Refusal, account};
+
+use crate::catalog::resource::{Change, NamedResource, stored};
+use crate::{Context, ServiceError};
+
+stored! {
+    Account(AccountConfig) as account in |catalog| catalog.accounts;
+    PutAccount, DeleteAccount, AccountNotFound
+}
+
+/// The default account is not in the catalog, so it is not listed.
+impl NamedResource for Account {
+    const GRANTS_RIGHTS: bool = true;
+    const IS_GLOBAL: bool = true;
+
+    async fn validate(change: Change<'_>, config: &mut AccountConfig) -> Result<(), ServiceError> {
+        change.api.auth().check_number(change.name)?;
+        ServiceError::check(config.problems())
+    }
+
+    fn not_found(number: &str) -> ServiceError {
+        Refusal::AccountNotFound(number.to_owned()).into()
+    }
+}
+
+stored! {
+    Collaborator(CollaboratorConfig) as collaborator in |catalog| catalog.collaborators;
+    PutCollaborator, DeleteCollaborator, CollaboratorNotFound
+}
+
+/// Clients use the user's full name, such as `123456789012:ann`. The catalog stores another form.
+impl NamedResource for Collaborator {
+    const GRANTS_RIGHTS: bool = true;
+
+    async fn validate(_: Change<'_>, config: &mut CollaboratorConfig) -> Result<(), ServiceError> {
+        ServiceError::check(config.0.problems())
+    }
+
+    /// A new entry can withdraw the permissions that the policy of a queue or topic gives.
+    fn create_revokes(&self) -> bool {
+        true
+    }
+
+    fn not_found(user: &str) -> ServiceError {
+        Refusal::CollaboratorNotFound(user.to_owned()).into()
+    }
+
+    fn stored_prefix(user: &str) -> String {
+        match account::Account::split(user) {
+            (Some(home), user) => CollaboratorConfig::name_of(home, user),
+            (None, text) => text.to_owned(),
+        }
+    }
+
+    fn stored_name(context: &Context, user: Name) -> Result<Name, ServiceError> {
+        let invalid = |detail| ServiceError::problem("collaborator", "invalid_name", detail);
+        if user.account().is_none_or(|it| it == context.account()) {
+            let detail = "name a user of another account, such as 123456789012:ann; users of this \
+                          account get their permissions from their own policies";
+            return Err(invalid(detail.to_owned()));
+        }
+        Name::new(&Self::stored_prefix(user.as_str())).map_err(|error| invalid(error.to_string()))
+    }
+
+    fn shown(self: Arc<Self>) -> Arc<Self> {
+        let name = CollaboratorConfig::user_of(self.name.as_str());
+        Arc::new(Self {
+            name: Name::new(&name).unwrap_or_else(|_| self.name.clone()),
+            settings: self.settings.clone(),
+        })
+    }
+}

@@ -1,0 +1,351 @@
+//! List, get, put and delete, implemented once for all resources that have a name and a
+//! configuration.
+//!
+//! A kind of resource implements two traits. [`Stored`] maps it to the catalog and its commands,
+//! usually by the macro `stored!`. [`NamedResource`] holds its validation and other rules.
+
+use std::future::{Future, ready};
+use std::sync::Arc;
+
+use millrace_model::command::{CatalogCommand, Expect};
+use millrace_model::{Catalog, Name, Refusal, Versioned};
+
+use super::CatalogApi;
+use crate::auth::access::{Action, Resource};
+use crate::auth::changes::CatalogEntry;
+use crate::base::lookup;
+use crate::{Context, Precondition, Principal, Put, ServiceError, Span};
+
+/// How the catalog stores a kind of resource.
+pub trait Stored: CatalogEntry + Send + Sync + 'static {
+    /// The settings that a client provides.
+    type Config: Send + Sync;
+    /// The name of the kind, such as `queue`.
+    const KIND: &'static str;
+    /// The refusal for an unknown name.
+    const NOT_FOUND: fn(String) -> Refusal;
+
+    /// The resource as policies name it.
+    fn resource(name: &str) -> Resource<'_>;
+
+    /// Its name.
+    fn name(&self) -> &Name;
+
+    /// Its configuration and version.
+    fn settings(&self) -> &Versioned<Self::Config>;
+
+    /// Looks up one resource.
+    fn find(catalog: &Catalog, name: &str) -> Option<Arc<Self>>;
+
+    /// The resources in `span`, and one more if the list continues.
+    fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>>;
+
+    /// The command that creates or updates the resource.
+    ///
+    /// # Errors
+    /// The command cannot express the configuration.
+    fn put_command(
+        change: Change<'_>,
+        catalog: &Catalog,
+        config: Self::Config,
+        expect: Expect,
+    ) -> Result<CatalogCommand, ServiceError>;
+
+    /// The command that deletes the resource.
+    fn delete_command(name: Name, expect: Expect) -> CatalogCommand;
+}
+
+/// The rules of a kind of resource. Only [`Self::validate`] has no default.
+pub trait NamedResource: Stored {
+    /// Whether it grants permissions. A restricted key may then not change it, and an update
+    /// returns only when no node honours the old permissions, which takes seconds in a cluster.
+    const GRANTS_RIGHTS: bool = false;
+    /// Whether a deletion waits in the same way.
+    const DELETE_REVOKES: bool = Self::GRANTS_RIGHTS;
+    /// Whether it belongs to the whole broker instead of one account.
+    const IS_GLOBAL: bool = false;
+
+    /// Validates and normalizes a configuration, and authorizes the use of the resources that it
+    /// names. Runs before the catalog is read.
+    fn validate(
+        change: Change<'_>,
+        config: &mut Self::Config,
+    ) -> impl Future<Output = Result<(), ServiceError>> + Send;
+
+    /// Checks a valid configuration against the current catalog.
+    fn check(
+        _change: Change<'_>,
+        _catalog: &Catalog,
+        _config: &Self::Config,
+    ) -> impl Future<Output = Result<(), ServiceError>> + Send {
+        ready(Ok(()))
+    }
+
+    /// Refuses to put or delete a resource of this name.
+    ///
+    /// # Errors
+    /// The resource is built in.
+    fn check_mutable(_name: &Name) -> Result<(), ServiceError> {
+        Ok(())
+    }
+
+    /// Whether creating this resource can take permissions away, and so waits like an update.
+    fn create_revokes(&self) -> bool {
+        false
+    }
+
+    /// The error for a name that the catalog does not have.
+    fn not_found(name: &str) -> ServiceError {
+        lookup::missing(Self::KIND, name, Self::NOT_FOUND)
+    }
+
+    /// Translates a client's name, or a prefix of one, into the stored form.
+    fn stored_prefix(name: &str) -> String {
+        name.to_owned()
+    }
+
+    /// Translates the name of a resource that a client changes into the stored form.
+    ///
+    /// # Errors
+    /// `invalid_name`.
+    fn stored_name(_context: &Context, name: Name) -> Result<Name, ServiceError> {
+        Ok(name)
+    }
+
+    /// The resource under the name that clients use.
+    fn shown(self: Arc<Self>) -> Arc<Self> {
+        self
+    }
+}
+
+/// An authorized request to put a resource.
+#[derive(Clone, Copy, Debug)]
+pub struct Change<'a> {
+    pub(crate) api: CatalogApi<'a>,
+    pub(crate) principal: Principal,
+    pub(crate) name: &'a Name,
+}
+
+impl Change<'_> {
+    /// Requires a further permission of the caller.
+    pub(crate) async fn authorize(
+        self,
+        action: Action,
+        resource: Resource<'_>,
+    ) -> Result<(), ServiceError> {
+        let auth = self.api.auth();
+        auth.authorize(self.principal, action, resource).await
+    }
+}
+
+impl CatalogApi<'_> {
+    /// Lists resources by name, one more than [`Span::limit`] if the list continues.
+    ///
+    /// # Errors
+    /// `forbidden`, or an availability error.
+    pub async fn list<R: NamedResource>(
+        self,
+        principal: Principal,
+        span: Span<'_>,
+    ) -> Result<Vec<Arc<R>>, ServiceError> {
+        let (prefix, after) = (R::stored_prefix(span.prefix), R::stored_prefix(span.after));
+        let catalog = self.read(principal, Action::List, R::resource(&prefix), R::IS_GLOBAL);
+        let span = Span {
+            prefix: &prefix,
+            after: &after,
+            ..span
+        };
+        let found = R::page(&*catalog.await?, span);
+        Ok(found.into_iter().map(R::shown).collect())
+    }
+
+    /// Reads one resource.
+    ///
+    /// # Errors
+    /// `forbidden`, `invalid_name`, the kind's `*_not_found`, or an availability error.
+    pub async fn get<R: NamedResource>(
+        self,
+        principal: Principal,
+        name: &str,
+    ) -> Result<Arc<R>, ServiceError> {
+        let stored = R::stored_prefix(name);
+        let catalog = self.read(principal, Action::Get, R::resource(&stored), R::IS_GLOBAL);
+        let found = R::find(&*catalog.await?, &stored);
+        found.map(R::shown).ok_or_else(|| R::not_found(name))
+    }
+
+    /// Creates or updates a resource. Repeating the request changes nothing.
+    ///
+    /// # Errors
+    /// `forbidden`, a validation error, `*_not_found` for a resource that the configuration names,
+    /// `precondition_failed`, `limit_reached`, or an availability error.
+    pub async fn put<R: NamedResource>(
+        self,
+        principal: Principal,
+        name: Name,
+        mut config: R::Config,
+        precondition: &Precondition,
+    ) -> Result<Put<R>, ServiceError> {
+        let name = self.may_change::<R>(principal, Action::Put, name).await?;
+        let change = Change {
+            api: self,
+            principal,
+            name: &name,
+        };
+        R::validate(change, &mut config).await?;
+        let context = self.owner(R::IS_GLOBAL);
+        let catalog = context.fresh().await?;
+        R::check(change, &catalog, &config).await?;
+        let expect = expect::<R>(&catalog, &name, precondition)?;
+        let command = R::put_command(change, &catalog, config, expect)?;
+        let auth = self.auth().with(&context);
+        let Put { thing, is_new } = auth.put::<R>(principal, command).await?;
+        // Wait even if nothing changed: this may be the retry of an update whose response was lost.
+        if R::GRANTS_RIGHTS && (!is_new || thing.create_revokes()) {
+            auth.outlast_old_rights().await;
+        }
+        let thing = thing.shown();
+        Ok(Put { thing, is_new })
+    }
+
+    /// Deletes a resource.
+    ///
+    /// # Errors
+    /// `forbidden`, the kind's `*_not_found`, `in_use`, `already_exists` for a built-in resource,
+    /// `precondition_failed`, or an availability error.
+    pub async fn delete<R: NamedResource>(
+        self,
+        principal: Principal,
+        name: Name,
+        precondition: &Precondition,
+    ) -> Result<(), ServiceError> {
+        let name = self
+            .may_change::<R>(principal, Action::Delete, name)
+            .await?;
+        let context = self.owner(R::IS_GLOBAL);
+        let expect = expect::<R>(&*context.fresh().await?, &name, precondition)?;
+        let auth = self.auth().with(&context);
+        let command = R::delete_command(name, expect);
+        auth.delete(principal, command).await?;
+        if R::DELETE_REVOKES {
+            auth.outlast_old_rights().await;
+        }
+        Ok(())
+    }
+
+    /// Authorizes a put or delete, and returns the stored form of the name.
+    pub(super) async fn may_change<R: NamedResource>(
+        self,
+        principal: Principal,
+        action: Action,
+        name: Name,
+    ) -> Result<Name, ServiceError> {
+        let name = R::stored_name(self.context, name)?;
+        let (auth, resource) = (self.auth(), R::resource(name.as_str()));
+        if R::GRANTS_RIGHTS {
+            auth.authorize_rights(principal, action, resource).await?;
+        } else {
+            auth.authorize(principal, action, resource).await?;
+        }
+        R::check_mutable(&name)?;
+        Ok(name)
+    }
+
+    /// Authorizes a read, and returns the current catalog.
+    async fn read(
+        self,
+        principal: Principal,
+        action: Action,
+        resource: Resource<'_>,
+        is_global: bool,
+    ) -> Result<Arc<Catalog>, ServiceError> {
+        self.auth().authorize(principal, action, resource).await?;
+        self.owner(is_global).fresh().await
+    }
+
+    /// The context whose catalog holds a resource.
+    fn owner(self, is_global: bool) -> Context {
+        if is_global {
+            self.context.unscoped()
+        } else {
+            self.context.clone()
+        }
+    }
+}
+
+/// The precondition in the form that the state machine checks again when it applies the command.
+pub(super) fn expect<R: Stored>(
+    catalog: &Catalog,
+    name: &Name,
+    precondition: &Precondition,
+) -> Result<Expect, ServiceError> {
+    let present = R::find(catalog, name.as_str());
+    precondition.expect(present.map(|it| it.settings().version))
+}
+
+/// Implements [`Stored`] for a `Named<Config>`. The type must have the name of its variants in
+/// `Resource` and `Outcome`, and `$kind` is the field of that outcome.
+macro_rules! stored {
+    (
+        $entry:ident($config:ty) as $kind:ident in |$catalog:ident| $map:expr;
+        $put:ident, $delete:ident, $not_found:ident
+    ) => {
+        const _: () = {
+            use std::sync::Arc;
+
+            use millrace_model::access::Resource;
+            use millrace_model::command::{CatalogCommand, Expect};
+            use millrace_model::{Catalog, Name, Refusal, Versioned};
+            use $crate::catalog::resource::{Change, Stored};
+            use $crate::{ServiceError, Span};
+
+    $crate::auth::changes::catalog_entries!($entry => $entry.$kind,);
+
+            impl Stored for $entry {
+                type Config = $config;
+                const KIND: &'static str = stringify!($kind);
+                const NOT_FOUND: fn(String) -> Refusal = Refusal::$not_found;
+
+                fn resource(name: &str) -> Resource<'_> {
+                    Resource::$entry(name)
+                }
+
+                fn name(&self) -> &Name {
+                    &self.name
+                }
+
+                fn settings(&self) -> &Versioned<$config> {
+                    &self.settings
+                }
+
+                fn find($catalog: &Catalog, name: &str) -> Option<Arc<Self>> {
+                    $map.get(name).cloned()
+                }
+
+                fn page($catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>> {
+                    span.of(&$map)
+                }
+
+                fn put_command(
+                    change: Change<'_>,
+                    _: &Catalog,
+                    config: $config,
+                    expect: Expect,
+                ) -> Result<CatalogCommand, ServiceError> {
+                    let name = change.name.clone();
+                    Ok(CatalogCommand::$put {
+                        name,
+                        config,
+                        expect,
+                    })
+                }
+
+                fn delete_command(name: Name, expect: Expect) -> CatalogCommand {
+                    CatalogCommand::$delete { name, expect }
+                }
+            }
+        };
+    };
+}
+
+pub(crate) use stored;

@@ -1,0 +1,96 @@
+//! Users, teams and policies as named resources.
+
+use std::sync::Arc;
+
+use millrace_model::access::{Effect, PolicyConfig, shipped};
+use millrace_model::catalog::{Policy, SharedMap, Team, User};
+use millrace_model::user::{TeamConfig, UserConfig};
+use millrace_model::{Catalog, Name, Refusal, Revision, Timestamp, Versioned};
+
+use crate::ServiceError;
+use crate::catalog::resource::{Change, NamedResource, stored};
+
+stored! {
+    User(UserConfig) as user in |catalog| catalog.users;
+    PutUser, DeleteUser, UserNotFound
+}
+
+impl NamedResource for User {
+    const GRANTS_RIGHTS: bool = true;
+
+    async fn validate(_: Change<'_>, config: &mut UserConfig) -> Result<(), ServiceError> {
+        ServiceError::check(config.problems())
+    }
+}
+
+stored! {
+    Team(TeamConfig) as team in |catalog| catalog.teams;
+    PutTeam, DeleteTeam, TeamNotFound
+}
+
+impl NamedResource for Team {
+    const GRANTS_RIGHTS: bool = true;
+    /// Only a team without members can be deleted.
+    const DELETE_REVOKES: bool = false;
+
+    async fn validate(_: Change<'_>, config: &mut TeamConfig) -> Result<(), ServiceError> {
+        ServiceError::check(config.problems())
+    }
+}
+
+stored! {
+    Policy(PolicyConfig) as policy in |catalog| all_policies(catalog);
+    PutPolicy, DeletePolicy, PolicyNotFound
+}
+
+/// A subject of an identity provider can name a policy that does not exist. So creating a policy,
+/// or deleting one that no user has, can still take permissions away.
+impl NamedResource for Policy {
+    const GRANTS_RIGHTS: bool = true;
+
+    async fn validate(_: Change<'_>, config: &mut PolicyConfig) -> Result<(), ServiceError> {
+        ServiceError::check(config.problems())
+    }
+
+    async fn check(
+        change: Change<'_>,
+        catalog: &Catalog,
+        config: &PolicyConfig,
+    ) -> Result<(), ServiceError> {
+        let stored = catalog.policies.get(change.name);
+        if stored.is_none_or(|it| it.settings.config != *config) {
+            ServiceError::check(config.void_denies())?;
+        }
+        Ok(())
+    }
+
+    fn check_mutable(name: &Name) -> Result<(), ServiceError> {
+        if !shipped().contains_key(name.as_str()) {
+            return Ok(());
+        }
+        let detail =
+            format!("policy {name:?} is built in and cannot be changed: choose another name");
+        Err(Refusal::AlreadyExists(detail).into())
+    }
+
+    fn create_revokes(&self) -> bool {
+        let statements = &self.settings.config.statements;
+        statements.iter().any(|it| it.effect == Effect::Deny)
+    }
+}
+
+/// The stored policies together with the built-in ones.
+fn all_policies(catalog: &Catalog) -> SharedMap<Name, Arc<Policy>> {
+    let mut all = catalog.policies.clone();
+    all.extend(shipped().iter().filter_map(|(name, config)| {
+        let settings = Versioned {
+            version: Revision::default(),
+            created_at: Timestamp::default(),
+            updated_at: Timestamp::default(),
+            config: config.clone(),
+        };
+        let name = Name::new(name).ok()?;
+        Some((name.clone(), Arc::new(Policy { name, settings })))
+    }));
+    all
+}
