@@ -8,7 +8,7 @@ use millrace_model::{
 use serde::{Deserialize, Serialize};
 
 use crate::keys;
-use crate::scan::{after, damaged, each_row};
+use crate::scan::{after, damaged, each_tagged};
 use crate::state::State;
 
 /// A remembered request.
@@ -301,8 +301,7 @@ impl Deduplications {
     ) -> Result<(), Fault> {
         let mut remembered = 0_u64;
         let mut found = |text: String| violations.push(text);
-        let (from, until) = keys::all(keys::REMEMBERED);
-        each_row(tables, &from, &until, |key, value| {
+        each_tagged(tables, keys::REMEMBERED, |key, value| {
             remembered += 1;
             let window: Remembered = row::decode("an idempotency record", value)?;
             let key = key
@@ -325,9 +324,8 @@ impl Deduplications {
             }
             Ok(())
         })?;
-        let (from, until) = keys::all(keys::EXPIRY);
         let mut expiries = 0_u64;
-        each_row(tables, &from, &until, |_, _| {
+        each_tagged(tables, keys::EXPIRY, |_, _| {
             expiries += 1;
             Ok(())
         })?;

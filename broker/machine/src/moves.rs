@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::version;
 use crate::keys;
 use crate::queue::{Queue, Rules, Settings};
-use crate::scan::{damaged, each_row};
+use crate::scan::{damaged, each_tagged};
 
 /// The row of a queue that was here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,16 +67,14 @@ pub(crate) struct Moves {
 impl Moves {
     pub(crate) fn open(tables: &dyn Tables) -> Result<Self, Fault> {
         let mut moves = Self::default();
-        let (from, until) = keys::all(keys::AWAY);
-        each_row(tables, &from, &until, |key, value| {
+        each_tagged(tables, keys::AWAY, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue that moves"))?);
             let onward: Onward = row::decode("a queue that moves", value)?;
             let frozen = onward.leaves.then(|| open_frozen(tables, id)).transpose()?;
             moves.away.insert(id, Away { onward, frozen });
             Ok(())
         })?;
-        let (from, until) = keys::all(keys::AWAITED);
-        each_row(tables, &from, &until, |key, value| {
+        each_tagged(tables, keys::AWAITED, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("an awaited queue"))?);
             let awaited = row::decode("an awaited queue", value)?;
             moves.awaited.insert(id, awaited);

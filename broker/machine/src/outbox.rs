@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::keys;
 use crate::records::{Record, Records};
-use crate::scan::{damaged, each_row};
+use crate::scan::{damaged, each_row, each_tagged};
 
 /// The row of one delivery or park that another group has to take in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,8 +142,7 @@ impl Outboxes {
         violations: &mut Vec<String>,
     ) -> Result<(), Fault> {
         let mut found = BTreeMap::<GroupId, Outbox>::new();
-        let (from, until) = keys::all(keys::OUTGOING);
-        each_row(tables, &from, &until, |key, value| {
+        each_tagged(tables, keys::OUTGOING, |key, value| {
             let row = keys::number(key).zip(keys::sequence(key));
             let (to, sequence) = row.ok_or_else(|| damaged("an event for another group"))?;
             let bytes = u64::from(Outgoing::decode(value)?.payload.len);

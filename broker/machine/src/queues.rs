@@ -8,7 +8,7 @@ use millrace_model::{Fault, FormatVersion, QueueId, Tables, Timestamp};
 
 use crate::keys;
 use crate::queue::{Arrival, Dead, Queue, Receivable, Rules, Settings};
-use crate::scan::{damaged, each_row};
+use crate::scan::{damaged, each_tagged};
 
 /// A queue with what can be received from it; `None` when it is gone.
 pub(crate) type Changed = (QueueId, Option<Receivable>);
@@ -56,8 +56,7 @@ impl Queues {
         is_elsewhere: impl Fn(QueueId) -> bool,
     ) -> Result<Self, Fault> {
         let mut queues = Self::default();
-        let (from, until) = keys::all(keys::QUEUE_CONFIG);
-        each_row(tables, &from, &until, |key, value| {
+        each_tagged(tables, keys::QUEUE_CONFIG, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue"))?);
             if is_elsewhere(id) {
                 return Ok(());

@@ -9,7 +9,7 @@ use millrace_model::{Fault, Tables, Timestamp, limit, row};
 
 use crate::gaps::Gaps;
 use crate::keys;
-use crate::scan::{self, damaged, each_row};
+use crate::scan::{self, damaged, each_tagged};
 
 /// Most expired values that one change removes, plus two for each key that it writes.
 const EXPIRED_MAX: usize = 64;
@@ -198,8 +198,7 @@ pub(crate) fn sweep(
 /// How much each space has, and how many of its values expire.
 pub(crate) fn sizes(tables: &dyn Tables) -> Result<BTreeMap<u32, (Size, u64)>, Fault> {
     let mut sizes = BTreeMap::<u32, (Size, u64)>::new();
-    let (from, until) = keys::all(keys::VALUE);
-    each_row(tables, &from, &until, |key, row| {
+    each_tagged(tables, keys::VALUE, |key, row| {
         let place = keys::number(key).zip(keys::value_key(key));
         let (space, name) = place.ok_or_else(|| damaged("a value of a plugin"))?;
         let value = decode(row)?;

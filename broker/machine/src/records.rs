@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::keys;
-use crate::scan::{damaged, each_row};
+use crate::scan::{damaged, each_tagged};
 
 /// The row of one thing that has a number. A thing without a row has the default.
 pub(crate) trait Record:
@@ -38,8 +38,7 @@ pub(crate) struct Records<R: Record> {
 impl<R: Record> Records<R> {
     pub(crate) fn open(tables: &dyn Tables) -> Result<Self, Fault> {
         let mut records = BTreeMap::new();
-        let (from, until) = keys::all(R::TAG);
-        each_row(tables, &from, &until, |key, value| {
+        each_tagged(tables, R::TAG, |key, value| {
             let id = keys::number(key).ok_or_else(|| damaged(R::NAME))?;
             records.insert(id.into(), row::decode(R::NAME, value)?);
             Ok(())

@@ -1,6 +1,12 @@
 //! Walks over rows in steps, so that no answer of the tables is without bound.
 
-use millrace_model::{Fault, Tables};
+use std::sync::Arc;
+
+use millrace_model::catalog::SharedMap;
+use millrace_model::{Fault, Tables, row};
+use serde::de::DeserializeOwned;
+
+use crate::keys;
 
 /// Rows of one step.
 const STEP: usize = 1_024;
@@ -16,6 +22,32 @@ pub(crate) fn each_row(
     each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
     walk(tables, (from, until), STEP, each)
+}
+
+/// Calls `each` with every row whose key begins with `tag`, in order.
+pub(crate) fn each_tagged(
+    tables: &dyn Tables,
+    tag: u8,
+    each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let (from, until) = keys::all(tag);
+    each_row(tables, &from, &until, each)
+}
+
+/// Decodes the JSON rows with `tag` into a map. `what` names a row in errors.
+pub(crate) fn json_rows<K: Ord + Clone, V: DeserializeOwned>(
+    tables: &dyn Tables,
+    tag: u8,
+    what: &str,
+    key_of: impl Fn(&V) -> K,
+) -> Result<SharedMap<K, Arc<V>>, Fault> {
+    let mut all = SharedMap::new();
+    each_tagged(tables, tag, |_, value| {
+        let value = row::decode_json(what, value)?;
+        all.insert(key_of(&value), Arc::new(value));
+        Ok(())
+    })?;
+    Ok(all)
 }
 
 /// As [`each_row`], for large rows.

@@ -11,7 +11,7 @@ use crate::keys;
 use crate::parked::Parked;
 use crate::queue::{AckedEntry, Entry, Open};
 use crate::recall::{self, StateGaps};
-use crate::scan::{damaged, each_row};
+use crate::scan::{damaged, each_tagged};
 use crate::topics::{Kept, ROW_WORK_MAX};
 
 /// A value that a plugin remembered is large, and takes as long to remove as so many small rows.
@@ -40,8 +40,7 @@ pub(crate) struct Sweeps {
 impl Sweeps {
     pub(crate) fn open(tables: &dyn Tables) -> Result<Self, Fault> {
         let mut sweeps = BTreeMap::new();
-        let (from, until) = keys::all(keys::SWEEP);
-        each_row(tables, &from, &until, |key, value| {
+        each_tagged(tables, keys::SWEEP, |key, value| {
             let kind = key.get(1).copied();
             let id = key.get(1..).and_then(keys::number);
             let id = kind.zip(id).ok_or_else(|| damaged("a sweep"))?;

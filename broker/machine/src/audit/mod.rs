@@ -11,7 +11,7 @@ use crate::keys;
 use crate::machine::Machine;
 use crate::queue::{Rules, Settings};
 use crate::recall;
-use crate::scan::{damaged, each_row};
+use crate::scan::{damaged, each_row, each_tagged};
 use crate::state::State;
 
 impl Machine<dyn Tables> {
@@ -78,8 +78,7 @@ impl Machine<dyn Tables> {
     /// Every queue is configured as its row says, and no queue is missing.
     fn audit_settings(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
         let mut rows = BTreeSet::new();
-        let (from, until) = keys::all(keys::QUEUE_CONFIG);
-        each_row(&self.tables, &from, &until, |key, value| {
+        each_tagged(&self.tables, keys::QUEUE_CONFIG, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue"))?);
             let rules = Rules::new(&Settings::decode(value)?, self.format);
             rows.insert(id);
@@ -134,8 +133,7 @@ impl Machine<dyn Tables> {
             violations.push(format!("plugins remember {sizes:?}, and {said:?} is said"));
         }
         let mut found = 0;
-        let (from, until) = keys::all(keys::VALUE_EXPIRES);
-        each_row(&self.tables, &from, &until, |_, _| {
+        each_tagged(&self.tables, keys::VALUE_EXPIRES, |_, _| {
             found += 1;
             Ok(())
         })?;
@@ -148,8 +146,7 @@ impl Machine<dyn Tables> {
     /// Every entry, delay and parked event belongs to something that lives, or waits to be swept.
     fn audit_owners(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
         for tag in [keys::ENTRY, keys::DELAY, keys::LATE, keys::EXPIRES] {
-            let (from, until) = keys::all(tag);
-            each_row(&self.tables, &from, &until, |key, _| {
+            each_tagged(&self.tables, tag, |key, _| {
                 let row = keys::number(key).zip(keys::sequence(key));
                 let (id, sequence) = row.ok_or_else(|| damaged("an entry"))?;
                 let dead = self.sweeps.dead(keys::ENTRY, id);
@@ -162,8 +159,7 @@ impl Machine<dyn Tables> {
                 Ok(())
             })?;
         }
-        let (from, until) = keys::all(keys::GONE);
-        each_row(&self.tables, &from, &until, |key, _| {
+        each_tagged(&self.tables, keys::GONE, |key, _| {
             let id = keys::number(key).ok_or_else(|| damaged("a deleted subscription"))?;
             let id = SubscriptionId(id);
             if self.parked.extent(id).is_some() || self.cursors.get(id).is_some() {
@@ -173,8 +169,7 @@ impl Machine<dyn Tables> {
             }
             Ok(())
         })?;
-        let (from, until) = keys::all(keys::KEPT);
-        each_row(&self.tables, &from, &until, |key, _| {
+        each_tagged(&self.tables, keys::KEPT, |key, _| {
             let row = keys::number(key).zip(keys::sequence(key));
             let (id, sequence) = row.ok_or_else(|| damaged("events of a topic"))?;
             let dead = self.sweeps.dead(keys::KEPT, id);
@@ -184,8 +179,7 @@ impl Machine<dyn Tables> {
             }
             Ok(())
         })?;
-        let (from, until) = keys::all(keys::PARKED);
-        each_row(&self.tables, &from, &until, |key, _| {
+        each_tagged(&self.tables, keys::PARKED, |key, _| {
             let row = keys::number(key).zip(keys::sequence(key));
             let (id, sequence) = row.ok_or_else(|| damaged("a parked event"))?;
             let live = self.parked.extent(SubscriptionId(id));

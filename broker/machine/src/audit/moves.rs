@@ -5,7 +5,7 @@ use millrace_model::{Fault, Tables, row};
 use crate::keys;
 use crate::machine::Machine;
 use crate::moves::{Awaited, Moves, Onward};
-use crate::scan::{damaged, each_row};
+use crate::scan::{damaged, each_tagged};
 
 impl Machine<dyn Tables> {
     /// Every queue is in one place, what leaves is as its rows say, and the rows of moves are as
@@ -48,8 +48,7 @@ impl Machine<dyn Tables> {
     /// Every row of what is to come belongs to a queue that is as it says.
     fn audit_coming(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
         let mut rows = 0;
-        let (from, until) = keys::all(keys::COMING);
-        each_row(&self.tables, &from, &until, |key, value| {
+        each_tagged(&self.tables, keys::COMING, |key, value| {
             let id = keys::number(key).ok_or_else(|| damaged("a queue that comes"))?;
             let queue = self.queues.get(millrace_model::QueueId(id));
             let coming = row::decode("a queue that comes", value)?;

@@ -7,29 +7,17 @@ use std::sync::Arc;
 
 use millrace_model::access::PolicyConfig;
 use millrace_model::account;
-use millrace_model::catalog::{Account, Collaborator, SharedMap, Size};
+use millrace_model::catalog::{SharedMap, Size};
 use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::user::{
     AccountConfig, AccountLimits, CollaboratorConfig, TeamConfig, UserConfig,
 };
-use millrace_model::{Catalog, Name, Outcome, Refusal, limit};
+use millrace_model::{Catalog, Name, Outcome, Refusal};
 
-use super::named::{ByName, Plain};
+use super::named::Plain;
 use super::{Changed, Changing, check};
-use crate::keys;
 
 impl Plain for AccountConfig {
-    const TAG: u8 = keys::ACCOUNT;
-    const MOST: (&'static str, usize) = ("accounts", limit::ACCOUNTS_MAX);
-
-    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
-        &mut catalog.accounts
-    }
-
-    fn check(&self, _catalog: &Catalog) -> Result<(), Refusal> {
-        Ok(())
-    }
-
     /// An account must be emptied before it is deleted, so that no event is lost as a side effect.
     fn check_unused(name: &Name, catalog: &Catalog) -> Result<(), Refusal> {
         let first = [
@@ -47,37 +35,11 @@ impl Plain for AccountConfig {
             None => Ok(()),
         }
     }
-
-    fn not_found(name: String) -> Refusal {
-        Refusal::AccountNotFound(name)
-    }
-
-    fn outcome(account: Arc<Account>, created: bool) -> Outcome {
-        Outcome::Account { account, created }
-    }
 }
 
 impl Plain for CollaboratorConfig {
-    const TAG: u8 = keys::COLLABORATOR;
-    const MOST: (&'static str, usize) = ("collaborators", limit::USERS_MAX);
-
-    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
-        &mut catalog.collaborators
-    }
-
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
         self.0.check(catalog)
-    }
-
-    fn not_found(name: String) -> Refusal {
-        Refusal::CollaboratorNotFound(name)
-    }
-
-    fn outcome(collaborator: Arc<Collaborator>, created: bool) -> Outcome {
-        Outcome::Collaborator {
-            collaborator,
-            created,
-        }
     }
 }
 

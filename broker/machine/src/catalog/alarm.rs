@@ -8,7 +8,7 @@ use millrace_model::alarm::{
     self, AlarmConfig, News, NewsKind, Note, NotifierConfig, Record, Seen, SilenceConfig, Standing,
     Telling,
 };
-use millrace_model::catalog::{self, Alarm, Notifier, SharedMap, Silence};
+use millrace_model::catalog::{self, Alarm, Notifier, SharedMap};
 use millrace_model::command::Expect;
 use millrace_model::subscription::{Destination, DestinationRef};
 use millrace_model::{
@@ -21,19 +21,10 @@ use super::account::account_of;
 use super::named::{self, ByName, Plain};
 use super::{Changed, Changing, check};
 use crate::keys;
-use crate::scan::each_row;
+use crate::scan::each_tagged;
 
 impl Plain for AlarmConfig {
-    const TAG: u8 = keys::ALARM;
-    const MOST: (&'static str, usize) = ("alarms", limit::ALARMS_MAX);
-
-    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
-        &mut catalog.alarms
-    }
-
-    fn check_room(name: &Name, all: &ByName<Self>) -> Result<(), Refusal> {
-        room_in_account(name, all)
-    }
+    const IS_LIMITED_BY_ACCOUNT: bool = true;
 
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
         let is_there = |name: &&Name| catalog.notifiers.contains_key(*name);
@@ -42,27 +33,10 @@ impl Plain for AlarmConfig {
             None => Ok(()),
         }
     }
-
-    fn not_found(name: String) -> Refusal {
-        Refusal::AlarmNotFound(name)
-    }
-
-    fn outcome(alarm: Arc<Alarm>, created: bool) -> Outcome {
-        Outcome::Alarm { alarm, created }
-    }
 }
 
 impl Plain for NotifierConfig {
-    const TAG: u8 = keys::NOTIFIER;
-    const MOST: (&'static str, usize) = ("notifiers", limit::NOTIFIERS_MAX);
-
-    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
-        &mut catalog.notifiers
-    }
-
-    fn check_room(name: &Name, all: &ByName<Self>) -> Result<(), Refusal> {
-        room_in_account(name, all)
-    }
+    const IS_LIMITED_BY_ACCOUNT: bool = true;
 
     fn following(self, before: Option<&Self>) -> Self {
         self.with_secrets_of(before)
@@ -90,54 +64,10 @@ impl Plain for NotifierConfig {
             None => Ok(()),
         }
     }
-
-    fn not_found(name: String) -> Refusal {
-        Refusal::NotifierNotFound(name)
-    }
-
-    fn outcome(notifier: Arc<Notifier>, created: bool) -> Outcome {
-        Outcome::Notifier { notifier, created }
-    }
 }
 
 impl Plain for SilenceConfig {
-    const TAG: u8 = keys::SILENCE;
-    const MOST: (&'static str, usize) = ("silences", limit::SILENCES_MAX);
-
-    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
-        &mut catalog.silences
-    }
-
-    fn check_room(name: &Name, all: &ByName<Self>) -> Result<(), Refusal> {
-        room_in_account(name, all)
-    }
-
-    fn check(&self, _catalog: &Catalog) -> Result<(), Refusal> {
-        Ok(())
-    }
-
-    fn not_found(name: String) -> Refusal {
-        Refusal::SilenceNotFound(name)
-    }
-
-    fn outcome(silence: Arc<Silence>, created: bool) -> Outcome {
-        Outcome::Silence { silence, created }
-    }
-}
-
-/// Refuses one more in an account that has used up its share, so that no account crowds out
-/// another.
-fn room_in_account<C: Plain>(name: &Name, all: &ByName<C>) -> Result<(), Refusal> {
-    let (what, most) = C::MOST;
-    let account = name.account();
-    let own = all.values().filter(|it| it.name.account() == account);
-    // The built-in alarms, which have version 0, do not count.
-    let own = own.filter(|it| it.settings.version > Revision(0)).count();
-    let Some(account) = account else {
-        return super::limit(what, own, most);
-    };
-    let what = format!("{what} of account {account}");
-    super::limit(&what, own, most / limit::ACCOUNT_PART)
+    const IS_LIMITED_BY_ACCOUNT: bool = true;
 }
 
 /// The row of how an alarm stands.
@@ -152,7 +82,7 @@ impl Changing<'_> {
     /// looked at.
     pub(super) fn note_alarm(&mut self, note: Note) -> Changed {
         let alarm = self.catalog.alarms.get(&note.alarm).cloned();
-        let alarm = alarm.ok_or_else(|| AlarmConfig::not_found(note.alarm.to_string()))?;
+        let alarm = alarm.ok_or_else(|| Refusal::AlarmNotFound(note.alarm.to_string()))?;
         check(Expect::Version(note.version), Some(alarm.settings.version))?;
         let standing = self.catalog.standing.get(&note.alarm);
         if standing.map_or(0, |it| it.last) != note.last {
@@ -238,7 +168,7 @@ impl Changing<'_> {
     /// Logs a test notification for a notifier.
     pub(super) fn test_notifier(&mut self, name: &Name) -> Changed {
         if !self.catalog.notifiers.contains_key(name) {
-            return Err(NotifierConfig::not_found(name.to_string()));
+            return Err(Refusal::NotifierNotFound(name.to_string()));
         }
         let news = News::new(NewsKind::Test, false, Vec::new());
         let notify = std::slice::from_ref(name);
@@ -394,22 +324,9 @@ pub(super) fn open(
 /// Reads how alarms stand.
 pub(super) fn open_standing(tables: &dyn Tables) -> Result<SharedMap<Name, Arc<Standing>>, Fault> {
     let mut all = SharedMap::new();
-    let (from, until) = keys::all(keys::STANDING);
-    each_row(tables, &from, &until, |_, value| {
+    each_tagged(tables, keys::STANDING, |_, value| {
         let row: Row = row::decode_json("the state of an alarm", value)?;
         all.insert(row.alarm, Arc::new(row.standing));
-        Ok(())
-    })?;
-    Ok(all)
-}
-
-/// Reads the log.
-pub(super) fn open_log(tables: &dyn Tables) -> Result<SharedMap<u64, Arc<Record>>, Fault> {
-    let mut all = SharedMap::new();
-    let (from, until) = keys::all(keys::ALARM_RECORD);
-    each_row(tables, &from, &until, |_, value| {
-        let record: Record = row::decode_json("a record of an alarm", value)?;
-        all.insert(record.number, Arc::new(record));
         Ok(())
     })?;
     Ok(all)

@@ -24,11 +24,11 @@ pub(crate) mod version;
 use std::sync::Arc;
 
 use millrace_model::access::PolicyConfig;
-use millrace_model::alarm::{AlarmConfig, NotifierConfig, SilenceConfig};
+use millrace_model::alarm::{NotifierConfig, SilenceConfig};
 use millrace_model::command::{CatalogCommand, Change, Expect};
 use millrace_model::schedule::ScheduleConfig;
 use millrace_model::trail::Actor;
-use millrace_model::user::{CollaboratorConfig, TeamConfig, UserConfig};
+use millrace_model::user::{CollaboratorConfig, TeamConfig};
 use millrace_model::{
     Catalog, Fault, GroupId, Name, Outcome, PayloadRef, Refusal, Revision, Tables, Timestamp,
     Versioned, row,
@@ -163,7 +163,7 @@ impl Changing<'_> {
                 name,
                 config,
                 expect,
-            } => self.put_named::<ScheduleConfig>(name, config, expect),
+            } => self.put_named(name, config, expect),
             C::DeleteSchedule { name, expect } => {
                 self.delete_named::<ScheduleConfig>(&name, expect)
             }
@@ -171,7 +171,7 @@ impl Changing<'_> {
                 name,
                 config,
                 expect,
-            } => self.put_named::<AlarmConfig>(name, config, expect),
+            } => self.put_named(name, config, expect),
             C::DeleteAlarm { name, expect } => self.delete_alarm(&name, expect),
             C::NoteAlarm(note) => self.note_alarm(note),
             C::EndTelling {
@@ -183,7 +183,7 @@ impl Changing<'_> {
                 name,
                 config,
                 expect,
-            } => self.put_named::<NotifierConfig>(name, config, expect),
+            } => self.put_named(name, config, expect),
             C::DeleteNotifier { name, expect } => {
                 self.delete_named::<NotifierConfig>(&name, expect)
             }
@@ -192,25 +192,25 @@ impl Changing<'_> {
                 name,
                 config,
                 expect,
-            } => self.put_named::<SilenceConfig>(name, config, expect),
+            } => self.put_named(name, config, expect),
             C::DeleteSilence { name, expect } => self.delete_named::<SilenceConfig>(&name, expect),
             C::PutUser {
                 name,
                 config,
                 expect,
-            } => self.put_named::<UserConfig>(name, config, expect),
+            } => self.put_named(name, config, expect),
             C::DeleteUser { name, expect } => self.delete_user(&name, expect),
             C::PutTeam {
                 name,
                 config,
                 expect,
-            } => self.put_named::<TeamConfig>(name, config, expect),
+            } => self.put_named(name, config, expect),
             C::DeleteTeam { name, expect } => self.delete_named::<TeamConfig>(&name, expect),
             C::PutPolicy {
                 name,
                 config,
                 expect,
-            } => self.put_named::<PolicyConfig>(name, config, expect),
+            } => self.put_named(name, config, expect),
             C::DeletePolicy { name, expect } => self.delete_named::<PolicyConfig>(&name, expect),
             C::PutAccount {
                 name,
@@ -222,7 +222,7 @@ impl Changing<'_> {
                 name,
                 config,
                 expect,
-            } => self.put_named::<CollaboratorConfig>(name, config, expect),
+            } => self.put_named(name, config, expect),
             C::DeleteCollaborator { name, expect } => {
                 self.delete_named::<CollaboratorConfig>(&name, expect)
             }

@@ -1,53 +1,95 @@
-//! Things of the catalog that are a name with a configuration, and nothing else: schedules, users
-//! and policies.
+//! Put and delete, implemented once for the resources that are only a name and a configuration.
+//!
+//! A new kind needs a row in the `stored!` table and an implementation of [`Plain`].
 
 use std::sync::Arc;
 
+use millrace_model::access::PolicyConfig;
+use millrace_model::alarm::{AlarmConfig, NotifierConfig, SilenceConfig};
 use millrace_model::catalog::{Named, SharedMap};
 use millrace_model::command::Expect;
-use millrace_model::{Catalog, Fault, Name, Outcome, Refusal, Tables, row};
+use millrace_model::schedule::ScheduleConfig;
+use millrace_model::user::{AccountConfig, CollaboratorConfig, TeamConfig, UserConfig};
+use millrace_model::{Catalog, Fault, Name, Outcome, Refusal, Revision, Tables, limit, row};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Changed, Changing, check, limit};
+use super::{Changed, Changing, check};
 use crate::keys;
-use crate::scan::each_row;
+use crate::scan::json_rows;
 
-/// All things of a kind.
+/// All resources of a kind.
 pub(super) type ByName<C> = SharedMap<Name, Arc<Named<C>>>;
 
-/// The configuration of such things.
-pub(super) trait Plain: Clone + PartialEq + Serialize + DeserializeOwned {
+/// Where the resources with this configuration are stored, and how results name them.
+pub(super) trait Stored: Clone + PartialEq + Serialize + DeserializeOwned {
     /// The first byte of their rows.
     const TAG: u8;
-    /// The name of such things, and how many there may be.
-    const MOST: (&'static str, usize);
+    /// Their name in messages.
+    const PLURAL: &'static str;
+    /// How many there may be.
+    const MAX: usize;
+    const NOT_FOUND: fn(String) -> Refusal;
 
-    /// All things of this kind.
     fn all(catalog: &mut Catalog) -> &mut ByName<Self>;
 
-    /// Refuses one more, called `name`, beside all that there are.
-    fn check_room(_name: &Name, all: &ByName<Self>) -> Result<(), Refusal> {
-        limit(Self::MOST.0, all.len(), Self::MOST.1)
-    }
+    fn outcome(resource: Arc<Named<Self>>, created: bool) -> Outcome;
+}
 
-    /// The configuration that takes the place of `before`, which may keep something of that.
+/// Implements [`Stored`]. A row has the configuration, the field of [`Catalog`], the row tag, the
+/// limit, the variant of [`Refusal`], and the variant of [`Outcome`] with its field.
+macro_rules! stored {
+    ($($config:ty: $all:ident, $tag:ident, $max:ident, $missing:ident, $put:ident.$it:ident;)*) => {
+        $(impl Stored for $config {
+            const TAG: u8 = keys::$tag;
+            const PLURAL: &'static str = stringify!($all);
+            const MAX: usize = limit::$max;
+            const NOT_FOUND: fn(String) -> Refusal = Refusal::$missing;
+
+            fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
+                &mut catalog.$all
+            }
+
+            fn outcome($it: Arc<Named<Self>>, created: bool) -> Outcome {
+                Outcome::$put { $it, created }
+            }
+        })*
+    };
+}
+
+stored! {
+    ScheduleConfig: schedules, SCHEDULE, SCHEDULES_MAX, ScheduleNotFound, Schedule.schedule;
+    AlarmConfig: alarms, ALARM, ALARMS_MAX, AlarmNotFound, Alarm.alarm;
+    NotifierConfig: notifiers, NOTIFIER, NOTIFIERS_MAX, NotifierNotFound, Notifier.notifier;
+    SilenceConfig: silences, SILENCE, SILENCES_MAX, SilenceNotFound, Silence.silence;
+    UserConfig: users, USER, USERS_MAX, UserNotFound, User.user;
+    TeamConfig: teams, TEAM, USERS_MAX, TeamNotFound, Team.team;
+    PolicyConfig: policies, POLICY, USERS_MAX, PolicyNotFound, Policy.policy;
+    AccountConfig: accounts, ACCOUNT, ACCOUNTS_MAX, AccountNotFound, Account.account;
+    CollaboratorConfig: collaborators, COLLABORATOR, USERS_MAX, CollaboratorNotFound,
+        Collaborator.collaborator;
+}
+
+/// The rules of a kind of resource. All have defaults.
+pub(super) trait Plain: Stored {
+    /// Whether each account has its own share of [`Stored::MAX`], so that none crowds out another.
+    const IS_LIMITED_BY_ACCOUNT: bool = false;
+
+    /// The configuration that replaces `before`, from which it may inherit values.
     #[must_use]
     fn following(self, _before: Option<&Self>) -> Self {
         self
     }
 
-    /// Refuses what refers to something that is not there.
-    fn check(&self, catalog: &Catalog) -> Result<(), Refusal>;
-
-    /// Refuses to delete what something else uses.
-    fn check_unused(_name: &Name, _catalog: &Catalog) -> Result<(), Refusal> {
+    /// Refuses a reference to a resource that does not exist.
+    fn check(&self, _catalog: &Catalog) -> Result<(), Refusal> {
         Ok(())
     }
 
-    fn not_found(name: String) -> Refusal;
-
-    fn outcome(thing: Arc<Named<Self>>, created: bool) -> Outcome;
+    /// Refuses to delete a resource that another one uses.
+    fn check_unused(_name: &Name, _catalog: &Catalog) -> Result<(), Refusal> {
+        Ok(())
+    }
 }
 
 impl Changing<'_> {
@@ -62,7 +104,7 @@ impl Changing<'_> {
         }
         config.check(self.catalog)?;
         if before.is_none() {
-            C::check_room(&name, C::all(Arc::make_mut(self.catalog)))?;
+            check_limit(&name, C::all(Arc::make_mut(self.catalog)))?;
         }
         let thing = Arc::new(Named {
             name: name.clone(),
@@ -77,7 +119,7 @@ impl Changing<'_> {
     pub(super) fn delete_named<C: Plain>(&mut self, name: &Name, expect: Expect) -> Changed {
         let present = C::all(Arc::make_mut(self.catalog)).get(name);
         let version = present.map(|thing| thing.settings.version);
-        let version = version.ok_or_else(|| C::not_found(name.to_string()))?;
+        let version = version.ok_or_else(|| C::NOT_FOUND(name.to_string()))?;
         check(expect, Some(version))?;
         C::check_unused(name, self.catalog)?;
         self.revise();
@@ -91,14 +133,23 @@ impl Changing<'_> {
     }
 }
 
+/// Refuses to add `name` to `all` if that would exceed the limit of the kind.
+fn check_limit<C: Plain>(name: &Name, all: &ByName<C>) -> Result<(), Refusal> {
+    if !C::IS_LIMITED_BY_ACCOUNT {
+        return super::limit(C::PLURAL, all.len(), C::MAX);
+    }
+    let account = name.account();
+    let own = all.values().filter(|it| it.name.account() == account);
+    // The built-in alarms, which have version 0, do not count.
+    let own = own.filter(|it| it.settings.version > Revision(0)).count();
+    let Some(account) = account else {
+        return super::limit(C::PLURAL, own, C::MAX);
+    };
+    let what = format!("{} of account {account}", C::PLURAL);
+    super::limit(&what, own, C::MAX / limit::ACCOUNT_PART)
+}
+
 /// Reads the rows of a kind.
-pub(super) fn open<C: Plain>(tables: &dyn Tables) -> Result<ByName<C>, Fault> {
-    let mut all = SharedMap::new();
-    let (from, until) = keys::all(C::TAG);
-    each_row(tables, &from, &until, |_, value| {
-        let thing: Named<C> = row::decode_json(C::MOST.0, value)?;
-        all.insert(thing.name.clone(), Arc::new(thing));
-        Ok(())
-    })?;
-    Ok(all)
+pub(super) fn open<C: Stored>(tables: &dyn Tables) -> Result<ByName<C>, Fault> {
+    json_rows(tables, C::TAG, C::PLURAL, |it: &Named<C>| it.name.clone())
 }

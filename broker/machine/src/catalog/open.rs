@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millrace_model::alarm::Record;
 use millrace_model::catalog::{
     Former, Placement, Queue, SharedMap, Sizes, Subscription, Topic, TopicRoute, Uses,
 };
+use millrace_model::user::Key;
 use millrace_model::{Catalog, Fault, Name, PluginVersion, Revision, Tables, TopicId, row};
 
-use super::{CatalogState, alarm, named, user, version};
+use super::{CatalogState, alarm, named, version};
 use crate::keys;
-use crate::scan::{damaged, each_row};
+use crate::scan::{damaged, each_tagged, json_rows};
 
 impl CatalogState {
     /// A catalog that starts from `catalog` and has no rows yet.
@@ -23,8 +25,13 @@ impl CatalogState {
 
     /// Reads the whole catalog: it is held in memory.
     pub(crate) fn open(tables: &dyn Tables, revision: Revision) -> Result<Self, Fault> {
-        let (topics, queues) = (topics(tables)?, queues(tables)?);
-        let (plugins, accounts) = (plugins(tables)?, named::open(tables)?);
+        let topics = topics(tables)?;
+        let name = |queue: &Queue| queue.name.clone();
+        let queues = json_rows(tables, keys::CATALOG_QUEUE, "a queue of the catalog", name)?;
+        let name = |plugin: &PluginVersion| (plugin.name.clone(), plugin.version.clone());
+        let plugins = json_rows(tables, keys::PLUGIN, "a plugin version", name)?;
+        let accounts = named::open(tables)?;
+        let number = |record: &Record| record.number;
         let names = queues.values().map(|queue| (queue.id, queue.name.clone()));
         let catalog = Catalog {
             revision,
@@ -39,13 +46,13 @@ impl CatalogState {
             schedules: named::open(tables)?,
             alarms: alarm::open(tables, &accounts)?,
             standing: alarm::open_standing(tables)?,
-            alarm_log: alarm::open_log(tables)?,
+            alarm_log: json_rows(tables, keys::ALARM_RECORD, "a record of an alarm", number)?,
             notifiers: named::open(tables)?,
             silences: named::open(tables)?,
             users: named::open(tables)?,
             teams: named::open(tables)?,
             policies: named::open(tables)?,
-            keys: user::open_keys(tables)?,
+            keys: json_rows(tables, keys::KEY, "a key", |key: &Key| key.id)?,
             accounts,
             collaborators: named::open(tables)?,
             whole: None,
@@ -111,8 +118,7 @@ fn sizes(topics: &ByName<TopicRoute>, queues: &ByName<Queue>, plugins: &Versions
 fn topics(tables: &dyn Tables) -> Result<ByName<TopicRoute>, Fault> {
     let (mut subscriptions, mut since) = (subscriptions(tables)?, routed(tables)?);
     let mut topics = SharedMap::new();
-    let (from, until) = keys::all(keys::TOPIC);
-    each_row(tables, &from, &until, |_, value| {
+    each_tagged(tables, keys::TOPIC, |_, value| {
         let topic: Topic = row::decode_json("a topic", value)?;
         let route = TopicRoute {
             subscriptions: subscriptions.remove(&topic.id).unwrap_or_default(),
@@ -129,8 +135,7 @@ type ByName<V> = SharedMap<Name, Arc<V>>;
 
 fn subscriptions(tables: &dyn Tables) -> Result<BTreeMap<TopicId, ByName<Subscription>>, Fault> {
     let mut topics = BTreeMap::<_, ByName<Subscription>>::new();
-    let (from, until) = keys::all(keys::SUBSCRIPTION);
-    each_row(tables, &from, &until, |key, value| {
+    each_tagged(tables, keys::SUBSCRIPTION, |key, value| {
         let topic = keys::subscription_topic(key).ok_or_else(|| damaged("a subscription"))?;
         let subscription: Subscription = row::decode_json("a subscription", value)?;
         let name = subscription.name.clone();
@@ -144,8 +149,7 @@ fn subscriptions(tables: &dyn Tables) -> Result<BTreeMap<TopicId, ByName<Subscri
 /// The last revision that changed the subscriptions of each topic.
 fn routed(tables: &dyn Tables) -> Result<BTreeMap<TopicId, Revision>, Fault> {
     let mut topics = BTreeMap::new();
-    let (from, until) = keys::all(keys::ROUTED);
-    each_row(tables, &from, &until, |key, value| {
+    each_tagged(tables, keys::ROUTED, |key, value| {
         let topic = keys::number(key).ok_or_else(|| damaged("the route of a topic"))?;
         topics.insert(TopicId(topic), row::decode("the route of a topic", value)?);
         Ok(())
@@ -155,8 +159,7 @@ fn routed(tables: &dyn Tables) -> Result<BTreeMap<TopicId, Revision>, Fault> {
 
 fn former(tables: &dyn Tables) -> Result<SharedMap<u64, Arc<Former>>, Fault> {
     let mut all = SharedMap::new();
-    let (from, until) = keys::all(keys::FORMER);
-    each_row(tables, &from, &until, |key, value| {
+    each_tagged(tables, keys::FORMER, |key, value| {
         let number = keys::sequence(key).ok_or_else(|| damaged("a former subscription"))?;
         let former = row::decode_json("a former subscription", value)?;
         all.insert(number, Arc::new(former));
@@ -165,28 +168,5 @@ fn former(tables: &dyn Tables) -> Result<SharedMap<u64, Arc<Former>>, Fault> {
     Ok(all)
 }
 
-fn queues(tables: &dyn Tables) -> Result<ByName<Queue>, Fault> {
-    let mut queues = SharedMap::new();
-    let (from, until) = keys::all(keys::CATALOG_QUEUE);
-    each_row(tables, &from, &until, |_, value| {
-        let queue: Queue = row::decode_json("a queue of the catalog", value)?;
-        queues.insert(queue.name.clone(), Arc::new(queue));
-        Ok(())
-    })?;
-    Ok(queues)
-}
-
 /// Plugin versions by name and version.
 type Versions = SharedMap<(Name, String), Arc<PluginVersion>>;
-
-fn plugins(tables: &dyn Tables) -> Result<Versions, Fault> {
-    let mut plugins = Versions::new();
-    let (from, until) = keys::all(keys::PLUGIN);
-    each_row(tables, &from, &until, |_, value| {
-        let plugin: PluginVersion = row::decode_json("a plugin version", value)?;
-        let key = (plugin.name.clone(), plugin.version.clone());
-        plugins.insert(key, Arc::new(plugin));
-        Ok(())
-    })?;
-    Ok(plugins)
-}

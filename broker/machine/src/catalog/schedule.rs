@@ -1,24 +1,13 @@
 //! Schedules of the catalog. When they are due is not the catalog's to know.
 
-use std::sync::Arc;
-
-use millrace_model::catalog::Schedule;
 use millrace_model::schedule::ScheduleConfig;
 use millrace_model::subscription::DestinationRef;
-use millrace_model::{Catalog, Outcome, Refusal, limit};
+use millrace_model::{Catalog, Refusal};
 
 use super::Changing;
-use super::named::{ByName, Plain};
-use crate::keys;
+use super::named::Plain;
 
 impl Plain for ScheduleConfig {
-    const TAG: u8 = keys::SCHEDULE;
-    const MOST: (&'static str, usize) = ("schedules", limit::SCHEDULES_MAX);
-
-    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
-        &mut catalog.schedules
-    }
-
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
         match self.to.as_ref() {
             DestinationRef::Queue(name) if !catalog.queues.contains_key(name) => {
@@ -29,14 +18,6 @@ impl Plain for ScheduleConfig {
             }
             _ => Ok(()),
         }
-    }
-
-    fn not_found(name: String) -> Refusal {
-        Refusal::ScheduleNotFound(name)
-    }
-
-    fn outcome(schedule: Arc<Schedule>, created: bool) -> Outcome {
-        Outcome::Schedule { schedule, created }
     }
 }
 

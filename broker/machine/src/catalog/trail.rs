@@ -7,7 +7,7 @@ use millrace_model::{Fault, Outcome, PayloadRef, Tables, limit, row};
 
 use super::{Changed, Changing};
 use crate::keys;
-use crate::scan::{damaged, each_row};
+use crate::scan::{damaged, each_row, each_tagged};
 use crate::state::State;
 
 impl Changing<'_> {
@@ -105,8 +105,7 @@ pub(super) fn audit(
     let mut next = 1 + state.trail.saturating_sub(limit::TRAIL_RECORDS_MAX);
     let (mut before, mut is_whole) = (None, true);
     let is_cut = next > 1;
-    let (from, until) = keys::all(keys::RECORD);
-    each_row(tables, &from, &until, |_, row| {
+    each_tagged(tables, keys::RECORD, |_, row| {
         let linked = read(row)?;
         // Nobody knows any more what the first of a shortened trail follows.
         let is_first = is_cut && before.is_none();

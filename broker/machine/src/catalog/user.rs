@@ -3,26 +3,17 @@
 use std::sync::Arc;
 
 use millrace_model::access::{PolicyConfig, shipped};
-use millrace_model::catalog::{Policy, SharedMap, Team, User};
 use millrace_model::command::Expect;
 use millrace_model::digest::Digest;
 use millrace_model::id::KeyId;
 use millrace_model::user::{Key, KeyConfig, TeamConfig, UserConfig};
-use millrace_model::{Catalog, Fault, Name, Outcome, Refusal, Tables, limit, row};
+use millrace_model::{Catalog, Name, Outcome, Refusal, limit, row};
 
-use super::named::{ByName, Plain};
+use super::named::Plain;
 use super::{Changed, Changing};
 use crate::keys;
-use crate::scan::each_row;
 
 impl Plain for UserConfig {
-    const TAG: u8 = keys::USER;
-    const MOST: (&'static str, usize) = ("users", limit::USERS_MAX);
-
-    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
-        &mut catalog.users
-    }
-
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
         let is_there = |name: &&Name| catalog.teams.contains_key(*name);
         match self.teams.iter().find(|name| !is_there(name)) {
@@ -30,24 +21,9 @@ impl Plain for UserConfig {
             None => check_policies(&self.policies, catalog),
         }
     }
-
-    fn not_found(name: String) -> Refusal {
-        Refusal::UserNotFound(name)
-    }
-
-    fn outcome(user: Arc<User>, created: bool) -> Outcome {
-        Outcome::User { user, created }
-    }
 }
 
 impl Plain for TeamConfig {
-    const TAG: u8 = keys::TEAM;
-    const MOST: (&'static str, usize) = ("teams", limit::USERS_MAX);
-
-    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
-        &mut catalog.teams
-    }
-
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
         check_policies(&self.policies, catalog)
     }
@@ -60,14 +36,6 @@ impl Plain for TeamConfig {
             ))),
             None => Ok(()),
         }
-    }
-
-    fn not_found(name: String) -> Refusal {
-        Refusal::TeamNotFound(name)
-    }
-
-    fn outcome(team: Arc<Team>, created: bool) -> Outcome {
-        Outcome::Team { team, created }
     }
 }
 
@@ -90,17 +58,6 @@ fn check_policies(policies: &[Name], catalog: &Catalog) -> Result<(), Refusal> {
 }
 
 impl Plain for PolicyConfig {
-    const TAG: u8 = keys::POLICY;
-    const MOST: (&'static str, usize) = ("policies", limit::USERS_MAX);
-
-    fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
-        &mut catalog.policies
-    }
-
-    fn check(&self, _catalog: &Catalog) -> Result<(), Refusal> {
-        Ok(())
-    }
-
     fn check_unused(name: &Name, catalog: &Catalog) -> Result<(), Refusal> {
         let user = everybody(catalog).find(|(_, config)| config.policies.contains(name));
         let mut teams = catalog.teams.values();
@@ -112,14 +69,6 @@ impl Plain for PolicyConfig {
         };
         let detail = format!("{owner} has policy {name:?}: detach it first");
         Err(Refusal::InUse(detail))
-    }
-
-    fn not_found(name: String) -> Refusal {
-        Refusal::PolicyNotFound(name)
-    }
-
-    fn outcome(policy: Arc<Policy>, created: bool) -> Outcome {
-        Outcome::Policy { policy, created }
     }
 }
 
@@ -169,18 +118,6 @@ impl Changing<'_> {
         self.tables.remove(&keys::key(id));
         Arc::make_mut(self.catalog).keys.remove(&id);
     }
-}
-
-/// Reads the keys.
-pub(super) fn open_keys(tables: &dyn Tables) -> Result<SharedMap<KeyId, Arc<Key>>, Fault> {
-    let mut all = SharedMap::new();
-    let (from, until) = keys::all(keys::KEY);
-    each_row(tables, &from, &until, |_, value| {
-        let key: Key = row::decode_json("a key", value)?;
-        all.insert(key.id, Arc::new(key));
-        Ok(())
-    })?;
-    Ok(all)
 }
 
 /// What users refer to is there, and each key has its user.
