@@ -66,14 +66,20 @@ export async function open(options = {}) {
 
 export const close = () => browser?.close()
 
-/** Asks the broker itself. */
+/** Calls the broker's API, again while a cluster has no leader. */
 export async function ask(method, path, body, headers = {}) {
-  const response = await fetch(server + path, {
-    method,
-    headers: { 'content-type': 'application/json', ...headers },
-    body: body === undefined || typeof body === 'string' ? body : JSON.stringify(body),
-  })
-  const text = await response.text()
+  const end = Date.now() + PATIENCE
+  let response, text
+  for (;;) {
+    response = await fetch(server + path, {
+      method,
+      headers: { 'content-type': 'application/json', ...headers },
+      body: body === undefined || typeof body === 'string' ? body : JSON.stringify(body),
+    })
+    text = await response.text()
+    if (response.status !== 503 || !text.includes('"no_quorum"') || Date.now() > end) break
+    await new Promise((done) => setTimeout(done, 50))
+  }
   assert.ok(response.ok, `${method} ${path}: ${response.status} ${text}`)
   return text ? JSON.parse(text) : undefined
 }

@@ -15,11 +15,20 @@ const folder = mkdtempSync(`${tmpdir()}/console-`)
 const nodes = []
 let ask, close, page, server
 
+/** Ports below the ephemeral range, which no other socket gets before the nodes bind them. */
 async function freePorts(count) {
-  const listening = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
-  await Promise.all(listening.map((one) => once(one, 'listening')))
-  const ports = listening.map((one) => one.address().port)
-  await Promise.all(listening.map((one) => new Promise((done) => one.close(done))))
+  const ports = []
+  for (let port = 20_000 + (process.pid % 9_000); ports.length < count; port += 1) {
+    const probe = createServer().listen(port, '127.0.0.1')
+    try {
+      await once(probe, 'listening')
+    } catch (error) {
+      if (error.code === 'EADDRINUSE') continue
+      throw error
+    }
+    await new Promise((done) => probe.close(done))
+    ports.push(port)
+  }
   return ports
 }
 

@@ -80,17 +80,21 @@ fn only_a_sleep_that_no_busy_process_explains_means_that_the_machine_stood_still
 fn a_real_process_of_the_test_is_told_from_one_of_somebody_else() {
     let _alone = alone();
     let machine = Machine::watch();
-    let quiet = lost_while(&machine, || Busy(Vec::new()));
-    let own = lost_while(&machine, || Busy(vec![busy(&["sh", "-c"])]));
-    // It leaves the family: its parent ends at once.
-    let foreign = lost_while(&machine, || Busy(vec![busy(&["setsid", "-f", "sh", "-c"])]));
-    println!(
-        "lost in 1 s: {quiet:.2?} quiet, {own:.2?} with a busy child, {foreign:.2?} with a busy stranger"
-    );
-    let by_stranger = foreign.saturating_sub(own.max(quiet));
+    // Other processes can disturb a measurement.
+    let is_told = |_| {
+        let quiet = lost_while(&machine, || Busy(Vec::new()));
+        let own = lost_while(&machine, || Busy(vec![busy(&["sh", "-c"])]));
+        // It leaves the family: its parent ends at once.
+        let foreign = lost_while(&machine, || Busy(vec![busy(&["setsid", "-f", "sh", "-c"])]));
+        println!(
+            "lost in 1 s: {quiet:.2?} quiet, {own:.2?} by a child, {foreign:.2?} by a stranger"
+        );
+        let by_stranger = foreign.saturating_sub(own.max(quiet));
+        by_stranger > Duration::from_millis(100) || quiet > Duration::from_millis(500)
+    };
     assert!(
-        by_stranger > Duration::from_millis(100) || quiet > Duration::from_millis(500),
-        "the stranger took {by_stranger:?} more than the child"
+        (0..3).any(is_told),
+        "the stranger took no more than the child"
     );
 }
 

@@ -6,7 +6,7 @@ use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
 use crate::first_minute::{ended, said};
-use crate::guards::followed;
+use crate::guards::Follower;
 use crate::hostile::moody;
 use crate::scene::{
     counter, eventually, publish, queue, shipped, subscribe, topic, upload, upload_version,
@@ -310,8 +310,7 @@ fn backtests_go_on_by_themselves_until_they_are_cancelled() {
     );
 
     let url = format!("{}{}", broker.url(), place(&tasks[0]));
-    let follower = std::thread::spawn(move || followed(&url, "60"));
-    std::thread::sleep(Duration::from_millis(700));
+    let follower = Follower::start(&url);
     for task in &tasks {
         let cancelled = client.delete(&place(task)).with(200).json();
         assert_eq!(cancelled["state"], "cancelled", "{cancelled}");
@@ -321,7 +320,7 @@ fn backtests_go_on_by_themselves_until_they_are_cancelled() {
         );
         assert_eq!(client.get(&place(task)).with(200).json(), cancelled);
     }
-    let events = follower.join().expect("no panic");
+    let events = follower.finish();
     assert!(events.starts_with("event: progress\ndata: {"), "{events}");
     let last = events.rsplit("event: ").next().expect("an event");
     assert!(

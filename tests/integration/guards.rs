@@ -1,6 +1,7 @@
 //! A version is tried beside the present one, and the broker takes it back, or promotes it, by itself.
 
-use std::process::Command;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use millrace_tests::{Broker, Client};
@@ -119,7 +120,8 @@ fn a_shadow_handles_nothing_and_keeps_score() {
     );
 
     let path = format!("{}{}", broker.url(), at("deployments/2"));
-    let events = followed(&path, "2");
+    let follower = Follower::start(&path);
+    let events = &follower.events;
     assert!(events.starts_with("event: progress\ndata: {"), "{events}");
 
     let promoted = client.post(&at(PROMOTE), &json!({})).with(200).json();
@@ -150,7 +152,7 @@ fn a_version_that_drifts_too_far_is_taken_back_by_itself() {
         assert_eq!(running["share_percent"], handled, "{running}");
         let id = running["id"].to_string();
         let path = format!("{url}{}", at(&format!("deployments/{id}")));
-        let follower = std::thread::spawn(move || followed(&path, "60"));
+        let follower = Follower::start(&path);
         publish_many(&client);
         let progress = ["plugin", "progress", "orders/route", "--deployment", &id];
         let (code, complaint) = ended(&broker, &progress);
@@ -159,7 +161,7 @@ fn a_version_that_drifts_too_far_is_taken_back_by_itself() {
             complaint.contains("events had different results"),
             "{complaint}"
         );
-        let events = follower.join().expect("no panic");
+        let events = follower.finish();
         let last = events.rsplit("event: ").next().expect("an event");
         assert!(last.starts_with("ended\n"), "{events}");
         assert!(last.contains(r#""state":"rolled_back""#), "{last}");
@@ -171,13 +173,44 @@ fn a_version_that_drifts_too_far_is_taken_back_by_itself() {
     }
 }
 
-/// What a stream of Server-Sent Events has until it ends, or until so many seconds are over.
-pub(crate) fn followed(url: &str, seconds: &str) -> String {
-    let accept = "accept: text/event-stream";
-    let curl = Command::new("curl")
-        .args(["-sN", "--max-time", seconds, "-H", accept, url])
-        .output();
-    String::from_utf8(curl.expect("curl").stdout).expect("text")
+/// curl, reading a stream of Server-Sent Events.
+pub(crate) struct Follower {
+    curl: Child,
+    stream: BufReader<ChildStdout>,
+    events: String,
+}
+
+impl Follower {
+    /// Waits for the name and the data of the first event.
+    pub(crate) fn start(url: &str) -> Self {
+        let accept = "accept: text/event-stream";
+        let mut curl = Command::new("curl");
+        curl.args(["-sN", "--max-time", "60", "-H", accept, url]);
+        let mut curl = curl.stdout(Stdio::piped()).spawn().expect("curl");
+        let mut stream = BufReader::new(curl.stdout.take().expect("a pipe"));
+        let mut events = String::new();
+        for _ in 0..2 {
+            stream.read_line(&mut events).expect("text");
+        }
+        Self {
+            curl,
+            stream,
+            events,
+        }
+    }
+
+    /// All events, once the stream has ended.
+    pub(crate) fn finish(mut self) -> String {
+        self.stream.read_to_string(&mut self.events).expect("text");
+        std::mem::take(&mut self.events)
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        let _ = self.curl.kill();
+        let _ = self.curl.wait();
+    }
 }
 
 #[test]

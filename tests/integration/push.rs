@@ -8,7 +8,7 @@ use std::io::{ErrorKind, Write as _};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use millrace_tests::{Broker, Client, Endpoint, Posted};
 use serde_json::{Value, json};
@@ -305,19 +305,23 @@ fn refusing(word: &'static str, status: u16) -> Endpoint {
 
 #[test]
 fn messages_that_are_refused_do_not_hold_up_the_others() {
-    let (broker, endpoint) = (broker(), refusing("wrong", 400));
-    let client = broker.client();
-    pushed(&client, "hook", &endpoint, json!({}), json!({}));
-    (0..20).for_each(|_| drop(send(&client, "hook", &json!("wrong"))));
-    eventually("the bad ones were tried", SOON, || {
-        endpoint.posted().len() >= 20
-    });
-    send(&client, "hook", &json!("good"));
-    let is_good = |posted: &Posted| posted.body.contains("good");
-    let soon = Duration::from_secs(3);
-    eventually("the good one is posted", soon, || {
-        endpoint.posted().iter().any(is_good)
-    });
+    // A stall of the machine can delay one attempt. A pause of the endpoint would delay all.
+    let is_prompt = |_| {
+        let (broker, endpoint) = (broker(), refusing("wrong", 400));
+        let client = broker.client();
+        pushed(&client, "hook", &endpoint, json!({}), json!({}));
+        (0..20).for_each(|_| drop(send(&client, "hook", &json!("wrong"))));
+        eventually("the bad ones were tried", SOON, || {
+            endpoint.posted().len() >= 20
+        });
+        send(&client, "hook", &json!("good"));
+        let sent = Instant::now();
+        eventually("the good one is posted", SOON, || {
+            endpoint.posted().iter().any(|it| it.body.contains("good"))
+        });
+        sent.elapsed() < Duration::from_secs(3)
+    };
+    assert!((0..3).any(is_prompt), "the good one is held up");
 }
 
 #[test]

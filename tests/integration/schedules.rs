@@ -59,12 +59,15 @@ fn a_schedule_publishes_each_event_once_also_when_the_broker_is_killed() {
     paused["enabled"] = json!(false);
     let shown = client.put("/v1/schedules/pulse", &paused).with(200).json();
     assert!(shown.get("next_at").is_none(), "{shown}");
-    std::thread::sleep(Duration::from_millis(500));
-    let messages = receive(&client, "beats", 1_000);
+    // The schedule notices the change a moment later.
+    let mut messages = Vec::new();
+    eventually("it is paused", Duration::from_secs(25), || {
+        messages.extend(receive(&client, "beats", 1_000));
+        std::thread::sleep(Duration::from_millis(1_500));
+        counter(&client, "beats", "ready") == 0
+    });
     let times = times(&messages);
     assert!(times.len() >= 6 && follow_each_other(&times), "{times:?}");
-    std::thread::sleep(Duration::from_millis(1_500));
-    assert_eq!(counter(&client, "beats", "ready"), 0, "it is paused");
     settle(&client, "beats", "ack", &messages, json!({})).expect(200);
 }
 

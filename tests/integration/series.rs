@@ -230,12 +230,11 @@ fn a_node_that_is_gone_is_told_and_so_is_a_lost_majority() {
     let mut cluster = Cluster::start_on(3, setting);
     let leader = cluster.wait("a leader", |cluster| cluster.leader(0));
     let (first, second) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    let client = Client::new(&cluster.url(leader));
+    let client = cluster.client(leader);
     let hook = json!({"webhook": {"url": endpoint.url()}, "emergency": true});
-    let retrying = cluster.client(leader);
-    retrying.put("/v1/notifiers/ops", &hook).expect(201);
+    client.put("/v1/notifiers/ops", &hook).expect(201);
     let soon = json!({"notify": ["ops"], "consecutive": 1});
-    change(&retrying, "node-down", &soon);
+    change(&client, "node-down", &soon);
     eventually("all nodes", SAMPLES_MAX, || {
         (1..=3).all(|node| look(&client, &format!("node:{node}"))["up"] == 1)
     });

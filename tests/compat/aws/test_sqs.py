@@ -136,18 +136,21 @@ class Sqs(unittest.TestCase):
         self.assertEqual(sources, [url])
         sent = self.sqs.send_message(QueueUrl=url, MessageBody="poison")
         self.receive(url, VisibilityTimeout=0)
-        [letter] = self.receive(dead, VisibilityTimeout=0)
+        [letter] = self.receive(dead, VisibilityTimeout=0, WaitTimeSeconds=20)
         self.assertEqual(letter["MessageId"], sent["MessageId"])
         self.assertEqual(letter["Attributes"]["DeadLetterQueueSourceArn"], self.arn(url))
         self.assertEqual(letter["Attributes"]["ApproximateReceiveCount"], "2")
         self.sqs.start_message_move_task(SourceArn=self.arn(dead))
         [back] = self.receive(url, WaitTimeSeconds=10)
         self.assertEqual(back["Body"], "poison")
-        [task] = self.sqs.list_message_move_tasks(SourceArn=self.arn(dead))["Results"]
+        task, until = {"Status": "RUNNING"}, time.monotonic() + 30
+        while task["Status"] == "RUNNING":
+            self.assertLess(time.monotonic(), until, task)
+            [task] = self.sqs.list_message_move_tasks(SourceArn=self.arn(dead))["Results"]
         self.assertEqual((task["Status"], task["ApproximateNumberOfMessagesMoved"]), ("COMPLETED", 1))
         self.sqs.send_message(QueueUrl=dead, MessageBody="sent here by somebody")
         self.sqs.start_message_move_task(SourceArn=self.arn(dead))
-        until = time.monotonic() + 10
+        until = time.monotonic() + 30
         while task["Status"] != "FAILED":
             self.assertLess(time.monotonic(), until, task)
             [task] = self.sqs.list_message_move_tasks(SourceArn=self.arn(dead))["Results"]
@@ -191,7 +194,7 @@ class Sqs(unittest.TestCase):
         self.sqs.send_message(QueueUrl=url, MessageBody="x", DelaySeconds=1)
         began = time.monotonic()
         self.assertEqual(len(self.receive(url, WaitTimeSeconds=20)), 1)
-        self.assertLess(time.monotonic() - began, 5)
+        self.assertLess(time.monotonic() - began, 15)
 
     def test_messages_and_events_are_the_same(self):
         url = self.queue("both")

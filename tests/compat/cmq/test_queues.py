@@ -85,17 +85,23 @@ class Queues(Case):
 
     def test_delayed_messages_come_later(self):
         queue = created("delay")
-        queue.send_message(Message("later"), 1)
+        queue.send_message(Message("much later"), 600)
         self.assertRefused(7000, 10200, queue.receive_message)
         self.assertEqual(queue.get_attributes().delayMsgNum, 1)
-        self.assertEqual(queue.receive_message(5).msgBody, "later")
+        began = time.monotonic()
+        queue.send_message(Message("later"), 1)
+        self.assertEqual(queue.receive_message(20).msgBody, "later")
+        self.assertGreater(time.monotonic() - began, 0.9)
         self.assertRefused(4000, 10692, queue.send_message, Message("x"), 3_601)
 
     def test_only_the_newest_receipt_counts(self):
         queue = created("receipts", visibilityTimeout=1)
         queue.send_message(Message("x"))
         old = queue.receive_message()
-        new = queue.receive_message(5)
+        # Only the first lease is to expire.
+        path = "/v1/queues/receipts"
+        http("PUT", path, http("GET", path) | {"visibility_seconds": 600})
+        new = queue.receive_message(20)
         self.assertEqual((new.msgId, new.dequeueCount), (old.msgId, 2))
         self.assertRefused(4430, 10260, queue.delete_message, old.receiptHandle)
         self.assertRefused(4430, 10260, queue.delete_message, "no receipt")

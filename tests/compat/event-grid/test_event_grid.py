@@ -75,20 +75,28 @@ class EventGrid(unittest.TestCase):
     def test_locks_are_released_renewed_and_rejected(self):
         put("/v1/queues/locks-dead", {})
         dead_letter = {"queue": "locks-dead", "max_receives": 9}
-        publisher, consumer = set_up("locks", visibility_seconds=2, dead_letter=dead_letter)
-        publisher.send(CloudEvent("/shop", "order", data=1))
-        token = lambda: consumer.receive(max_wait_time=10)[0].broker_properties.lock_token
-        first = token()
-        self.assertEqual(consumer.release(lock_tokens=[first]).succeeded_lock_tokens, [first])
-        second = token()
-        for _ in range(3):
-            time.sleep(1)
+        # If a stall of the machine outlasts the lock, the steps run again with a longer one.
+        for seconds in (2, 16):
+            topic = f"locks-{seconds}"
+            publisher, consumer = set_up(topic, visibility_seconds=seconds, dead_letter=dead_letter)
+            publisher.send(CloudEvent("/shop", "order", data=1))
+            began = time.monotonic()
+            first = consumer.receive(max_wait_time=10)[0].broker_properties.lock_token
+            released = consumer.release(lock_tokens=[first])
+            second = consumer.receive(max_wait_time=10)[0].broker_properties.lock_token
+            put(f"/v1/queues/{topic}", {"visibility_seconds": 600, "dead_letter": dead_letter})
             renewed = consumer.renew_locks(lock_tokens=[second])
-            self.assertEqual(renewed.succeeded_lock_tokens, [second])
+            if time.monotonic() - began < seconds - 0.1:
+                break
+        self.assertEqual(released.succeeded_lock_tokens, [first])
+        self.assertEqual(renewed.succeeded_lock_tokens, [second])
+        # The lock outlasts its first term.
+        time.sleep(seconds + 0.5)
+        self.assertEqual(consumer.renew_locks(lock_tokens=[second]).succeeded_lock_tokens, [second])
         self.assertEqual(len(consumer.acknowledge(lock_tokens=[first]).failed_lock_tokens), 1)
         self.assertEqual(consumer.reject(lock_tokens=[second]).succeeded_lock_tokens, [second])
-        put("/v1/topics/locks/subscriptions/dead", {"to": {"queue": "locks-dead"}})
-        letters = clients("locks", "dead")[1].receive(max_wait_time=10)
+        put(f"/v1/topics/{topic}/subscriptions/dead", {"to": {"queue": "locks-dead"}})
+        letters = clients(topic, "dead")[1].receive(max_wait_time=10)
         self.assertEqual([it.event.data for it in letters], [1])
 
     def test_mistakes_raise_what_the_sdk_has_for_them(self):

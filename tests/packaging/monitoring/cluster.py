@@ -2,6 +2,7 @@
 fire the alert for it."""
 
 import http.server
+import itertools
 import json
 import os
 import re
@@ -21,14 +22,20 @@ MONITORING = ROOT / "examples/monitoring"
 PLUGIN = ROOT / "plugins/guests/dist/field-redactor.wasm"
 # Longest wait for anything, in seconds: a slow machine needs most of it to start three brokers.
 PATIENCE = 60
+# Below the ephemeral range, so that no other socket gets a port before its process binds it.
+PORTS = iter(range(11_000 + os.getpid() % 8_000, 20_000))
+
+
+def is_free(port):
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError:
+        return False
+    return True
 
 
 def free_ports(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
+    return list(itertools.islice(filter(is_free, PORTS), count))
 
 
 def call(method, url, body=None, content_type="application/json"):
@@ -138,7 +145,12 @@ class Monitoring(unittest.TestCase):
             ("topics/t/subscriptions/s", json.dumps({"plugin": plugin, "to": {"queue": "q"}}).encode(), "application/json"),
             ("topics/t/subscriptions/p", json.dumps({"to": {"queue": "pushed"}}).encode(), "application/json"),
         ]:
-            status, answer = call("PUT", f"http://{cls.servers[0]}/v1/{path}", body, content_type)
+            # A busy machine can cause an election.
+            for _ in range(PATIENCE):
+                status, answer = call("PUT", f"http://{cls.servers[0]}/v1/{path}", body, content_type)
+                if status not in (503, 504):
+                    break
+                time.sleep(1)
             assert status in (200, 201), (path, answer)
 
     @classmethod
