@@ -8,18 +8,17 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::json;
+use millrace_gateway::http::route::Route;
+use millrace_gateway::http::shape::{CloudEvent, Gives, Shape, Takes};
+use millrace_gateway::problem::{Failure, ProblemDocument};
+use millrace_gateway::response::Response;
 use utoipa::openapi::path::{HttpMethod, PathItem};
 use utoipa::openapi::schema::ComponentsBuilder;
 use utoipa::openapi::{
     InfoBuilder, LicenseBuilder, OpenApi, OpenApiBuilder, PathsBuilder, RefOr, Schema,
 };
-
-use crate::http::call::Call;
-use crate::http::json;
-use crate::http::route::Route;
-use crate::http::shape::{CloudEvent, Gives, Shape, Takes};
-use crate::problem::{Failure, ProblemDocument};
-use crate::response::Response;
 
 /// `GET /openapi.json`.
 pub(crate) async fn show(call: Call, routes: &[Route]) -> Result<Response, Failure> {

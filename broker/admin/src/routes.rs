@@ -2,6 +2,11 @@
 
 use std::sync::LazyLock;
 
+use millrace_gateway::http::metrics::FORMATS;
+use millrace_gateway::http::page::Page;
+use millrace_gateway::http::query::{COUNTED_PAGE, PAGE};
+use millrace_gateway::http::route::{ASK, Route, VERB, delete, get, post, put};
+use millrace_gateway::http::router::Router;
 use millrace_model::SubscriptionConfig;
 use millrace_model::access::{PolicyConfig, ResourcePolicyConfig};
 use millrace_model::alarm::AlarmConfig;
@@ -21,7 +26,7 @@ use crate::api::catalog::dry_run::{self, DryRunBody, DryRunResponse};
 use crate::api::catalog::plugin::{
     self, CheckView, PluginView, StoredView, SummaryView, VersionView,
 };
-use crate::api::catalog::resource::{ASK, CHANGE, DELETE, READ, routes};
+use crate::api::catalog::resource::{CHANGE, DELETE, READ, routes};
 use crate::api::catalog::subscription::{self, SubscriptionView};
 use crate::api::cluster::backup;
 use crate::api::cluster::members::{self, AddBody, Cluster, TransferBody};
@@ -32,9 +37,6 @@ use crate::api::jobs::parked::{
 };
 use crate::api::jobs::plugin_state::{self, PluginStateBody, PluginStateSize, PluginStateView};
 use crate::api::jobs::redrives::{self, RedriveView, StartRedriveBody};
-use crate::api::messaging;
-use crate::api::messaging::import::{self, ImportResponse, MessageImport, ParkedImport};
-use crate::api::messaging::publish::{self, PublishAnswer};
 use crate::api::observe::alarm::notifier::{self, NotifierTest};
 use crate::api::observe::alarm::state::{self, AlarmRecordView, StatesPage};
 use crate::api::observe::alarm::{self, AlarmCheck};
@@ -48,20 +50,8 @@ use crate::api::rollout::backtest::{self, BacktestView};
 use crate::api::rollout::deployment::{self, DeploymentView, ReasonBody};
 use crate::api::rollout::redo::{self, RedoBody, RedoView};
 use crate::api::rollout::trial::{self, TrialAnswer};
-use crate::http::metrics::FORMATS;
-use crate::http::page::Page;
-use crate::http::query::{COUNTED_PAGE, Kind, PAGE, Param};
-use crate::http::route::{Route, delete, get, post, put};
-use crate::http::router::Router;
 use crate::openapi;
 use crate::web::{console, docs, front};
-
-/// `?explain=`.
-const EXPLAIN: &[Param] = &[Param {
-    name: "explain",
-    kind: Kind::Flag,
-    about: "Tell what each subscription did with each event.",
-}];
 
 /// Refusals of what each node answers by itself.
 const LOOK: &[u16] = &[400, 429, 500];
@@ -73,10 +63,6 @@ const PAST: &[u16] = &[400, 404, 422, 429, 500, 503];
 const MEMBERS: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503];
 /// Refusals of the removal of a member.
 const REMOVE: &[u16] = &[400, 404, 409, 429, 500, 503];
-/// Refusals of the deletion of one message.
-const CANCEL: &[u16] = &[400, 404, 409, 429, 500, 503, 504, 507];
-/// Refusals of what brings events in, and of the verbs of queues.
-const VERB: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503, 504, 507];
 /// Refusals of a check of a component.
 const CHECK: &[u16] = &[400, 408, 413, 415, 422, 429, 500, 503];
 /// Refusals of a dry run as a whole.
@@ -87,7 +73,6 @@ const READY: &[u16] = &[400, 500, 503];
 #[rustfmt::skip]
 fn table() -> Vec<Route> {
     vec![
-        post("/v1/topics/{topic}/messages", "publish", publish::publish).query(EXPLAIN).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
         get("/v1/topics/{topic}/events", "list_events", events::list).query(events::LIST).gives::<Page<EventView<'_>>>(200).refuses(ASK),
         get("/v1/topics/{topic}/events/{sequence}", "get_event", events::show).query(events::SHOW).gives::<EventView<'_>>(200).refuses(ASK),
 
@@ -97,27 +82,11 @@ fn table() -> Vec<Route> {
         put("/v1/topics/{topic}/subscriptions/{subscription}", "put_subscription", subscription::put).versioned().takes::<SubscriptionConfig>(true).gives::<SubscriptionView<'_>>(200).gives::<SubscriptionView<'_>>(201).refuses(CHANGE),
         delete("/v1/topics/{topic}/subscriptions/{subscription}", "delete_subscription", subscription::delete).versioned().gives_nothing(204).refuses(DELETE),
 
-        get("/v1/queues/{queue}/messages", "peek", messaging::peek).query(messaging::PEEK).gives::<Page<messaging::PeekedMessage<'_>>>(200).refuses(ASK),
-        post("/v1/queues/{queue}/messages", "send", messaging::send).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
-        delete("/v1/queues/{queue}/messages/{sequence}", "delete_message", messaging::cancel).gives_nothing(204).refuses(CANCEL),
-        post("/v1/queues/{queue}/receive", "receive", messaging::receive).never_held_back().takes::<messaging::ReceiveBody>(false).gives::<messaging::ReceiveAnswer>(200).refuses(VERB),
-        post("/v1/queues/{queue}/ack", "ack", messaging::ack).never_held_back().takes::<messaging::AckBody<'_>>(true).gives::<messaging::AckAnswer<'_>>(200).refuses(VERB),
-        post("/v1/queues/{queue}/nack", "nack", messaging::nack).never_held_back().takes::<messaging::NackBody<'_>>(true).gives::<messaging::NackAnswer<'_>>(200).refuses(VERB),
-        post("/v1/queues/{queue}/reject", "reject", messaging::reject).never_held_back().takes::<messaging::RejectBody<'_>>(true).gives::<messaging::RejectAnswer<'_>>(200).refuses(VERB),
-        post("/v1/queues/{queue}/extend", "extend", messaging::extend).never_held_back().takes::<messaging::ExtendBody<'_>>(true).gives::<messaging::ExtendAnswer<'_>>(200).refuses(VERB),
-        post("/v1/queues/{queue}/rewind", "rewind", messaging::rewind).keyed().takes::<messaging::RewindBody>(true).gives::<messaging::RewindAnswer>(200).refuses(VERB),
-        post("/v1/queues/{queue}/transactions", "prepare", messaging::prepare).keyed().takes::<messaging::PrepareBody<'_>>(true).gives::<messaging::PrepareAnswer>(201).refuses(VERB),
-        post("/v1/queues/{queue}/transactions/{sequence}/commit", "commit", messaging::commit).gives::<messaging::CommitAnswer>(200).refuses(VERB),
-        post("/v1/queues/{queue}/transactions/{sequence}/rollback", "roll_back_transaction", messaging::roll_back).gives_nothing(204).refuses(VERB),
-        post("/v1/queues/{queue}/import", "import_messages", import::messages).takes::<MessageImport<'_>>(true).gives::<ImportResponse>(200).refuses(VERB),
-        post("/v1/queues/{queue}/purge", "purge", messaging::purge).keyed().gives::<messaging::PurgedAnswer>(200).refuses(VERB),
-        get("/v1/queues/{queue}/stream", "stream", messaging::stream).query(messaging::STREAM).gives_text(messaging::FORMS).refuses(ASK),
         get("/v1/queues/{queue}/redrives", "list_redrives", redrives::list).gives::<Page<RedriveView>>(200).refuses(ASK),
         get("/v1/queues/{queue}/redrives/{sequence}", "get_redrive", redrives::show).gives::<RedriveView>(200).refuses(ASK),
         post("/v1/queues/{queue}/redrives", "start_redrive", redrives::start).keyed().takes::<StartRedriveBody>(false).gives::<RedriveView>(202).refuses(VERB),
         delete("/v1/queues/{queue}/redrives/{sequence}", "stop_redrive", redrives::stop).gives::<RedriveView>(200).refuses(ASK),
         get("/v1/queues/{queue}/diagnosis", "diagnose", history::diagnose).gives::<Diagnosis>(200).refuses(ASK),
-        post("/v1/queues/{queue}/redrive", "redrive", messaging::redrive).keyed().takes::<messaging::RedriveBody>(false).gives::<messaging::MovedAnswer>(200).refuses(VERB),
 
         get("/v1/series", "list_series", history::series).gives::<SeriesList>(200).refuses(LOOK),
         get("/v1/history", "get_history", history::show).query(history::HISTORY).gives::<HistoryView>(200).refuses(PAST),
@@ -141,7 +110,6 @@ fn subscribing() -> Vec<Route> {
         get("/v1/topics/{topic}/subscriptions/{subscription}/parked", "list_parked", parked::list).query(parked::LIST).gives::<Page<ParkedView<'_>>>(200).refuses(ASK),
         post("/v1/topics/{topic}/subscriptions/{subscription}/parked/redrive", "redrive_parked", parked::redrive).keyed().takes::<ParkedRedriveBody>(false).gives::<ParkedRedriveAnswer>(200).refuses(VERB),
         post("/v1/topics/{topic}/subscriptions/{subscription}/parked/purge", "purge_parked", parked::purge).keyed().takes::<ParkedPurgeBody>(false).gives::<ParkedPurgeAnswer>(200).refuses(VERB),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/parked/import", "import_parked", import::parked).takes::<ParkedImport<'_>>(true).gives::<ImportResponse>(200).refuses(VERB),
         get("/v1/topics/{topic}/subscriptions/{subscription}/parked/{sequence}", "get_parked", parked::show_one).gives::<ParkedView<'_>>(200).refuses(ASK),
         delete("/v1/topics/{topic}/subscriptions/{subscription}/parked/{sequence}", "delete_parked", parked::delete).gives_nothing(204).refuses(ASK),
         get("/v1/topics/{topic}/subscriptions/{subscription}/cursor", "get_cursor", cursor::show).gives::<CursorView<'_>>(200).refuses(ASK),
@@ -231,6 +199,7 @@ pub(crate) fn all() -> &'static [Route] {
             routes::<Topic>(),
             routes::<Queue>(),
             routes::<Schedule>(),
+            millrace_gateway::messaging_routes(),
             table(),
             subscribing(),
             routes::<Alarm>(),
@@ -253,7 +222,8 @@ pub(crate) fn all() -> &'static [Route] {
 }
 
 /// The routes of this broker, indexed by path.
-pub(crate) fn router() -> &'static Router {
+#[must_use]
+pub fn router() -> &'static Router {
     static ROUTER: LazyLock<Router> = LazyLock::new(|| Router::new(all()));
     &ROUTER
 }

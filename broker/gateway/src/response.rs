@@ -10,10 +10,10 @@ use hyper::body::{Frame, SizeHint};
 
 /// An answer. Its body is complete before its head is sent, so no error can follow the status. Only
 /// a stream goes on after its head.
-pub(crate) type Response = http::Response<Body>;
+pub type Response = http::Response<Body>;
 
 /// The body of an answer.
-pub(crate) enum Body {
+pub enum Body {
     /// All of it.
     Whole(Bytes),
     /// One piece after the other, as they come.
@@ -22,7 +22,7 @@ pub(crate) enum Body {
 
 impl Body {
     /// The body, unless it is a stream.
-    pub(crate) fn whole(&self) -> Option<&Bytes> {
+    pub fn whole(&self) -> Option<&Bytes> {
         match self {
             Self::Whole(bytes) => Some(bytes),
             Self::Stream(_) => None,
@@ -80,13 +80,13 @@ impl hyper::body::Body for Body {
 pub(crate) struct Charged;
 
 /// The media type of most answers.
-pub(crate) const JSON: &str = "application/json";
+pub const JSON: &str = "application/json";
 
 /// The media type of streams.
-pub(crate) const EVENTS: &str = "text/event-stream";
+pub const EVENTS: &str = "text/event-stream";
 
 /// The media type of a backup.
-pub(crate) const BYTES: &str = "application/octet-stream";
+pub const BYTES: &str = "application/octet-stream";
 
 /// The media type of components.
-pub(crate) const WASM: &str = "application/wasm";
+pub const WASM: &str = "application/wasm";

@@ -16,7 +16,7 @@ pub fn seal_push_headers(service: &Service, push: &mut Push) {
 ///
 /// # Errors
 /// `invalid_value` for a secret that claims to be encrypted already, and for an unusable `ca`.
-pub(super) fn prepare(service: &Service, push: &mut Push) -> Result<(), ServiceError> {
+pub fn prepare_push(service: &Service, push: &mut Push) -> Result<(), ServiceError> {
     let keys = service.auth().sealing_keys();
     for secret in push.secrets.iter_mut().flatten() {
         let key = secret.key().map_err(|_| {

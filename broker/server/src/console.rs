@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
+use millrace_admin::DiagnosticBundle;
 use millrace_cli::output;
-use millrace_gateway::DiagnosticBundle;
 use tokio::net::TcpListener;
 
 #[derive(Debug, Args)]

@@ -1,6 +1,11 @@
 //! One route as the served document shows it.
 
 use http::Method;
+use millrace_gateway::http::query::{Kind, Param};
+use millrace_gateway::http::route::Route;
+use millrace_gateway::http::shape::{CloudEvent, Gives, Takes};
+use millrace_gateway::problem::{PROBLEM_JSON, ProblemDocument, codes};
+use millrace_gateway::response::{BYTES, EVENTS, JSON, WASM};
 use utoipa::openapi::path::{
     Operation, OperationBuilder, Parameter, ParameterBuilder, ParameterIn,
 };
@@ -10,12 +15,6 @@ use utoipa::openapi::{
     ContentBuilder, Header, HeaderBuilder, Ref, RefOr, Required, Response, ResponseBuilder, Schema,
 };
 use utoipa::{PartialSchema as _, ToSchema as _};
-
-use crate::http::query::{Kind, Param};
-use crate::http::route::Route;
-use crate::http::shape::{CloudEvent, Gives, Takes};
-use crate::problem::{PROBLEM_JSON, ProblemDocument, codes};
-use crate::response::{BYTES, EVENTS, JSON, WASM};
 
 /// Refusals of a head that cannot be read, and of those who may not use the broker, beside 400: any
 /// request may get them.
@@ -106,7 +105,7 @@ fn path_parameter(name: &str) -> Parameter {
         "sequence" => ObjectBuilder::new()
             .schema_type(Type::Integer)
             .minimum(Some(0))
-            .maximum(Some(crate::http::query::SEQUENCE_MAX as usize))
+            .maximum(Some(millrace_gateway::http::query::SEQUENCE_MAX as usize))
             .into(),
         "node" => ObjectBuilder::new()
             .schema_type(Type::Integer)

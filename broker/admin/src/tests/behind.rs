@@ -1,12 +1,12 @@
 //! A node whose catalog is behind: what was acknowledged through another node holds here at once.
 
+use millrace_gateway::GatewayConfig;
 use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::{GroupId, Name, QueueConfig, TopicConfig};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::rig::{BATCH, Door, JSON};
-use crate::GatewayConfig;
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("a name")

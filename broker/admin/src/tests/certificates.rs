@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use millrace_gateway::GatewayConfig;
+use millrace_gateway::auth::certificate;
 use millrace_trust::{Authority, ClientTls, Secured, ServerFiles, ServerTls, new_key, self_signed};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::rig::Door;
-use crate::GatewayConfig;
-use crate::auth::certificate;
 
 /// The server's end of a connection whose client has shown a certificate.
 async fn agree(server: &ServerTls, authority: &Path, own: &Path) -> Secured {

@@ -1,9 +1,9 @@
 //! The web console, and the counters that it asks lists for.
 
+use millrace_gateway::GatewayConfig;
 use serde_json::{Value, json};
 
 use super::rig::{Answer, Door};
-use crate::GatewayConfig;
 
 async fn ask(door: &Door, path: &str, headers: &[(&str, &str)]) -> Answer {
     door.call("GET", path, headers, "").await

@@ -4,6 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, Request};
+use millrace_gateway::GatewayConfig;
+use millrace_gateway::http::body::{Body, Unread};
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::router::Found;
 use millrace_service::{Limits, Permit, Principal, Who};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
@@ -13,10 +17,6 @@ use tokio::time::timeout;
 
 use super::rig::{Door, JSON, Setting};
 use super::sockets::{LIVE, PATIENCE, Server, answer, server};
-use crate::GatewayConfig;
-use crate::http::body::{Body, Unread};
-use crate::http::call::Call;
-use crate::http::router::Found;
 
 const MIB: usize = 1024 * 1024;
 

@@ -1,7 +1,8 @@
 //! The documentation, which the program gives to the gateway.
 
+use millrace_gateway::{DocsFile, GatewayConfig};
+
 use super::rig::{Answer, Door};
-use crate::{DocsFile, GatewayConfig};
 
 const FILES: [(&str, &str); 2] = [("index.html", "<h1>Millrace</h1>"), ("docs.js", "start()")];
 

@@ -1,10 +1,10 @@
 //! A door before several data groups: what clients see is the same.
 
+use millrace_gateway::GatewayConfig;
 use millrace_model::{GroupId, ReplicatedLog as _};
 use serde_json::{Value, json};
 
 use super::rig::{Door, EVENT};
-use crate::GatewayConfig;
 
 /// A topic whose subscription leads to a queue of its own group, and to one of the other.
 async fn door() -> Door {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use millrace_gateway::GatewayConfig;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -11,7 +12,6 @@ use super::quotas::limited;
 use super::rig::Door;
 use super::sockets::{LIVE, PATIENCE, Server, answer, behind, server};
 use super::strangers::closed;
-use crate::GatewayConfig;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use millrace_gateway::http::route::Route;
 use millrace_model::access::{Deed, allows, shipped};
 use serde_json::json;
 use tokio::time::timeout;
@@ -13,7 +14,6 @@ use tokio::time::timeout;
 use super::rig::{Answer, Door};
 use super::strangers::{TOKEN, closed};
 use super::users::{ask, path};
-use crate::http::route::Route;
 use crate::routes;
 
 /// What each route needs, with the names of [`path`] and the bodies of [`ask`].

@@ -1,12 +1,12 @@
 //! One idea of what JSON is, in whatever mode an event comes: what is taken is read by filters and
 //! schemas, and the rest is refused with its place.
 
+use millrace_gateway::{GatewayConfig, HeaderEncoding};
 use millrace_model::limit::DATA_LEVELS_MAX;
 use millrace_model::{Data, Event};
 use serde_json::{Value, json};
 
 use super::rig::{Answer, BATCH, Door, EVENT, JSON};
-use crate::{GatewayConfig, HeaderEncoding};
 
 const TOPIC: &str = "/v1/topics/orders/messages?explain=true";
 

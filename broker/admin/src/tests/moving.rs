@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_gateway::GatewayConfig;
 use millrace_model::{GroupId, ReplicatedLog as _};
 use serde_json::{Value, json};
 
 use super::rig::{Door, EVENT};
-use crate::GatewayConfig;
 
 /// A door before two groups; the queue `work` is in the first.
 pub(super) async fn with_groups() -> Door {

@@ -1,10 +1,10 @@
 //! Health, metrics, the cluster, and how outages are told.
 
+use millrace_gateway::GatewayConfig;
 use millrace_model::Unavailable;
 use serde_json::json;
 
 use super::rig::Door;
-use crate::GatewayConfig;
 use millrace_service::Limits;
 
 #[tokio::test]

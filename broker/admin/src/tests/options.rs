@@ -1,8 +1,9 @@
 //! `OPTIONS`, and what web pages and webhooks are told.
 
+use millrace_gateway::GatewayConfig;
+
 use super::rig::{Answer, Door};
 use super::strangers::closed;
-use crate::GatewayConfig;
 
 const MESSAGES: &str = "/v1/topics/orders/messages";
 

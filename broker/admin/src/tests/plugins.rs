@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use millrace_gateway::GatewayConfig;
 use millrace_trust::PluginKeys;
 use serde_json::json;
 
 use super::rig::{Answer, Door};
 use super::users::{as_user, token};
-use crate::GatewayConfig;
 
 const WASM: &[(&str, &str)] = &[("content-type", "application/wasm")];
 const VERSION: &str = "/v1/plugins/router/versions/1.2.0";

@@ -11,6 +11,9 @@ use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Body;
 use jsonschema::Validator;
+use millrace_gateway::http::body::Broken;
+use millrace_gateway::server::request;
+use millrace_gateway::{Gateway, GatewayConfig};
 use millrace_model::{Data, Event, Timestamp};
 use millrace_service::{Clock, Entropy, Limits, Ports, Service};
 use prometheus_client::registry::Registry;
@@ -18,9 +21,6 @@ use serde_json::{Value, json};
 
 use super::ledger::MemoryLedger;
 use super::planner::TestPlanner;
-use crate::http::body::Broken;
-use crate::server::request;
-use crate::{Gateway, GatewayConfig};
 
 /// What every door serves as its description.
 static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
@@ -139,7 +139,7 @@ impl Door {
             limits,
             &mut registry,
         );
-        let gateway = Gateway::new(service, config, registry, Vec::new());
+        let gateway = Gateway::new(crate::router(), service, config, registry, Vec::new());
         Self {
             gateway,
             ledger,

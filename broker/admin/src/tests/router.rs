@@ -1,9 +1,9 @@
 //! Matching of methods and paths against the route table.
 
 use http::Method;
+use millrace_gateway::http::params::PARAMS_MAX;
+use millrace_gateway::http::router::Found;
 
-use crate::http::params::PARAMS_MAX;
-use crate::http::router::Found;
 use crate::routes;
 
 fn found(method: &Method, path: &str) -> String {

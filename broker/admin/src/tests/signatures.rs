@@ -1,6 +1,7 @@
 //! Requests that are signed with an access key.
 
 use futures::poll;
+use millrace_gateway::http::route::Route;
 use millrace_model::Timestamp;
 use millrace_service::Limits;
 use millrace_trust::sigv4;
@@ -9,7 +10,6 @@ use serde_json::json;
 use super::matrix::{compare, may};
 use super::rig::{Answer, Door};
 use super::users::{EVENT, body, door, kind, path};
-use crate::http::route::Route;
 
 /// The id and the secret with which a client signs.
 struct AccessKey {

@@ -5,6 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use millrace_gateway::serve;
+use millrace_gateway::{GatewayConfig, listen};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
@@ -12,8 +14,6 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::rig::{Door, Setting};
-use crate::serve;
-use crate::{GatewayConfig, listen};
 
 /// Longest wait for the server. A long poll of 30 seconds does not end within it by itself.
 pub(super) const PATIENCE: Duration = Duration::from_secs(25);

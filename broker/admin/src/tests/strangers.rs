@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use http::Request;
 use http_body_util::Full;
+use millrace_gateway::GatewayConfig;
+use millrace_gateway::http::exchange::{Client, Exchange};
+use millrace_gateway::server::request;
 use millrace_trust::Tokens;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -14,9 +17,6 @@ use tokio::time::Instant;
 use super::docs;
 use super::rig::Door;
 use super::sockets::{LIVE, Server, answer, behind};
-use crate::GatewayConfig;
-use crate::http::exchange::{Client, Exchange};
-use crate::server::request;
 
 pub(super) const TOKEN: &str = "0123456789abcdef";
 

@@ -1,13 +1,13 @@
 //! Clients that write all of their request before they look for an answer, and clients that send no
 //! more.
 
+use millrace_gateway::GatewayConfig;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::sockets::{LIVE, PATIENCE, Server, answer, long_poll, server};
-use crate::GatewayConfig;
 use millrace_service::Limits;
 
 /// More than the buffers of both ends of a connection hold.

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use millrace_gateway::http::route::Route;
 use serde_json::{Value, json};
 
 use super::docs;
 use super::rig::{Answer, Door};
-use crate::http::route::Route;
 use crate::routes;
 
 /// What everybody may ask.

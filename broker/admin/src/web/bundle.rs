@@ -10,15 +10,15 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use millrace_gateway::http::metrics::FORMATS;
+use millrace_gateway::http::{accept, host, json as answers, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::Timestamp;
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 use tokio::net::TcpListener;
 
-use crate::http::metrics::FORMATS;
-use crate::http::{accept, host, json as answers, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 use crate::web::console;
 
 /// A request that reaches further back than this, in milliseconds, gets the history of the day.

@@ -3,11 +3,10 @@
 
 use http::HeaderMap;
 use millrace_console::{INDEX, MEDIA_TYPES};
-
-use crate::http::call::Call;
-use crate::http::files::{self, File};
-use crate::problem::Failure;
-use crate::response::Response;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::files::{self, File};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 
 /// Where the console is.
 pub(crate) const PATH: &str = "/console/";

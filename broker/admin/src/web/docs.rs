@@ -1,10 +1,10 @@
 //! `GET /docs/`: the documentation. Everybody may read it.
 
-use crate::http::call::Call;
-use crate::http::config::DocsFile;
-use crate::http::files::{self, File};
-use crate::problem::Failure;
-use crate::response::{JSON, Response};
+use millrace_gateway::DocsFile;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::files::{self, File};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::{JSON, Response};
 
 /// Where the documentation is.
 pub(crate) const PATH: &str = "/docs/";

@@ -3,12 +3,12 @@
 use http::header::{CACHE_CONTROL, HOST};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue};
+use millrace_gateway::http::accept;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::{JSON, Response};
 use serde_json::json;
 
-use crate::http::accept;
-use crate::http::call::Call;
-use crate::problem::Failure;
-use crate::response::{JSON, Response};
 use crate::web::{console, docs};
 
 /// The media types of the page; the first is the default.

@@ -12,7 +12,7 @@ use crate::http::state::GatewayState;
 const USER: &str = "millrace:user/";
 
 /// Notes who the client of a new connection is, if it has shown a certificate of a user.
-pub(crate) fn log_in(gateway: &GatewayState, stream: &Secured) -> Option<Arc<LoggedIn>> {
+pub fn log_in(gateway: &GatewayState, stream: &Secured) -> Option<Arc<LoggedIn>> {
     let certificate = stream.certificate()?;
     let Some(user) = user(&certificate) else {
         tracing::debug!(

@@ -21,14 +21,14 @@ use crate::http::state::GatewayState;
 const SESSION: HeaderName = HeaderName::from_static("millrace-session");
 
 /// How long a session lasts, in seconds.
-pub(crate) const LIFETIME_SECONDS: u64 = 12 * 3_600;
+pub const LIFETIME_SECONDS: u64 = 12 * 3_600;
 
 /// Longest token that fits, in bytes: browsers drop cookies of more than 4,096.
-pub(crate) const TOKEN_BYTES_MAX: usize = 2_900;
+pub const TOKEN_BYTES_MAX: usize = 2_900;
 
 /// The cookie that keeps a token until `ends_at`, for whoever knows `session`. `shared` is the
 /// secret of the nodes.
-pub(crate) fn keeping(
+pub fn keeping(
     head: &Parts,
     token: &[u8],
     ends_at: Timestamp,
@@ -40,7 +40,7 @@ pub(crate) fn keeping(
 }
 
 /// The cookie that makes the browser forget the one before.
-pub(crate) fn forgotten(head: &Parts) -> HeaderValue {
+pub fn forgotten(head: &Parts) -> HeaderValue {
     cookie(head, "", 0)
 }
 

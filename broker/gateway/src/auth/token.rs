@@ -116,12 +116,12 @@ fn unauthenticated() -> Failure {
 }
 
 /// The refusal with the schemes that the broker knows: clients ask for a password then.
-pub(crate) fn challenged(failure: Failure) -> Failure {
+pub fn challenged(failure: Failure) -> Failure {
     failure.with(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer, Basic"))
 }
 
 /// The token that a request sends itself.
-pub(crate) fn sent_by(head: &Parts) -> Option<Cow<'_, [u8]>> {
+pub fn sent_by(head: &Parts) -> Option<Cow<'_, [u8]>> {
     head.headers.get(AUTHORIZATION).and_then(sent)
 }
 

@@ -9,7 +9,7 @@ use crate::response::Response;
 /// The place in `offers`, a list of media types, of the one that the client likes best; of several
 /// that it likes equally the first. A client that takes none of them gets the first: an answer in
 /// another form helps more than a refusal.
-pub(crate) fn choose(headers: &HeaderMap, offers: &[&str]) -> usize {
+pub fn choose(headers: &HeaderMap, offers: &[&str]) -> usize {
     let ranges: Vec<Range<'_>> = headers
         .get_all(ACCEPT)
         .iter()
@@ -73,7 +73,7 @@ fn quality(ranges: &[Range<'_>], offer: &str) -> f32 {
 }
 
 /// An answer that was chosen by `Accept`.
-pub(crate) fn answer(text: String, content_type: &'static str) -> Response {
+pub fn answer(text: String, content_type: &'static str) -> Response {
     let mut response = json::raw(StatusCode::OK, text);
     let content_type = HeaderValue::from_static(content_type);
     response.headers_mut().insert(CONTENT_TYPE, content_type);

@@ -17,10 +17,10 @@ use crate::http::encoding::{self, too_large};
 use crate::problem::Failure;
 
 /// The body of a request: hyper's, or a test's.
-pub(crate) type Body = BoxBody<Bytes, Broken>;
+pub type Body = BoxBody<Bytes, Broken>;
 
 /// Why a body ended early.
-pub(crate) type Broken = Box<dyn std::error::Error + Send + Sync>;
+pub type Broken = Box<dyn std::error::Error + Send + Sync>;
 
 /// Most bytes of an unwanted body that are read and discarded, so that a client that is still
 /// writing gets to read its answer. Past it the connection is closed.
@@ -41,7 +41,7 @@ const SMALL_BYTES_MAX: u64 = 16 * 1024;
 /// for an answer only when all of their request is written, and a connection that is closed with
 /// input unread is reset.
 #[derive(Clone)]
-pub(crate) struct Unread {
+pub struct Unread {
     held: Arc<Mutex<Held>>,
     /// Whether the client waits for "100 Continue": it has sent nothing yet, and reading would ask
     /// for it.
@@ -61,7 +61,7 @@ enum Held {
 
 impl Unread {
     /// The body of a request with these headers.
-    pub(crate) fn new(body: Body, headers: &HeaderMap) -> Self {
+    pub fn new(body: Body, headers: &HeaderMap) -> Self {
         let is_empty = body.is_end_stream();
         let held = if is_empty {
             Held::Nothing

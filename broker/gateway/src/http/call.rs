@@ -19,22 +19,25 @@ use crate::problem::Failure;
 const ACCOUNT: HeaderName = HeaderName::from_static("millrace-account");
 
 /// A request with what the handlers need of it.
-pub(crate) struct Call {
-    pub(crate) gateway: GatewayState,
+pub struct Call {
+    /// The state that all requests share.
+    pub gateway: GatewayState,
     /// The broker, as the account of the request sees it.
-    pub(crate) service: Service,
+    pub service: Service,
     /// Who asks.
-    pub(crate) principal: Principal,
+    pub principal: Principal,
     /// The query parameters of the route. The double reference is half the size of a slice.
-    pub(crate) known: &'static &'static [Param],
-    pub(crate) head: Parts,
-    pub(crate) params: Params,
+    pub known: &'static &'static [Param],
+    /// The method, URI and headers.
+    pub head: Parts,
+    /// The parameters of the path.
+    pub params: Params,
     /// The body; the first read takes it.
-    pub(crate) unread: Unread,
+    pub unread: Unread,
     /// What the connection tells of its client.
-    pub(crate) exchange: Arc<Exchange>,
+    pub exchange: Arc<Exchange>,
     /// The request's share of the node's memory budget, given back when it is answered.
-    pub(crate) permit: Permit,
+    pub permit: Permit,
 }
 
 impl Call {
@@ -63,12 +66,12 @@ impl Call {
     }
 
     /// The service, scoped to the account of the request.
-    pub(crate) fn service(&self) -> &Service {
+    pub fn service(&self) -> &Service {
         &self.service
     }
 
     /// The part of the path that the route names `name`, decoded.
-    pub(crate) fn param(&self, name: &str) -> &str {
+    pub fn param(&self, name: &str) -> &str {
         self.params.get(self.head.uri.path(), name).unwrap_or("")
     }
 
@@ -76,7 +79,7 @@ impl Call {
     ///
     /// # Errors
     /// 400 `invalid_name`.
-    pub(crate) fn name(&self, name: &str) -> Result<Name, Failure> {
+    pub fn name(&self, name: &str) -> Result<Name, Failure> {
         Name::new(self.param(name)).map_err(|error| bad_name(name, &error.to_string()))
     }
 
@@ -85,7 +88,7 @@ impl Call {
     ///
     /// # Errors
     /// 400 `invalid_name`.
-    pub(crate) fn name_other_than(&self, name: &str, reserved: &str) -> Result<Name, Failure> {
+    pub fn name_other_than(&self, name: &str, reserved: &str) -> Result<Name, Failure> {
         if self.param(name) == reserved {
             let why = format!("the name {reserved:?} is reserved: another route uses its path");
             return Err(bad_name(name, &why));
@@ -97,7 +100,7 @@ impl Call {
     ///
     /// # Errors
     /// 400 `invalid_sequence`.
-    pub(crate) fn sequence(&self) -> Result<u64, Failure> {
+    pub fn sequence(&self) -> Result<u64, Failure> {
         let sequence = self.param("sequence").parse().ok();
         sequence
             .filter(|sequence| *sequence <= SEQUENCE_MAX)
@@ -111,13 +114,13 @@ impl Call {
     ///
     /// # Errors
     /// 400 `unknown_parameter` or `invalid_parameter`.
-    pub(crate) fn query(&self) -> Result<Query, Failure> {
+    pub fn query(&self) -> Result<Query, Failure> {
         Query::parse(self.head.uri.query().unwrap_or(""), self.known)
     }
 
     /// Lets go of all of the head but the path: while a request waits, a few bytes of its head
     /// would keep hyper's whole buffer in memory.
-    pub(crate) fn keep_path_only(&mut self) {
+    pub fn keep_path_only(&mut self) {
         self.head.headers = HeaderMap::new();
         if let Ok(uri) = Uri::try_from(self.head.uri.path()) {
             self.head.uri = uri;
@@ -128,11 +131,7 @@ impl Call {
     ///
     /// # Errors
     /// 408, 413 with `code`, 415, 429, or 400 when the connection broke.
-    pub(crate) async fn read_body(
-        &mut self,
-        limit: usize,
-        code: &'static str,
-    ) -> Result<Bytes, Failure> {
+    pub async fn read_body(&mut self, limit: usize, code: &'static str) -> Result<Bytes, Failure> {
         let reading = Reading {
             headers: &self.head.headers,
             permit: &mut self.permit,
@@ -163,6 +162,6 @@ fn invalid_account(detail: impl Into<String>) -> ServiceError {
 }
 
 /// 400: a part of the path is not a name.
-pub(crate) fn bad_name(param: &str, detail: &str) -> Failure {
+pub fn bad_name(param: &str, detail: &str) -> Failure {
     Failure::new("invalid_name", detail).at(param)
 }

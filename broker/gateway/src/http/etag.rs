@@ -11,7 +11,7 @@ use crate::problem::Failure;
 ///
 /// # Errors
 /// 400 `invalid_header`.
-pub(crate) fn precondition(headers: &HeaderMap) -> Result<Precondition, Failure> {
+pub fn precondition(headers: &HeaderMap) -> Result<Precondition, Failure> {
     Ok(Precondition {
         matches: tags(headers, &IF_MATCH)?,
         matches_none: tags(headers, &IF_NONE_MATCH)?,
@@ -22,7 +22,7 @@ pub(crate) fn precondition(headers: &HeaderMap) -> Result<Precondition, Failure>
 ///
 /// # Errors
 /// 400 `invalid_header`.
-pub(crate) fn is_known(headers: &HeaderMap, present: Revision) -> Result<bool, Failure> {
+pub fn is_known(headers: &HeaderMap, present: Revision) -> Result<bool, Failure> {
     let precondition = Precondition {
         matches_none: tags(headers, &IF_NONE_MATCH)?,
         ..Precondition::default()

@@ -15,15 +15,15 @@ pub(crate) const LOOK_MAX: Duration = Duration::from_millis(100);
 
 /// Who is at the other end of a connection.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Client {
+pub struct Client {
     /// The address.
-    pub(crate) address: Option<IpAddr>,
+    pub address: Option<IpAddr>,
     /// The limits of a client that has not shown yet who it is; `None` for all others.
-    pub(crate) preauth: Option<Arc<PreAuthClient>>,
+    pub preauth: Option<Arc<PreAuthClient>>,
     /// Who the client is by its certificate, if it has shown one of a user.
-    pub(crate) login: Option<Arc<LoggedIn>>,
+    pub login: Option<Arc<LoggedIn>>,
     /// The connection, as the limits of users count it.
-    pub(crate) connection: Arc<ClientConnection>,
+    pub connection: Arc<ClientConnection>,
 }
 
 impl Client {
@@ -35,7 +35,7 @@ impl Client {
 
 /// The state of the request that a connection serves; one for all requests of the connection.
 #[derive(Debug, Default)]
-pub(crate) struct Exchange {
+pub struct Exchange {
     client: Client,
     /// Whether a request is being served: then no head is waited for.
     is_serving: AtomicBool,
@@ -50,7 +50,7 @@ pub(crate) struct Exchange {
 
 impl Exchange {
     /// The exchange of a connection with this client.
-    pub(crate) fn with(client: Client) -> Self {
+    pub fn with(client: Client) -> Self {
         Self {
             client,
             ..Self::default()
@@ -85,13 +85,13 @@ impl Exchange {
     }
 
     /// Whether the client was seen to send no more.
-    pub(crate) fn has_left(&self) -> bool {
+    pub fn has_left(&self) -> bool {
         self.has_left.load(Ordering::Relaxed)
     }
 
     /// Ready when the client sends no more. The two cases, a client that is gone and one that still
     /// reads, look the same, so the handler should lease no more messages.
-    pub(crate) async fn left(&self) {
+    pub async fn left(&self) {
         if !self.has_left() {
             self.is_watched.store(true, Ordering::Relaxed);
             self.left.notified().await;
@@ -110,11 +110,11 @@ impl Exchange {
 }
 
 /// A request of a connection is being served, as long as this lives.
-pub(crate) struct Serving(Arc<Exchange>);
+pub struct Serving(Arc<Exchange>);
 
 impl Serving {
     /// From now on.
-    pub(crate) fn begin(exchange: &Arc<Exchange>) -> Self {
+    pub fn begin(exchange: &Arc<Exchange>) -> Self {
         exchange.is_serving.store(true, Ordering::Relaxed);
         Self(Arc::clone(exchange))
     }

@@ -15,13 +15,15 @@ use crate::http::{encoding, json};
 use crate::response::Response;
 
 /// A file, and what browsers must know of it.
-pub(crate) struct File {
-    pub(crate) bytes: Cow<'static, [u8]>,
-    pub(crate) media_type: &'static str,
+pub struct File {
+    /// The uncompressed content.
+    pub bytes: Cow<'static, [u8]>,
+    /// The value of `Content-Type`.
+    pub media_type: &'static str,
     /// Another text has another digest. It has no quotes.
-    pub(crate) digest: String,
+    pub digest: String,
     /// What the page may do (`Content-Security-Policy`).
-    pub(crate) policy: &'static str,
+    pub policy: &'static str,
 }
 
 /// What every file says of itself. Browsers ask each time whether a file has changed, since names
@@ -34,7 +36,7 @@ const HEADERS: [(HeaderName, &str); 4] = [
 ];
 
 /// The answer that leads to another path.
-pub(crate) fn redirect(path: &'static str) -> Response {
+pub fn redirect(path: &'static str) -> Response {
     let mut response = json::empty(StatusCode::TEMPORARY_REDIRECT);
     let headers = response.headers_mut();
     headers.insert(LOCATION, HeaderValue::from_static(path));
@@ -43,7 +45,7 @@ pub(crate) fn redirect(path: &'static str) -> Response {
 }
 
 /// Gives a file to whoever sent these headers, unless the browser has it already.
-pub(crate) async fn serve(headers: &HeaderMap, file: File) -> Response {
+pub async fn serve(headers: &HeaderMap, file: File) -> Response {
     let policy = HeaderValue::from_static(file.policy);
     // Weak, since it names the file in both encodings.
     let tag = format!("W/\"{}\"", file.digest);

@@ -29,7 +29,7 @@ pub(crate) fn check(version: Version, headers: &HeaderMap) -> Result<(), Failure
 }
 
 /// The host that a request asks, with its port if that is named. HTTP/2 has it in the target.
-pub(crate) fn asked(head: &Parts) -> &str {
+pub fn asked(head: &Parts) -> &str {
     let header = head.headers.get(HOST).and_then(|it| it.to_str().ok());
     let target = || head.uri.authority().map(Authority::as_str);
     header.or_else(target).unwrap_or_default()

@@ -1,6 +1,6 @@
 //! JSON request bodies, and JSON answers.
 
-pub(crate) mod deprecated;
+pub mod deprecated;
 mod read_only;
 mod utf16;
 mod words;
@@ -33,7 +33,7 @@ const TREE_CHARGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 ///
 /// # Errors
 /// Those of [`Call::read_body`], and 415 `unsupported_media_type`.
-pub(crate) async fn read(call: &mut Call) -> Result<Bytes, Failure> {
+pub async fn read(call: &mut Call) -> Result<Bytes, Failure> {
     read_up_to(call, limit::CONFIG_BYTES_MAX).await
 }
 
@@ -41,7 +41,7 @@ pub(crate) async fn read(call: &mut Call) -> Result<Bytes, Failure> {
 ///
 /// # Errors
 /// Those of [`read`].
-pub(crate) async fn read_up_to(call: &mut Call, limit: usize) -> Result<Bytes, Failure> {
+pub async fn read_up_to(call: &mut Call, limit: usize) -> Result<Bytes, Failure> {
     let content_type = call.head.headers.get(CONTENT_TYPE);
     let text = content_type.map(|value| value.to_str().unwrap_or(""));
     if text.is_some_and(|text| !media_type::is_json(text)) {
@@ -71,7 +71,7 @@ pub(crate) fn without_bom(text: Bytes) -> Bytes {
 ///
 /// # Errors
 /// Those of [`read`] and [`parse`].
-pub(crate) async fn body<T: DeserializeOwned>(call: &mut Call) -> Result<T, Failure> {
+pub async fn body<T: DeserializeOwned>(call: &mut Call) -> Result<T, Failure> {
     let body = read(call).await?;
     parse(&body)
 }
@@ -82,7 +82,7 @@ pub(crate) async fn body<T: DeserializeOwned>(call: &mut Call) -> Result<T, Fail
 /// # Errors
 /// Those of [`body`], and 400 `invalid_value` at a number that no 64-bit integer or double holds,
 /// and at a name that is not `name`.
-pub(crate) async fn config<T: DeserializeOwned>(
+pub async fn config<T: DeserializeOwned>(
     call: &mut Call,
     name: &Name,
     read_only: &[&str],
@@ -94,7 +94,7 @@ pub(crate) async fn config<T: DeserializeOwned>(
 ///
 /// # Errors
 /// Those of [`config`].
-pub(crate) fn parse_config<T: DeserializeOwned>(
+pub fn parse_config<T: DeserializeOwned>(
     body: &[u8],
     name: &Name,
     read_only: &[&str],
@@ -109,7 +109,7 @@ pub(crate) fn parse_config<T: DeserializeOwned>(
 ///
 /// # Errors
 /// Those of [`body`], and 400 `invalid_value` at a number that no 64-bit integer or double holds.
-pub(crate) async fn exact_body<T: DeserializeOwned>(call: &mut Call) -> Result<T, Failure> {
+pub async fn exact_body<T: DeserializeOwned>(call: &mut Call) -> Result<T, Failure> {
     let body = read_document(call).await?;
     if_exact(parse(&body)?, &body)
 }
@@ -118,7 +118,7 @@ pub(crate) async fn exact_body<T: DeserializeOwned>(call: &mut Call) -> Result<T
 ///
 /// # Errors
 /// Those of [`body`].
-pub(crate) async fn keyed_body<T: DeserializeOwned>(
+pub async fn keyed_body<T: DeserializeOwned>(
     call: &mut Call,
 ) -> Result<(T, Option<IdempotencyKey>), Failure> {
     let body = read(call).await?;
@@ -129,7 +129,7 @@ pub(crate) async fn keyed_body<T: DeserializeOwned>(
 ///
 /// # Errors
 /// Those of [`exact_body`].
-pub(crate) async fn keyed_exact_body<T: DeserializeOwned>(
+pub async fn keyed_exact_body<T: DeserializeOwned>(
     call: &mut Call,
 ) -> Result<(T, Option<IdempotencyKey>), Failure> {
     let body = read_document(call).await?;
@@ -167,7 +167,7 @@ fn if_exact<T>(parsed: T, text: &[u8]) -> Result<T, Failure> {
 /// # Errors
 /// 400: `malformed_json`, `unknown_field`, `missing_field`, `duplicate_field`, `unsupported_value`
 /// or `invalid_value`, with the JSON Pointer of the place.
-pub(crate) fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Failure> {
+pub fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Failure> {
     // serde would read the fields of a type from an array too.
     let first = text.iter().find(|byte| !byte.is_ascii_whitespace());
     if first != Some(&b'{') {
@@ -239,28 +239,28 @@ fn pointer(path: &Path) -> String {
 }
 
 /// An answer with a JSON body.
-pub(crate) fn answer(status: StatusCode, body: &impl Serialize) -> Response {
+pub fn answer(status: StatusCode, body: &impl Serialize) -> Response {
     /// Room for the answer to one event.
     const BYTES: usize = 256;
     raw(status, text(body, BYTES))
 }
 
 /// JSON text, which will have about so many bytes.
-pub(crate) fn text(body: &impl Serialize, bytes: usize) -> Vec<u8> {
+pub fn text(body: &impl Serialize, bytes: usize) -> Vec<u8> {
     let mut text = Vec::with_capacity(bytes);
     serde_json::to_writer(&mut text, body).expect("answers have string keys only");
     text
 }
 
 /// An answer with JSON text, whose memory `charge` has reserved.
-pub(crate) fn charged(charge: Charge, text: impl AsRef<[u8]> + Send + 'static) -> Response {
+pub fn charged(charge: Charge, text: impl AsRef<[u8]> + Send + 'static) -> Response {
     let mut response = raw(StatusCode::OK, charge.hold(text));
     response.extensions_mut().insert(Charged);
     response
 }
 
 /// An answer with JSON text.
-pub(crate) fn raw(status: StatusCode, text: impl Into<Bytes>) -> Response {
+pub fn raw(status: StatusCode, text: impl Into<Bytes>) -> Response {
     let mut response = Response::new(Body::Whole(text.into()));
     *response.status_mut() = status;
     let json = HeaderValue::from_static(JSON);
@@ -269,12 +269,12 @@ pub(crate) fn raw(status: StatusCode, text: impl Into<Bytes>) -> Response {
 }
 
 /// An answer with a JSON body and the version of what it shows.
-pub(crate) fn versioned(status: StatusCode, version: Revision, body: &impl Serialize) -> Response {
+pub fn versioned(status: StatusCode, version: Revision, body: &impl Serialize) -> Response {
     with_version(answer(status, body), version)
 }
 
 /// 201 for what was created, 200 for what was changed or confirmed.
-pub(crate) fn put_status(is_new: bool) -> StatusCode {
+pub fn put_status(is_new: bool) -> StatusCode {
     if is_new {
         StatusCode::CREATED
     } else {
@@ -283,12 +283,12 @@ pub(crate) fn put_status(is_new: bool) -> StatusCode {
 }
 
 /// 304: the client knows this version.
-pub(crate) fn not_modified(version: Revision) -> Response {
+pub fn not_modified(version: Revision) -> Response {
     with_version(empty(StatusCode::NOT_MODIFIED), version)
 }
 
 /// An answer without a body.
-pub(crate) fn empty(status: StatusCode) -> Response {
+pub fn empty(status: StatusCode) -> Response {
     let mut response = Response::default();
     *response.status_mut() = status;
     response

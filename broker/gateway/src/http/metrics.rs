@@ -2,7 +2,7 @@
 //! gateway adds its own and serves all of them. Counting is a few relaxed additions: no locks, no
 //! maps.
 
-pub(crate) mod classic;
+pub mod classic;
 mod problems;
 mod providers;
 mod routes;
@@ -23,17 +23,17 @@ pub(crate) use routes::RouteMetrics;
 
 /// The media types of the text: the format of Prometheus, which comes first and is the default, and
 /// OpenMetrics.
-pub(crate) const FORMATS: &[&str] = &[
+pub const FORMATS: &[&str] = &[
     "text/plain; version=0.0.4; charset=utf-8",
     "application/openmetrics-text; version=1.0.0; charset=utf-8",
 ];
 
 /// The place of OpenMetrics in [`FORMATS`].
-pub(crate) const OPENMETRICS: usize = 1;
+pub const OPENMETRICS: usize = 1;
 
 /// The registry of the process, and what the gateway counts itself.
 #[derive(Debug)]
-pub(crate) struct Metrics {
+pub struct Metrics {
     registry: Registry,
     routes: Arc<Routes>,
     problems: Arc<Problems>,
@@ -44,7 +44,7 @@ pub(crate) struct Metrics {
 impl Metrics {
     /// The counters of the gateway at zero, and what other rooms have put into `registry`.
     /// `routes` are methods and paths; `actions` are the operations of protocol adapters.
-    pub(crate) fn new(
+    pub fn new(
         mut registry: Registry,
         routes: impl Iterator<Item = (&'static str, &'static str)>,
         actions: impl Iterator<Item = &'static str>,
@@ -90,7 +90,7 @@ impl Metrics {
     ///
     /// # Errors
     /// 500 when a metric cannot be written as text.
-    pub(crate) fn text(&self, format: usize) -> Result<String, Failure> {
+    pub fn text(&self, format: usize) -> Result<String, Failure> {
         let mut text = String::with_capacity(64 * 1024);
         encode(&mut text, &self.registry).map_err(|_| Failure::internal("a metric has no text"))?;
         Ok(match format {

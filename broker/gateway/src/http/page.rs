@@ -13,12 +13,12 @@ use crate::problem::Failure;
 
 /// A page of a list.
 #[derive(Debug, Serialize)]
-pub(crate) struct Page<T> {
+pub struct Page<T> {
     /// The items, in order.
-    pub(crate) items: Vec<T>,
+    pub items: Vec<T>,
     /// What to pass as `after` for the next page; absent on the last.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) next: Option<String>,
+    pub next: Option<String>,
 }
 
 impl<T: ToSchema> PartialSchema for Page<T> {
@@ -49,7 +49,7 @@ impl<T: ToSchema> ToSchema for Page<T> {
 
 /// Makes a page of up to `limit` items. The service lists one extra item if more follow. The page
 /// ends early where it would pass [`limit::RECEIVE_BYTES_MAX`].
-pub(crate) fn by_name<'a, T, N: ToString, S: Serialize>(
+pub fn by_name<'a, T, N: ToString, S: Serialize>(
     things: &'a [T],
     limit: u32,
     name: impl Fn(&'a T) -> N,
@@ -73,6 +73,6 @@ pub(crate) fn by_name<'a, T, N: ToString, S: Serialize>(
 ///
 /// # Errors
 /// 500 if the stored event is not JSON, which is a bug.
-pub(crate) fn stored(event: &[u8]) -> Result<&RawValue, Failure> {
+pub fn stored(event: &[u8]) -> Result<&RawValue, Failure> {
     serde_json::from_slice(event).map_err(|_| Failure::internal("a stored event is not JSON"))
 }

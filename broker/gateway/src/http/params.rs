@@ -6,11 +6,11 @@ use millrace_model::Account;
 use percent_encoding::percent_decode_str;
 
 /// Most parts of a path that a route names.
-pub(crate) const PARAMS_MAX: usize = 3;
+pub const PARAMS_MAX: usize = 3;
 
 /// The parts of a path that its route names, decoded.
 #[derive(Debug, Default)]
-pub(crate) struct Params([Option<(&'static str, Text)>; PARAMS_MAX]);
+pub struct Params([Option<(&'static str, Text)>; PARAMS_MAX]);
 
 /// A part of a path.
 #[derive(Debug)]
@@ -66,10 +66,7 @@ impl Params {
     }
 
     /// All parameters.
-    pub(crate) fn iter<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> impl Iterator<Item = (&'static str, &'a str)> {
+    pub fn iter<'a>(&'a self, path: &'a str) -> impl Iterator<Item = (&'static str, &'a str)> {
         let text = move |text: &'a Text| match text {
             Text::Plain(place) => path.get(place.clone()).unwrap_or(""),
             Text::Decoded(text) => text,

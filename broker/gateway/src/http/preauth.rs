@@ -106,7 +106,7 @@ impl PreAuthLimits {
 
 /// A client of whom nobody knows yet who it is.
 #[derive(Debug)]
-pub(crate) struct PreAuthClient {
+pub struct PreAuthClient {
     network: Network,
     /// How many came before.
     number: u64,

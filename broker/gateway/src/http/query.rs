@@ -10,15 +10,18 @@ use crate::problem::Failure;
 
 /// A parameter that a route knows; `routes.rs` lists them, and the served document shows them.
 #[derive(Debug)]
-pub(crate) struct Param {
-    pub(crate) name: &'static str,
-    pub(crate) kind: Kind,
-    pub(crate) about: &'static str,
+pub struct Param {
+    /// The key in the query string.
+    pub name: &'static str,
+    /// The values that it accepts.
+    pub kind: Kind,
+    /// Its description in the OpenAPI document.
+    pub about: &'static str,
 }
 
 /// What a parameter holds.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// `true` or `false`.
     Flag,
     /// A whole number between two inclusive bounds.
@@ -32,7 +35,7 @@ pub(crate) enum Kind {
 }
 
 /// `?limit=`.
-pub(crate) const LIMIT: Param = Param {
+pub const LIMIT: Param = Param {
     name: "limit",
     kind: Kind::Number(1, limit::PAGE_ITEMS_MAX as u64),
     about: "Maximum number of items per page.",
@@ -60,19 +63,19 @@ const USAGE: Param = Param {
 };
 
 /// The parameters of a list by name.
-pub(crate) const PAGE: &[Param] = &[PREFIX, LIMIT, AFTER];
+pub const PAGE: &[Param] = &[PREFIX, LIMIT, AFTER];
 
 /// The parameters of a list by name that can have counters.
-pub(crate) const COUNTED_PAGE: &[Param] = &[PREFIX, LIMIT, AFTER, USAGE];
+pub const COUNTED_PAGE: &[Param] = &[PREFIX, LIMIT, AFTER, USAGE];
 
 /// The parameters of one thing that can have counters.
-pub(crate) const COUNTED: &[Param] = &[USAGE];
+pub const COUNTED: &[Param] = &[USAGE];
 
 /// Largest sequence that a request may name: every JSON parser reads it exactly.
-pub(crate) const SEQUENCE_MAX: u64 = (1 << 53) - 1;
+pub const SEQUENCE_MAX: u64 = (1 << 53) - 1;
 
 /// `?after=` of a list by sequence.
-pub(crate) const AFTER_SEQUENCE: Param = Param {
+pub const AFTER_SEQUENCE: Param = Param {
     name: "after",
     kind: Kind::Number(0, SEQUENCE_MAX),
     about: "Only larger sequences; use `next` from the previous page.",
@@ -80,14 +83,14 @@ pub(crate) const AFTER_SEQUENCE: Param = Param {
 
 /// The parameters of a request, decoded and checked by kind.
 #[derive(Debug, Default)]
-pub(crate) struct Query(Vec<(&'static str, String)>);
+pub struct Query(Vec<(&'static str, String)>);
 
 impl Query {
     /// Reads `text`, in which only `known` parameters may stand, each once.
     ///
     /// # Errors
     /// 400 `unknown_parameter` or `invalid_parameter`.
-    pub(crate) fn parse(text: &str, known: &'static [Param]) -> Result<Self, Failure> {
+    pub fn parse(text: &str, known: &'static [Param]) -> Result<Self, Failure> {
         let mut query = Self::default();
         if text.is_empty() {
             return Ok(query);
@@ -110,23 +113,23 @@ impl Query {
     }
 
     /// The value of a parameter.
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+    pub fn get(&self, name: &str) -> Option<&str> {
         let found = self.0.iter().find(|(key, _)| *key == name);
         found.map(|(_, value)| value.as_str())
     }
 
     /// Whether a flag is `true`.
-    pub(crate) fn flag(&self, name: &str) -> bool {
+    pub fn flag(&self, name: &str) -> bool {
         self.get(name) == Some("true")
     }
 
     /// A number. What does not fit has been refused by [`Query::parse`].
-    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Option<T> {
+    pub fn number<T: FromStr>(&self, name: &str) -> Option<T> {
         self.get(name)?.parse().ok()
     }
 
     /// Which part of a list by name is wanted.
-    pub(crate) fn span(&self) -> Span<'_> {
+    pub fn span(&self) -> Span<'_> {
         Span {
             prefix: self.get("prefix").unwrap_or(""),
             after: self.get("after").unwrap_or(""),
@@ -135,7 +138,7 @@ impl Query {
     }
 
     /// `?limit=`, or the usual page.
-    pub(crate) fn limit(&self) -> u32 {
+    pub fn limit(&self) -> u32 {
         self.number("limit").unwrap_or(limit::PAGE_ITEMS_DEFAULT)
     }
 }
@@ -191,6 +194,6 @@ fn unknown(name: &str, known: &[Param]) -> Failure {
 }
 
 /// The failure of a parameter with a value that is not allowed.
-pub(crate) fn invalid(name: &str, detail: &str) -> Failure {
+pub fn invalid(name: &str, detail: &str) -> Failure {
     Failure::new("invalid_parameter", format!("{name} {detail}")).at(name)
 }

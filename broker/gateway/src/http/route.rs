@@ -12,37 +12,48 @@ use crate::http::shape::{Gives, Shape, Takes};
 use crate::problem::Failure;
 use crate::response::Response;
 
+/// Error statuses of a request that a data group serves.
+pub const ASK: &[u16] = &[400, 404, 429, 500, 503, 504, 507];
+/// The same, for a request with a body.
+pub const VERB: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503, 504, 507];
+
 /// A request that is being handled.
-pub(crate) type Handled = BoxFuture<'static, Result<Response, Failure>>;
+pub type Handled = BoxFuture<'static, Result<Response, Failure>>;
 
 /// What handles a request.
-type Handler = Box<dyn Fn(Call) -> Handled + Send + Sync>;
+pub type Handler = Box<dyn Fn(Call) -> Handled + Send + Sync>;
 
 /// One route.
-pub(crate) struct Route {
-    pub(crate) method: Method,
-    pub(crate) path: &'static str,
+pub struct Route {
+    /// `GET` also serves `HEAD`.
+    pub method: Method,
+    /// A pattern such as `/v1/queues/{queue}`.
+    pub path: &'static str,
     /// Its `operationId`.
-    pub(crate) id: &'static str,
-    pub(crate) handler: Handler,
+    pub id: &'static str,
+    /// Produces the response.
+    pub handler: Handler,
     /// Its place in the table.
-    pub(crate) index: usize,
-    pub(crate) query: &'static [Param],
+    pub index: usize,
+    /// The query parameters that it accepts.
+    pub query: &'static [Param],
     /// Whether it counts against the bounds of admission: what brings data in does, what takes it
     /// out does not.
     pub(crate) is_held_back: bool,
     /// Whether it honours `If-Match` and `If-None-Match`.
-    pub(crate) has_version: bool,
+    pub has_version: bool,
     /// Whether it has a JSON body and honours `Idempotency-Key`.
-    pub(crate) is_keyed: bool,
-    pub(crate) takes: Takes,
-    pub(crate) gives: Vec<Gives>,
+    pub is_keyed: bool,
+    /// The request body.
+    pub takes: Takes,
+    /// The successful responses.
+    pub gives: Vec<Gives>,
     /// The statuses of its refusals.
-    pub(crate) refuses: &'static [u16],
+    pub refuses: &'static [u16],
 }
 
 /// A route of this method.
-pub(crate) fn get<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
+pub fn get<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
 where
     F: Future<Output = Result<Response, Failure>> + Send + 'static,
 {
@@ -50,7 +61,7 @@ where
 }
 
 /// A route of this method.
-pub(crate) fn put<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
+pub fn put<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
 where
     F: Future<Output = Result<Response, Failure>> + Send + 'static,
 {
@@ -58,7 +69,7 @@ where
 }
 
 /// A route of this method.
-pub(crate) fn post<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
+pub fn post<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
 where
     F: Future<Output = Result<Response, Failure>> + Send + 'static,
 {
@@ -66,7 +77,7 @@ where
 }
 
 /// A route of this method.
-pub(crate) fn delete<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
+pub fn delete<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
 where
     F: Future<Output = Result<Response, Failure>> + Send + 'static,
 {
@@ -94,27 +105,32 @@ impl Route {
         }
     }
 
-    pub(crate) fn query(mut self, query: &'static [Param]) -> Self {
+    /// Accepts these query parameters.
+    pub fn query(mut self, query: &'static [Param]) -> Self {
         self.query = query;
         self
     }
 
-    pub(crate) fn never_held_back(mut self) -> Self {
+    /// Exempts the route from admission control.
+    pub fn never_held_back(mut self) -> Self {
         self.is_held_back = false;
         self
     }
 
-    pub(crate) fn versioned(mut self) -> Self {
+    /// Honours `If-Match` and `If-None-Match`.
+    pub fn versioned(mut self) -> Self {
         self.has_version = true;
         self
     }
 
-    pub(crate) fn keyed(mut self) -> Self {
+    /// Honours `Idempotency-Key`.
+    pub fn keyed(mut self) -> Self {
         self.is_keyed = true;
         self
     }
 
-    pub(crate) fn takes<T: utoipa::ToSchema>(mut self, required: bool) -> Self {
+    /// Takes a JSON body.
+    pub fn takes<T: utoipa::ToSchema>(mut self, required: bool) -> Self {
         self.takes = Takes::Json(Shape::of::<T>(), required);
         self
     }
@@ -124,47 +140,56 @@ impl Route {
         self
     }
 
-    pub(crate) fn takes_component(mut self) -> Self {
+    /// Takes a WebAssembly component.
+    pub fn takes_component(mut self) -> Self {
         self.takes = Takes::Component;
         self
     }
 
-    pub(crate) fn gives<T: utoipa::ToSchema>(mut self, status: u16) -> Self {
+    /// Adds a JSON response.
+    pub fn gives<T: utoipa::ToSchema>(mut self, status: u16) -> Self {
         self.gives.push(Gives::Json(status, Shape::of::<T>()));
         self
     }
 
-    pub(crate) fn gives_nothing(mut self, status: u16) -> Self {
+    /// Adds a response without a body.
+    pub fn gives_nothing(mut self, status: u16) -> Self {
         self.gives.push(Gives::Nothing(status));
         self
     }
 
-    pub(crate) fn gives_object(mut self, status: u16) -> Self {
+    /// Adds a JSON response without a schema.
+    pub fn gives_object(mut self, status: u16) -> Self {
         self.gives.push(Gives::Object(status));
         self
     }
 
-    pub(crate) fn gives_text(mut self, media_types: &'static [&'static str]) -> Self {
+    /// Adds a text response in one of these media types.
+    pub fn gives_text(mut self, media_types: &'static [&'static str]) -> Self {
         self.gives.push(Gives::Text(media_types));
         self
     }
 
-    pub(crate) fn gives_bytes(mut self) -> Self {
+    /// Adds a binary response.
+    pub fn gives_bytes(mut self) -> Self {
         self.gives.push(Gives::Bytes);
         self
     }
 
-    pub(crate) fn or_gives_component(mut self) -> Self {
+    /// Offers a WebAssembly component as an alternative to JSON.
+    pub fn or_gives_component(mut self) -> Self {
         self.gives.push(Gives::Component);
         self
     }
 
-    pub(crate) fn or_gives_stream(mut self) -> Self {
+    /// Offers an event stream as an alternative to JSON.
+    pub fn or_gives_stream(mut self) -> Self {
         self.gives.push(Gives::Stream);
         self
     }
 
-    pub(crate) fn refuses(mut self, refuses: &'static [u16]) -> Self {
+    /// Declares the error statuses.
+    pub fn refuses(mut self, refuses: &'static [u16]) -> Self {
         self.refuses = refuses;
         self
     }

@@ -20,7 +20,7 @@ use crate::response::Response;
 static ALL: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, POST, DELETE, OPTIONS");
 
 /// What a request asks for.
-pub(crate) enum Found {
+pub enum Found {
     /// A route, and the parts of the path that it names.
     Route(&'static Route, Params),
     /// Nothing: no route has the path.
@@ -40,13 +40,14 @@ struct Methods {
 }
 
 /// A route table, indexed by path.
-pub(crate) struct Router {
+pub struct Router {
     routes: &'static [Route],
     paths: matchit::Router<Methods>,
 }
 
 impl Router {
-    pub(crate) fn new(routes: &'static [Route]) -> Self {
+    /// Indexes `routes`. Panics if a path is malformed or conflicts with another.
+    pub fn new(routes: &'static [Route]) -> Self {
         let mut by_path = BTreeMap::<&str, Vec<&'static Route>>::new();
         for route in routes {
             by_path.entry(route.path).or_default().push(route);
@@ -66,7 +67,7 @@ impl Router {
     }
 
     /// The route of a method and a path. `HEAD` is a `GET` whose answer hyper sends without its body.
-    pub(crate) fn find(&'static self, method: &Method, path: &str) -> Found {
+    pub fn find(&'static self, method: &Method, path: &str) -> Found {
         let Ok(matched) = self.paths.at(path) else {
             return match (method, path) {
                 (&Method::OPTIONS, "*") => Found::Options(&ALL, false),
@@ -97,7 +98,7 @@ impl Router {
     ///
     /// # Errors
     /// 404 `not_found`, or the error of the handler.
-    pub(crate) async fn dispatch(
+    pub async fn dispatch(
         &'static self,
         gateway: &GatewayState,
         principal: Principal,

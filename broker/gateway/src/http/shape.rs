@@ -8,19 +8,20 @@ use std::collections::BTreeMap;
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
-pub(crate) use event::CloudEvent;
+pub use event::CloudEvent;
 
 /// The schema of a type, by its name, with those that it refers to.
 #[derive(Clone, Copy)]
-pub(crate) struct Shape {
-    pub(crate) name: fn() -> Cow<'static, str>,
+pub struct Shape {
+    /// The name of the schema in the OpenAPI document.
+    pub name: fn() -> Cow<'static, str>,
     schema: fn() -> RefOr<Schema>,
     nested: fn(&mut Vec<(String, RefOr<Schema>)>),
 }
 
 impl Shape {
     /// The schema of `T`.
-    pub(crate) fn of<T: ToSchema>() -> Self {
+    pub fn of<T: ToSchema>() -> Self {
         Self {
             name: T::name,
             schema: <T as PartialSchema>::schema,
@@ -29,7 +30,7 @@ impl Shape {
     }
 
     /// Adds the schema, and those that it refers to, to `schemas`.
-    pub(crate) fn collect(self, schemas: &mut BTreeMap<String, RefOr<Schema>>) {
+    pub fn collect(self, schemas: &mut BTreeMap<String, RefOr<Schema>>) {
         let mut found = vec![((self.name)().into_owned(), (self.schema)())];
         (self.nested)(&mut found);
         schemas.extend(found);
@@ -38,7 +39,7 @@ impl Shape {
 
 /// What the body of a request is.
 #[derive(Clone, Copy)]
-pub(crate) enum Takes {
+pub enum Takes {
     /// None is looked at.
     Nothing,
     /// JSON; whether it must be there.
@@ -51,7 +52,7 @@ pub(crate) enum Takes {
 
 /// What an answer is when the request is not refused.
 #[derive(Clone, Copy)]
-pub(crate) enum Gives {
+pub enum Gives {
     /// JSON.
     Json(u16, Shape),
     /// Any JSON object.

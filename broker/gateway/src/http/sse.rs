@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue};
 use crate::response::{Body, EVENTS, Response};
 
 /// The answer with this body.
-pub(crate) fn headed(body: Body) -> Response {
+pub fn headed(body: Body) -> Response {
     let mut response = Response::new(body);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(EVENTS));
@@ -19,7 +19,7 @@ pub(crate) fn headed(body: Body) -> Response {
 }
 
 /// An event with JSON text of one line.
-pub(crate) fn event(name: &str, json: &[u8]) -> Bytes {
+pub fn event(name: &str, json: &[u8]) -> Bytes {
     [b"event: ", name.as_bytes(), b"\ndata: ", json, b"\n\n"]
         .concat()
         .into()

@@ -12,7 +12,7 @@ use crate::http::preauth::PreAuthLimits;
 
 /// The service, settings and counters that handlers work with. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct GatewayState(Arc<Parts>);
+pub struct GatewayState(Arc<Parts>);
 
 struct Parts {
     service: Service,
@@ -23,7 +23,8 @@ struct Parts {
 }
 
 impl GatewayState {
-    pub(crate) fn new(service: Service, config: GatewayConfig, metrics: Metrics) -> Self {
+    /// Creates the state of a node, or of a dry run.
+    pub fn new(service: Service, config: GatewayConfig, metrics: Metrics) -> Self {
         let requires_tokens = config.tokens.is_some();
         Self(Arc::new(Parts {
             service,
@@ -35,11 +36,12 @@ impl GatewayState {
     }
 
     /// The service, not scoped to an account.
-    pub(crate) fn service(&self) -> &Service {
+    pub fn service(&self) -> &Service {
         &self.0.service
     }
 
-    pub(crate) fn config(&self) -> &GatewayConfig {
+    /// The settings of the HTTP server.
+    pub fn config(&self) -> &GatewayConfig {
         &self.0.config
     }
 
@@ -53,7 +55,8 @@ impl GatewayState {
         &self.0.day_keys
     }
 
-    pub(crate) fn metrics(&self) -> &Metrics {
+    /// The request metrics, and the registry that `/metrics` serves.
+    pub fn metrics(&self) -> &Metrics {
         &self.0.metrics
     }
 }

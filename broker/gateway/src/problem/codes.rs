@@ -1,6 +1,6 @@
 //! Every code of a problem, with its status, its meaning, and what to do. `GET /openapi.json`,
 //! `millrace error CODE` and `broker/docs/reference/errors.md` show this table, so a code that is
-//! not in it cannot be answered: tests stop at one ([`status`]).
+//! not in it cannot be answered: tests stop at one (`status`).
 
 use http::StatusCode;
 

@@ -1,6 +1,6 @@
 //! Everything that a client is told when it is told "no": `application/problem+json` (RFC 9457).
 
-pub(crate) mod codes;
+pub mod codes;
 
 use std::any::Any;
 use std::borrow::Cow;
@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 use utoipa::openapi::schema::{Object, ObjectBuilder, Type};
 
 /// The media type of every error.
-pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
+pub const PROBLEM_JSON: &str = "application/problem+json";
 
 /// Where the documentation explains the codes. The address names a code for good, also where the
 /// documentation is not served.
@@ -27,7 +27,7 @@ const BUG: &str = "internal";
 
 /// Why a request is refused. Boxed: it is the rare case of many results.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure(Box<Cause>);
+pub struct Failure(Box<Cause>);
 
 #[derive(Clone, Debug)]
 struct Cause {
@@ -44,7 +44,7 @@ struct Cause {
 
 /// An error response.
 #[derive(Serialize, ToSchema)]
-pub(crate) struct ProblemDocument {
+pub struct ProblemDocument {
     /// The page that explains the code, relative to the broker's address.
     #[serde(rename = "type")]
     kind: String,
@@ -123,7 +123,7 @@ fn code_schema() -> Object {
 
 impl Failure {
     /// A failure with a stable code of [`codes::CODES`] and a sentence for people.
-    pub(crate) fn new(code: impl Into<Cow<'static, str>>, detail: impl Into<String>) -> Self {
+    pub fn new(code: impl Into<Cow<'static, str>>, detail: impl Into<String>) -> Self {
         Self(Box::new(Cause {
             code: code.into(),
             detail: excerpt(detail.into()),
@@ -135,7 +135,7 @@ impl Failure {
     }
 
     /// 500: a bug of ours, met where the request can still be answered.
-    pub(crate) fn internal(detail: &str) -> Self {
+    pub fn internal(detail: &str) -> Self {
         tracing::error!(detail, "a request failed with an internal error");
         Self::bug()
     }
@@ -153,14 +153,14 @@ impl Failure {
     }
 
     /// The same, saying where.
-    pub(crate) fn at(mut self, pointer: impl Into<String>) -> Self {
+    pub fn at(mut self, pointer: impl Into<String>) -> Self {
         let pointer = excerpt(pointer.into());
         self.0.pointer = (!pointer.is_empty()).then_some(pointer);
         self
     }
 
     /// The same, with a header in the answer.
-    pub(crate) fn with(mut self, name: HeaderName, value: HeaderValue) -> Self {
+    pub fn with(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.0.headers.push((name, value));
         self
     }
@@ -172,17 +172,17 @@ impl Failure {
     }
 
     /// The status.
-    pub(crate) fn status(&self) -> StatusCode {
+    pub fn status(&self) -> StatusCode {
         codes::status(self.code())
     }
 
     /// The stable code.
-    pub(crate) fn code(&self) -> &str {
+    pub fn code(&self) -> &str {
         &self.0.code
     }
 
     /// The document.
-    pub(crate) fn document(&self) -> ProblemDocument {
+    pub fn document(&self) -> ProblemDocument {
         let (cause, status) = (&*self.0, self.status());
         debug_assert!(
             // Plugins that admit events have codes of their own.
@@ -206,12 +206,12 @@ impl Failure {
     }
 
     /// The document as JSON text.
-    pub(crate) fn text(&self) -> Vec<u8> {
+    pub fn text(&self) -> Vec<u8> {
         serde_json::to_vec(&self.document()).expect("a problem has string keys only")
     }
 
     /// The answer.
-    pub(crate) fn response(&self) -> Response {
+    pub fn response(&self) -> Response {
         self.response_with(self.text())
     }
 

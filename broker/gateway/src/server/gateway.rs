@@ -18,14 +18,18 @@ use crate::server::adapter::ProtocolAdapter;
 /// The HTTP front end of a node, shared by all of its connections. Cheap to clone.
 #[derive(Clone)]
 pub struct Gateway {
-    pub(crate) state: GatewayState,
-    pub(crate) router: &'static Router,
+    /// The state that handlers share.
+    pub state: GatewayState,
+    /// The routes of the native API.
+    pub router: &'static Router,
     pub(crate) adapters: Arc<[Arc<dyn ProtocolAdapter>]>,
 }
 
 impl Gateway {
-    /// Adds the gateway's metrics to `registry`, and serves all of them.
-    pub(crate) fn with_router(
+    /// Serves the routes of `router` and the protocols of `adapters` in front of `service`. The
+    /// gateway adds its metrics to `registry`, and serves all of them.
+    #[must_use]
+    pub fn new(
         router: &'static Router,
         service: Service,
         config: GatewayConfig,

@@ -5,5 +5,5 @@ pub(crate) mod adapter;
 mod connection;
 pub(crate) mod gateway;
 mod preface;
-pub(crate) mod request;
+pub mod request;
 pub(crate) mod serve;

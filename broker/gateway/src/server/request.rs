@@ -48,7 +48,7 @@ const REQUEST_ID_BYTES_MAX: usize = 128;
 const SMALL_BYTES_MAX: usize = 16 * 1024;
 
 /// Answers a request that came over the connection of `exchange`.
-pub(crate) fn answer<B>(
+pub fn answer<B>(
     gateway: &Gateway,
     exchange: Arc<Exchange>,
     request: Request<B>,

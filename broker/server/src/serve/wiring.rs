@@ -272,7 +272,13 @@ fn front(
         is_local,
         ..defaults
     };
-    let gateway = Gateway::new(service.clone(), settings, registry, adapters(config));
+    let gateway = Gateway::new(
+        millrace_admin::router(),
+        service.clone(),
+        settings,
+        registry,
+        adapters(config),
+    );
     (service, gateway, (pusher, notifications))
 }
 

@@ -3,17 +3,16 @@
 use std::net::IpAddr;
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::page::Page;
+use millrace_gateway::http::query::{Kind, LIMIT, Param, SEQUENCE_MAX};
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::trail::Linked;
 use millrace_model::{Name, Revision};
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::page::Page;
-use crate::http::query::{Kind, LIMIT, Param, SEQUENCE_MAX};
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// The parameters of the trail.
 pub(crate) const LIST: &[Param] = &[

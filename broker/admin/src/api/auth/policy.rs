@@ -1,6 +1,10 @@
 //! `/v1/policies`: what users may do.
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::json;
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::access::{PolicyConfig, clouds};
 use millrace_model::catalog::Policy;
 use millrace_model::document::JsonDocument;
@@ -11,10 +15,6 @@ use utoipa::ToSchema;
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::view::Kind;
-use crate::http::call::Call;
-use crate::http::json;
-use crate::problem::Failure;
-use crate::response::Response;
 
 impl Kind for PolicyConfig {
     const NAME: &'static str = "Policy";

@@ -1,14 +1,14 @@
 //! `/v1/queues/{queue}/policy` and `/v1/topics/{topic}/policy`: who may do what with them.
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::{etag, json};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::access::{PolicyOwner, ResourcePolicyConfig};
 
 use crate::api::catalog::resource::read_config;
 use crate::api::catalog::view::{Kind, View};
-use crate::http::call::Call;
-use crate::http::{etag, json};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// The policy of a queue or topic as answers show it.
 pub(crate) type ResourcePolicyView<'a> = View<'a, ResourcePolicyConfig>;

@@ -1,16 +1,15 @@
-//! `/v1/session`: a browser shows its token once, and keeps it in a [`crate::auth::cookie`].
+//! `/v1/session`: a browser shows its token once, and keeps it in a [`cookie`].
 
 use http::StatusCode;
 use http::header::SET_COOKIE;
+use millrace_gateway::auth::cookie::{self, LIFETIME_SECONDS, TOKEN_BYTES_MAX};
+use millrace_gateway::auth::token;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::auth::cookie::{self, LIFETIME_SECONDS, TOKEN_BYTES_MAX};
-use crate::auth::token;
-use crate::http::call::Call;
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// A new session.
 #[derive(Serialize, ToSchema)]

@@ -1,6 +1,12 @@
 //! `/v1/users`, `/v1/teams`, the keys of users, and `/v1/me`.
 
 use http::StatusCode;
+use millrace_gateway::http::call::{Call, bad_name};
+use millrace_gateway::http::page::Page;
+use millrace_gateway::http::query::{self, Param};
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::access::PolicyConfig;
 use millrace_model::catalog::{Team, User};
 use millrace_model::id::KeyId;
@@ -12,12 +18,6 @@ use utoipa::ToSchema;
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::view::{Kind, View};
-use crate::http::call::{Call, bad_name};
-use crate::http::page::Page;
-use crate::http::query::{self, Param};
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 type UserView<'a> = View<'a, UserConfig>;
 

@@ -5,6 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, StatusCode};
+use millrace_gateway::GatewayConfig;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::json;
+use millrace_gateway::http::metrics::Metrics;
+use millrace_gateway::http::route::Route;
+use millrace_gateway::http::router::Router;
+use millrace_gateway::http::state::GatewayState;
+use millrace_gateway::problem::{Failure, ProblemDocument};
+use millrace_gateway::response::Response;
 use millrace_model::depth::Census;
 use millrace_model::limit;
 use millrace_service::ServiceError;
@@ -13,16 +22,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::config::GatewayConfig;
-use crate::http::json;
-use crate::http::metrics::Metrics;
-use crate::http::route::Route;
-use crate::http::router::Router;
-use crate::http::state::GatewayState;
-use crate::problem::{Failure, ProblemDocument};
-use crate::response::Response;
 
 const ACCOUNT: &str = "millrace-account";
 

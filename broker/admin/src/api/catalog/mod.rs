@@ -5,7 +5,6 @@ pub(crate) mod plugin;
 mod queue;
 pub(crate) mod resource;
 mod schedule;
-pub(crate) mod secrets;
 pub(crate) mod subscription;
 mod topic;
 pub(crate) mod usage;

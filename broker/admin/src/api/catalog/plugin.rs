@@ -3,6 +3,11 @@
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::query::{Kind, Param};
+use millrace_gateway::http::{json, page, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::{Response, WASM};
 use millrace_model::access::{Action, Resource};
 use millrace_model::deployment::Permissions;
 use millrace_model::plugin::{Description, PluginDestination, World};
@@ -11,12 +16,6 @@ use millrace_service::{CheckedComponent, PermissionReport, VersionInUse, check_v
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::query::{Kind, Param};
-use crate::http::{json, page, rfc3339};
-use crate::problem::Failure;
-use crate::response::{Response, WASM};
 
 /// The header with the signature of a component.
 const SIGNATURE: &str = "plugin-signature";

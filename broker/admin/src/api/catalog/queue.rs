@@ -4,22 +4,22 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::query::{self, Param, Query};
+use millrace_gateway::http::shape::Shape;
+use millrace_gateway::http::{etag, json};
+use millrace_gateway::prepare_push;
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::catalog::Queue;
 use millrace_model::queue::QueueCounters;
 use millrace_model::{Name, QueueConfig};
 use millrace_service::Precondition;
 
-use super::secrets;
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::usage::Counters;
 use crate::api::catalog::view::{Kind, View};
 use crate::api::cluster::moving::MoveView;
-use crate::http::call::Call;
-use crate::http::query::{self, Param, Query};
-use crate::http::shape::Shape;
-use crate::http::{etag, json};
-use crate::problem::Failure;
-use crate::response::Response;
 
 impl Kind for QueueConfig {
     const NAME: &'static str = "Queue";
@@ -54,7 +54,7 @@ impl Endpoint for Queue {
         let mut config: QueueConfig = json::parse_config(&body, name, &QueueConfig::read_only())?;
         json::deprecated::check_fifo(&body)?;
         if let Some(push) = &mut config.push {
-            secrets::prepare(call.service(), push)?;
+            prepare_push(call.service(), push)?;
         }
         Ok(config)
     }

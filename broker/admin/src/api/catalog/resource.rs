@@ -4,6 +4,13 @@ use std::future::{Future, ready};
 use std::sync::Arc;
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::page::{self, Page};
+use millrace_gateway::http::query::{COUNTED_PAGE, PAGE, Param, Query};
+use millrace_gateway::http::route::{self, ASK, Route};
+use millrace_gateway::http::{etag, json};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::Name;
 use millrace_service::{NamedResource, Precondition};
 use serde::Serialize;
@@ -11,18 +18,9 @@ use serde::de::DeserializeOwned;
 
 use crate::api::catalog::usage::Counters;
 use crate::api::catalog::view::{Kind, View};
-use crate::http::call::Call;
-use crate::http::page::{self, Page};
-use crate::http::query::{COUNTED_PAGE, PAGE, Param, Query};
-use crate::http::route::{self, Route};
-use crate::http::{etag, json};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// Error statuses of a read of the catalog.
 pub(crate) const READ: &[u16] = &[400, 404, 429, 500, 503];
-/// Error statuses of a request to a data group.
-pub(crate) const ASK: &[u16] = &[400, 404, 429, 500, 503, 504, 507];
 /// Error statuses of a change of the catalog.
 pub(crate) const CHANGE: &[u16] = &[
     400, 404, 408, 409, 412, 413, 415, 422, 429, 500, 503, 504, 507,

@@ -1,15 +1,15 @@
 //! `/v1/schedules`.
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::query::Query;
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::catalog::Schedule;
 use millrace_model::schedule::ScheduleConfig;
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::view::{Kind, View};
-use crate::http::call::Call;
-use crate::http::query::Query;
-use crate::problem::Failure;
-use crate::response::Response;
 
 impl Kind for ScheduleConfig {
     const NAME: &'static str = "Schedule";

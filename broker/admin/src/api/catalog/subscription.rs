@@ -3,18 +3,18 @@
 use std::borrow::Cow;
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::query::Query;
+use millrace_gateway::http::shape::Shape;
+use millrace_gateway::http::{etag, json, page};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::SubscriptionConfig;
 use millrace_service::Subscribed;
 
 use crate::api::catalog::resource::read_config;
 use crate::api::catalog::usage::{ParkedCount, SubscriptionCounters};
 use crate::api::catalog::view::{Kind, View};
-use crate::http::call::Call;
-use crate::http::query::Query;
-use crate::http::shape::Shape;
-use crate::http::{etag, json, page};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// A subscription as answers show it.
 pub(crate) type SubscriptionView<'a> = View<'a, SubscriptionConfig>;

@@ -3,6 +3,12 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::json;
+use millrace_gateway::http::query::{self, COUNTED, Param, Query};
+use millrace_gateway::http::shape::Shape;
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::catalog::Topic;
 use millrace_model::{Name, TopicConfig};
 use millrace_service::Precondition;
@@ -10,12 +16,6 @@ use millrace_service::Precondition;
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::usage::{Counters, TopicCounters};
 use crate::api::catalog::view::{Kind, View};
-use crate::http::call::Call;
-use crate::http::json;
-use crate::http::query::{self, COUNTED, Param, Query};
-use crate::http::shape::Shape;
-use crate::problem::Failure;
-use crate::response::Response;
 
 impl Kind for TopicConfig {
     const NAME: &'static str = "Topic";

@@ -3,6 +3,12 @@
 use std::borrow::Cow;
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::json::deprecated::ShownQueueFields;
+use millrace_gateway::http::shape::Shape;
+use millrace_gateway::http::{etag, json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::catalog::{Queue, Topic};
 use millrace_model::schedule::ScheduleConfig;
 use millrace_model::{
@@ -15,12 +21,6 @@ use utoipa::{PartialSchema, ToSchema};
 
 use crate::api::catalog::usage::Counters;
 use crate::api::cluster::moving::MoveView;
-use crate::http::call::Call;
-use crate::http::json::deprecated::ShownQueueFields;
-use crate::http::shape::Shape;
-use crate::http::{etag, json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// A resource with its configuration.
 #[derive(Serialize)]

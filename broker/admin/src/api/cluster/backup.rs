@@ -6,12 +6,11 @@ use bytes::Bytes;
 use futures::stream;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::exchange::{Exchange, Serving};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::{BYTES, Body, Response};
 use millrace_service::Backup;
-
-use crate::http::call::Call;
-use crate::http::exchange::{Exchange, Serving};
-use crate::problem::Failure;
-use crate::response::{BYTES, Body, Response};
 
 /// Sends a backup. `millrace backup` writes it down, and sees whether it is whole.
 pub(crate) async fn take(call: Call) -> Result<Response, Failure> {

@@ -1,16 +1,15 @@
 //! `GET /v1/cluster` and what changes the members: `…/members`, `…/transfer`.
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::json;
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::GroupId;
 use millrace_model::ports::{GroupStatus, MemberChange, MemberStatus, NodeFormats};
 use millrace_service::NODE_MAX;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::json;
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// The node and its groups.
 #[derive(Serialize, ToSchema)]

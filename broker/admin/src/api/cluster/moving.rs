@@ -2,15 +2,14 @@
 //! it.
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::json;
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::catalog::Queue;
 use millrace_model::{GroupId, Name};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::json;
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// A queue and the group to move it to.
 #[derive(Deserialize, ToSchema)]

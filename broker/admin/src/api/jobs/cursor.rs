@@ -1,15 +1,14 @@
 //! The position of a subscription that runs from events, and its replay.
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::json;
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::cursor::{Cursor, Obstacle, Start};
 use millrace_service::ReplayOrder;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::json;
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// The position of a subscription in its topic.
 #[derive(Serialize, ToSchema)]

@@ -3,6 +3,12 @@
 use std::collections::BTreeSet;
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::page::{self, Page};
+use millrace_gateway::http::query::{AFTER_SEQUENCE, Kind, LIMIT, Param, SEQUENCE_MAX};
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::limit;
 use millrace_model::query::ParkedEvent;
 use millrace_service::{ParkedList, ParkedSelection, ServiceError};
@@ -11,12 +17,6 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::api::observe::plugin_log::LineView;
-use crate::http::call::Call;
-use crate::http::page::{self, Page};
-use crate::http::query::{AFTER_SEQUENCE, Kind, LIMIT, Param, SEQUENCE_MAX};
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// A parked event.
 #[derive(Serialize, ToSchema)]
@@ -39,7 +39,7 @@ pub(crate) struct ParkedView<'a> {
     #[schema(nullable = false)]
     fuel: Option<u64>,
     /// The event.
-    #[schema(value_type = crate::http::shape::CloudEvent)]
+    #[schema(value_type = millrace_gateway::http::shape::CloudEvent)]
     event: &'a RawValue,
     /// The plugin's log lines for the event, if the nodes still have them. Not included in lists.
     #[serde(skip_serializing_if = "Vec::is_empty")]

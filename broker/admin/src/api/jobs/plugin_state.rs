@@ -5,17 +5,16 @@ use std::borrow::Cow;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::query::{Kind, LIMIT, Param};
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::Timestamp;
 use millrace_model::state::{Entry, Size, Value, Wanted, Write};
 use millrace_service::ServiceError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::query::{Kind, LIMIT, Param};
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// The parameters of the list.
 pub(crate) const LIST: &[Param] = &[

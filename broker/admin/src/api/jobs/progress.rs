@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::exchange::{Exchange, Serving};
+use millrace_gateway::http::sse::{event, headed};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::{Body, Response};
 use millrace_service::{LiveStreamPermit, Principal, Service, ServiceError};
-
-use crate::http::call::Call;
-use crate::http::exchange::{Exchange, Serving};
-use crate::http::sse::{event, headed};
-use crate::problem::Failure;
-use crate::response::{Body, Response};
 
 /// Something of a subscription that changes until it is over.
 pub(crate) trait Followed: PartialEq + Send + Sync + Sized + 'static {

@@ -1,18 +1,17 @@
 //! `/v1/queues/{queue}/redrives`: dead letters that go back at a set pace.
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::page::Page;
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::Name;
 use millrace_model::job::JobState;
 use millrace_model::redrive::RedriveTask;
 use millrace_service::RedriveOrder;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::page::Page;
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// Options of a redrive.
 #[derive(Default, Deserialize, ToSchema)]

@@ -4,6 +4,11 @@ pub(crate) mod notifier;
 pub(crate) mod state;
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::query::{self, Param};
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::Timestamp;
 use millrace_model::alarm::{AlarmConfig, SilenceConfig};
 use millrace_model::catalog::{Alarm, Silence};
@@ -14,11 +19,6 @@ use utoipa::ToSchema;
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::view::Kind;
 use crate::api::observe::history::Value;
-use crate::http::call::Call;
-use crate::http::query::{self, Param};
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 impl Kind for AlarmConfig {
     const NAME: &'static str = "Alarm";

@@ -1,6 +1,12 @@
 //! Events that a topic keeps.
 
 use bytes::Bytes;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::page::{self, Page};
+use millrace_gateway::http::query::{Kind, LIMIT, Param, Query, SEQUENCE_MAX, invalid};
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::Timestamp;
 use millrace_model::query::KeptEvent;
 use millrace_service::{EventSelection, Explanation};
@@ -9,12 +15,6 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::api::observe::explained::DecisionView;
-use crate::http::call::Call;
-use crate::http::page::{self, Page};
-use crate::http::query::{Kind, LIMIT, Param, Query, SEQUENCE_MAX, invalid};
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// The parameters of the list, `limit` and `after` apart: at most one of them says where it begins.
 const BEGINNINGS: [Param; 3] = [
@@ -55,7 +55,7 @@ pub(crate) struct EventView<'a> {
     #[schema(format = DateTime)]
     accepted_at: String,
     /// The event.
-    #[schema(value_type = crate::http::shape::CloudEvent)]
+    #[schema(value_type = millrace_gateway::http::shape::CloudEvent)]
     event: &'a RawValue,
     /// What each subscription decided; only with `?explain=true`.
     #[serde(skip_serializing_if = "Vec::is_empty")]

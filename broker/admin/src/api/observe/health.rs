@@ -1,16 +1,15 @@
 //! `GET /livez`, `/readyz` and `/metrics`.
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::metrics::FORMATS;
+use millrace_gateway::http::{accept, json};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::Problem;
 use millrace_service::ServiceError;
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::metrics::FORMATS;
-use crate::http::{accept, json};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// Health.
 #[derive(Serialize, ToSchema)]

@@ -4,6 +4,11 @@
 use std::collections::BTreeMap;
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::query::{Kind, Param, Query, invalid};
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::Timestamp;
 use millrace_model::finding::Finding;
 use millrace_model::metric::{Figures, Kind as SeriesKind, Object, Unit};
@@ -11,12 +16,6 @@ use millrace_model::with_figures;
 use millrace_service::HistoryRequest;
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::query::{Kind, Param, Query, invalid};
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// Longest time between two points, in seconds: the length of the whole history.
 const STEP_MAX: u64 = 14 * 86_400;

@@ -7,17 +7,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream;
 use http::{Method, StatusCode};
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::exchange::{Exchange, Serving};
+use millrace_gateway::http::query::{Kind, Param};
+use millrace_gateway::http::{accept, json, rfc3339, sse};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::{Body, EVENTS, JSON, Response};
 use millrace_service::{LiveStreamPermit, Principal, Service};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::observe::history::{Value, words};
-use crate::http::call::Call;
-use crate::http::exchange::{Exchange, Serving};
-use crate::http::query::{Kind, Param};
-use crate::http::{accept, json, rfc3339, sse};
-use crate::problem::Failure;
-use crate::response::{Body, EVENTS, JSON, Response};
 
 /// The parameters.
 pub(crate) const LIVE: &[Param] = &[Param {

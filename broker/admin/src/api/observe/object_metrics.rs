@@ -2,6 +2,12 @@
 
 use std::fmt;
 
+use millrace_gateway::http::accept;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::metrics::{FORMATS, OPENMETRICS, classic};
+use millrace_gateway::http::query::{Kind, Param, Query};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::metric::{Export, Figures, Kind as SeriesKind, Object};
 use millrace_model::{limit, with_figures};
 use millrace_service::Named;
@@ -10,13 +16,6 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
-
-use crate::http::accept;
-use crate::http::call::Call;
-use crate::http::metrics::{FORMATS, OPENMETRICS, classic};
-use crate::http::query::{Kind, Param, Query};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// Objects when nobody says how many.
 const OBJECTS: usize = 1_000;

@@ -1,17 +1,16 @@
 //! What plugins wrote to their logs.
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::query::{Kind, LIMIT, Param, invalid};
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::Timestamp;
 use millrace_model::plugin_log::{Level, LogLine, LogPosition};
 use millrace_service::LogRequest;
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::query::{Kind, LIMIT, Param, invalid};
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// The parameters of a log.
 pub(crate) const READ: &[Param] = &[

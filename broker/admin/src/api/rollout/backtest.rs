@@ -2,6 +2,11 @@
 //! that of the subscription, and nothing is delivered.
 
 use http::{Method, StatusCode};
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::page::Page;
+use millrace_gateway::http::{accept, json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::{EVENTS, JSON, Response};
 use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask};
 use millrace_model::job::JobState;
 use millrace_service::{Principal, Service, ServiceError};
@@ -10,11 +15,6 @@ use utoipa::ToSchema;
 
 use crate::api::jobs::cursor::ObstacleView;
 use crate::api::jobs::progress::{self, Followed};
-use crate::http::call::Call;
-use crate::http::page::Page;
-use crate::http::{accept, json, rfc3339};
-use crate::problem::Failure;
-use crate::response::{EVENTS, JSON, Response};
 
 /// A backtest, running or finished.
 #[derive(Serialize, ToSchema)]

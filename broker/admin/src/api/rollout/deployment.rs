@@ -2,6 +2,11 @@
 //! subscription had, another one, and the way back.
 
 use http::{Method, StatusCode};
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::page::Page;
+use millrace_gateway::http::{accept, etag, json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::{EVENTS, JSON, Response};
 use millrace_model::Name;
 use millrace_model::catalog::Subscription;
 use millrace_model::deployment::{Candidate, Deploy, Mode, OldState, Permissions, State};
@@ -15,11 +20,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::api::jobs::progress::{self, Followed};
-use crate::http::call::Call;
-use crate::http::page::Page;
-use crate::http::{accept, etag, json, rfc3339};
-use crate::problem::Failure;
-use crate::response::{EVENTS, JSON, Response};
 
 /// The body of a promotion or rollback.
 #[derive(Default, Deserialize, ToSchema)]

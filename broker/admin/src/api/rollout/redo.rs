@@ -2,6 +2,10 @@
 //! put right by another version.
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::Name;
 use millrace_model::cursor::Start;
 use millrace_model::deployment::Candidate;
@@ -12,10 +16,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::api::jobs::cursor::ObstacleView;
-use crate::http::call::Call;
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// Options of a redo.
 #[derive(Deserialize, ToSchema)]

@@ -1,15 +1,14 @@
 //! `POST /v1/plugins/{plugin}/versions/{version}/try`: a plugin runs on events, and nothing is
 //! delivered.
 
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::json;
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::trial::{PluginAnswer, Trial};
 use millrace_service::TrialResult;
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::http::call::Call;
-use crate::http::json;
-use crate::problem::Failure;
-use crate::response::Response;
 
 /// The results of a plugin trial.
 #[derive(Serialize, ToSchema)]

@@ -25,7 +25,7 @@ struct TopicFields {
 /// The fields of a queue's response that its stored configuration lacks, always or at their
 /// default.
 #[derive(Serialize)]
-pub(crate) struct ShownQueueFields {
+pub struct ShownQueueFields {
     fifo: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     content_deduplication: Option<bool>,
@@ -34,7 +34,8 @@ pub(crate) struct ShownQueueFields {
 }
 
 impl ShownQueueFields {
-    pub(crate) fn of(config: &QueueConfig) -> Self {
+    /// Derives the fields from a stored configuration.
+    pub fn of(config: &QueueConfig) -> Self {
         Self {
             fifo: config.kind == QueueKind::Fifo,
             content_deduplication: (!config.content_deduplication).then_some(false),
@@ -48,7 +49,7 @@ impl ShownQueueFields {
 ///
 /// # Errors
 /// 400 `invalid_value` or `unsupported_value`.
-pub(crate) fn check_fifo(body: &[u8]) -> Result<(), Failure> {
+pub fn check_fifo(body: &[u8]) -> Result<(), Failure> {
     let fields: QueueFields = super::parse(body)?;
     if fields.fifo == Some(true) && fields.kind.is_none() {
         let detail = "`fifo` is deprecated: a FIFO queue has \"kind\": \"fifo\"";
@@ -63,7 +64,7 @@ pub(crate) fn check_fifo(body: &[u8]) -> Result<(), Failure> {
 ///
 /// # Errors
 /// Those of [`super::parse`].
-pub(crate) fn translate_retention(config: &mut TopicConfig, body: &[u8]) -> Result<(), Failure> {
+pub fn translate_retention(config: &mut TopicConfig, body: &[u8]) -> Result<(), Failure> {
     if config.retention_seconds == Some(0)
         && super::parse::<TopicFields>(body)?.retention_bytes.is_none()
     {
@@ -74,7 +75,7 @@ pub(crate) fn translate_retention(config: &mut TopicConfig, body: &[u8]) -> Resu
 }
 
 /// Adds these settings to the schemas of the OpenAPI document.
-pub(crate) fn describe(schemas: &mut BTreeMap<String, RefOr<Schema>>) {
+pub fn describe(schemas: &mut BTreeMap<String, RefOr<Schema>>) {
     let fifo = ObjectBuilder::new()
         .schema_type(Type::Boolean)
         .deprecated(Some(Deprecated::True))

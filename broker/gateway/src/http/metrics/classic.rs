@@ -5,7 +5,7 @@
 /// counter's family has the name of its samples, with `_total`; and units and the end have no line.
 /// Exemplars, timestamps and `_created` samples would have to go as well; no metric of this process
 /// has them.
-pub(crate) fn text(open: &str) -> String {
+pub fn text(open: &str) -> String {
     let mut text = String::with_capacity(open.len());
     // The help of a family comes before its type, which decides the name.
     let mut help = "";

@@ -5,7 +5,7 @@ use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
 /// A CloudEvent 1.0, for the served document alone.
-pub(crate) struct CloudEvent;
+pub struct CloudEvent;
 
 impl PartialSchema for CloudEvent {
     fn schema() -> RefOr<Schema> {

@@ -3,6 +3,10 @@
 use std::borrow::Cow;
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::json;
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::Name;
 use millrace_model::alarm::{HiddenUrl, NotifierConfig};
 use millrace_model::catalog::Notifier;
@@ -14,10 +18,6 @@ use utoipa::ToSchema;
 
 use crate::api::catalog::resource::{self, Endpoint};
 use crate::api::catalog::view::Kind;
-use crate::http::call::Call;
-use crate::http::json;
-use crate::problem::Failure;
-use crate::response::Response;
 
 impl Kind for NotifierConfig {
     const NAME: &'static str = "Notifier";

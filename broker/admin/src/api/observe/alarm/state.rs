@@ -1,6 +1,12 @@
 //! `GET /v1/alarm-states` and `GET /v1/alarm-log`: how alarms stand, and what they have said.
 
 use http::StatusCode;
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::page::Page;
+use millrace_gateway::http::query::{Kind, LIMIT, Param, SEQUENCE_MAX};
+use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::problem::Failure;
+use millrace_gateway::response::Response;
 use millrace_model::alarm::{NewsKind, Record, Seen, Severity, Telling};
 use millrace_model::{Name, Timestamp};
 use millrace_service::{AlarmState, AlarmStatesQuery, AlarmView};
@@ -9,12 +15,6 @@ use serde_json::Number;
 use utoipa::ToSchema;
 
 use crate::api::observe::history::Value;
-use crate::http::call::Call;
-use crate::http::page::Page;
-use crate::http::query::{Kind, LIMIT, Param, SEQUENCE_MAX};
-use crate::http::{json, rfc3339};
-use crate::problem::Failure;
-use crate::response::Response;
 
 const ALARM: Param = Param {
     name: "alarm",

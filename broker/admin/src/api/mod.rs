@@ -1,0 +1,8 @@
+//! The handlers, in the same feature folders as the service.
+
+pub(crate) mod auth;
+pub(crate) mod catalog;
+pub(crate) mod cluster;
+pub(crate) mod jobs;
+pub(crate) mod observe;
+pub(crate) mod rollout;
