@@ -27,15 +27,15 @@ impl Endpoint for Policy {
     const BODY_REQUIRED: bool = true;
 }
 
-/// A policy of another cloud.
+/// A policy from another cloud provider.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ConvertBody {
-    /// The policy as AWS IAM or Tencent Cloud CAM has it.
+    /// The policy in AWS IAM or Tencent Cloud CAM format.
     #[schema(value_type = Object)]
     document: JsonDocument,
-    /// Your account as the policy writes it; resources of other accounts keep their number. When
-    /// absent, it is the one number that is no other account of this broker.
+    /// Your account number in the policy; resources of other accounts keep their number. Defaults
+    /// to the only number that is not another account of this broker.
     #[serde(default)]
     #[schema(nullable = false)]
     own_account: Option<String>,

@@ -37,32 +37,32 @@ impl Endpoint for Team {
     const COLLECTION: &'static str = "teams";
 }
 
-/// Who asks.
+/// The identity of the caller.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Me)]
 pub(crate) struct MeView<'a> {
-    /// The account that the one who asks comes from.
+    /// The caller's account.
     account: String,
-    /// The user whose token or certificate the request has; null for whoever needs none, or has one
-    /// of the node's own file: that may do everything.
+    /// The user identified by the token or certificate; null if no token is required or the token
+    /// came from the node's token file. Such callers have full access.
     user: Option<UserView<'a>>,
     /// The key that the token belongs to; absent for a user with a certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     key: Option<KeyView<'a>>,
-    /// Whom an identity provider knows, if it is no user.
+    /// The identity provider's subject, if the caller is not a user.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     subject: Option<SubjectView<'a>>,
 }
 
-/// Somebody whom an identity provider knows.
+/// A caller authenticated by an identity provider.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Subject)]
 pub(crate) struct SubjectView<'a> {
-    /// The provider and what it calls this one, as in `github/repo:acme/shop`.
+    /// The provider and the subject, as in `github/repo:acme/shop`.
     name: &'a str,
-    /// The policies that say what this one may do.
+    /// The policies that apply to the subject.
     policies: &'a [Name],
 }
 
@@ -70,25 +70,25 @@ pub(crate) struct SubjectView<'a> {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Key)]
 pub(crate) struct KeyView<'a> {
-    /// The number of the key, which its token has too.
+    /// The key id, which is also part of its token.
     id: u64,
-    /// The name under which the key signs requests. Other keys have a token instead.
+    /// The access key id for signing requests. Other keys have a token instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     access_key_id: Option<String>,
     #[schema(format = DateTime)]
     created_at: String,
-    /// When the key ends; never when absent.
+    /// When the key expires; never when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
     expires_at: Option<String>,
-    /// What the key is good for at most.
+    /// The maximum permissions of the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     restriction: Option<&'a PolicyConfig>,
 }
 
-/// A new key with its token, or with the secret that signs requests. No later answer shows them.
+/// A new key with its token or signing secret, which are shown only once.
 #[derive(Serialize, ToSchema)]
 #[schema(as = NewKey)]
 pub(crate) struct NewKeyView<'a> {
@@ -102,25 +102,26 @@ pub(crate) struct NewKeyView<'a> {
     secret_access_key: Option<String>,
 }
 
-/// What a key is made with.
+/// Options for a new key.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 #[derive(Default)]
 pub(crate) struct KeyBody {
-    /// How long the key is good, in seconds; without end when absent.
+    /// Lifetime of the key in seconds; unlimited when absent.
     #[schema(minimum = 1, maximum = 3_162_240_000_u64)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     lifetime_seconds: Option<u64>,
-    /// Takes away from what the user may do: the key is good for what both allow.
+    /// Restricts the key to actions that both this and the user's policies allow.
     restriction: Option<PolicyConfig>,
-    /// Makes a key that signs requests, as SDKs of AWS and Tencent Cloud do, in place of a token.
+    /// Create an access key that signs requests, as AWS and Tencent Cloud SDKs do, instead of a
+    /// token.
     access_key: bool,
 }
 
-/// Whether a user may do something.
+/// The result of an access check.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct AccessAnswer {
-    /// Whether the policies of the user allow that.
+    /// Whether the user's policies allow the action.
     allowed: bool,
 }
 
@@ -134,12 +135,12 @@ pub(crate) const ACCESS: &[Param] = &[
     Param {
         name: "resource",
         kind: query::Kind::Text,
-        about: "The thing, as in `queue/orders`.",
+        about: "The resource, as in `queue/orders`.",
     },
     Param {
         name: "from",
         kind: query::Kind::Text,
-        about: "The address that the request would come from: some policies name networks.",
+        about: "The client address to assume, for policies with network conditions.",
     },
 ];
 
@@ -176,7 +177,8 @@ pub(crate) async fn me(call: Call) -> Result<Response, Failure> {
 pub(crate) async fn access(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let wanted = |name: &'static str| {
-        let missing = || ServiceError::problem(name, "invalid_parameter", format!("give {name}="));
+        let missing =
+            || ServiceError::problem(name, "invalid_parameter", format!("{name} is required"));
         query.get(name).ok_or_else(missing)
     };
     let deed = (wanted("action")?, wanted("resource")?);
@@ -231,7 +233,7 @@ pub(crate) async fn add_key(mut call: Call) -> Result<Response, Failure> {
 pub(crate) async fn delete_key(call: Call) -> Result<Response, Failure> {
     call.query()?;
     let key = call.param("key").parse().map(KeyId);
-    let key = key.map_err(|_| bad_name("key", "a key is a whole number, as lists of keys show it"));
+    let key = key.map_err(|_| bad_name("key", "the key id must be a number from the list of keys"));
     let (user, key): (Name, KeyId) = (call.name("user")?, key?);
     call.service()
         .auth()

@@ -56,17 +56,18 @@ pub(crate) const CHECK: &[Param] = &[Param {
 /// When an alarm would have fired.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct AlarmCheck {
-    /// How many objects it watches.
+    /// Number of objects it watches.
     objects: usize,
-    /// Each time that it would have fired, by object; up to 1,000.
+    /// The periods in which it would have fired, by object; up to 1,000.
     would_fire: Vec<EpisodeView>,
-    /// Whether there may be more: others were left out, or there are more than 10,000 objects.
+    /// Whether the result is incomplete: periods were omitted, or there are more than 10,000
+    /// objects.
     partial: bool,
-    /// How far apart the values of the past were: what was shorter is not seen.
+    /// The resolution of the history; shorter episodes are not detected.
     step_seconds: u64,
 }
 
-/// A time in which an alarm would have fired.
+/// A period in which an alarm would have fired.
 #[derive(Serialize, ToSchema)]
 #[schema(as = AlarmEpisode)]
 pub(crate) struct EpisodeView {

@@ -14,7 +14,7 @@ use crate::http::route::{ASK, Route, VERB, delete, get, post};
 const EXPLAIN: &[Param] = &[Param {
     name: "explain",
     kind: Kind::Flag,
-    about: "Tell what each subscription did with each event.",
+    about: "Include each subscription's outcome for each event.",
 }];
 
 /// Error statuses of the deletion of one message.

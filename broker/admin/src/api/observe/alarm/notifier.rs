@@ -37,12 +37,12 @@ impl Endpoint for Notifier {
     }
 }
 
-/// The result of a trial.
+/// The result of a test notification.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct NotifierTest {
-    /// Whether the notifier took the notification.
+    /// Whether the notifier accepted the notification.
     told: bool,
-    /// Why not.
+    /// Why it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     reason: Option<String>,
