@@ -2,90 +2,19 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::timeout;
 
+use super::account_client::{Client, operator, user};
 use super::matrix::needed;
-use super::rig::{Answer, Door};
-use super::strangers::{TOKEN, closed};
-use super::users::{EVENT, body, kind, path};
+use super::rig::Door;
+use super::strangers::closed;
+use super::users::{EVENT, body, path};
 use crate::routes;
 
 const SHOP: &str = "123456789012";
 const BANK: &str = "222222222222";
 const DEFAULT: &str = "000000000000";
-
-/// Somebody who asks, always in one account: that of the token if there is no other.
-struct Client<'a> {
-    door: &'a Door,
-    token: String,
-    account: &'static str,
-}
-
-impl Client<'_> {
-    async fn ask(&self, method: &str, path: &str, body: &str) -> Answer {
-        let bearer = format!("Bearer {}", self.token);
-        let mut headers = vec![("authorization", &*bearer)];
-        headers.extend(kind(body));
-        if !self.account.is_empty() {
-            headers.push(("millrace-account", self.account));
-        }
-        self.door
-            .call(method, path, &headers, body.to_owned())
-            .await
-    }
-
-    async fn put(&self, path: &str, body: &Value) -> Answer {
-        self.ask("PUT", path, &body.to_string()).await
-    }
-
-    async fn get(&self, path: &str) -> Answer {
-        self.ask("GET", path, "").await
-    }
-
-    async fn receive(&self, queue: &str) -> Vec<Value> {
-        let path = format!("/v1/queues/{queue}/receive");
-        let got = self.ask("POST", &path, "{}").await.expect(200).json();
-        got["messages"].as_array().expect("messages").clone()
-    }
-
-    async fn names(&self, path: &str) -> Vec<String> {
-        let list = self.get(path).await.expect(200).json();
-        let items = list["items"].as_array().expect("a list").iter();
-        items
-            .map(|it| it["name"].as_str().expect("a name").to_owned())
-            .collect()
-    }
-}
-
-/// Whoever has the token of the node, in an account.
-fn operator<'a>(door: &'a Door, account: &'static str) -> Client<'a> {
-    Client {
-        door,
-        token: TOKEN.to_owned(),
-        account,
-    }
-}
-
-/// A user of an account, which is made with both.
-async fn user<'a>(door: &'a Door, account: &'static str, name: &str, config: &Value) -> Client<'a> {
-    let broker = operator(door, "");
-    broker
-        .put(&format!("/v1/accounts/{account}"), &json!({}))
-        .await;
-    let operator = operator(door, account);
-    operator
-        .put(&format!("/v1/users/{name}"), config)
-        .await
-        .expect(201);
-    let keys = format!("/v1/users/{name}/keys");
-    let made = operator.ask("POST", &keys, "{}").await.expect(201).json();
-    Client {
-        door,
-        token: made["token"].as_str().expect("a token").to_owned(),
-        account: "",
-    }
-}
 
 /// Makes a topic, a queue and a subscription.
 async fn furnish(client: &Client<'_>) {

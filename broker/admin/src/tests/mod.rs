@@ -1,6 +1,7 @@
 //! Tests at the door's boundary: requests in, answers out, over the real rules in memory. Every
 //! answer is checked against the served document (`rig::Door::call`).
 
+mod account_client;
 mod accounts;
 mod admission;
 mod alarms;
