@@ -1,8 +1,8 @@
 //! The HTTP server, and the handlers on the path of an event.
 //!
 //! A request passes [`server`] (connections, request id, admission), [`auth`] (who is calling) and
-//! the route table, and reaches a handler. The handler reads it with the tools of [`mod@http`], calls
-//! one operation of `millrace-service` and writes the result. Every error is a
+//! the route table, and reaches a handler. The handler reads it with the tools of [`mod@http`],
+//! calls one operation of `millrace-service` and writes the result. Every error is a
 //! [`problem::Failure`], whose status follows from its code (`problem/codes.rs`).
 //!
 //! This crate is optimized for speed, so it has only the handlers of `api/messaging`. The others
@@ -25,7 +25,7 @@ pub use crate::http::config::{Docs, DocsFile, GatewayConfig, HeaderEncoding};
 pub use crate::http::rfc3339;
 pub use crate::problem::codes::{CODES, Code, REASONS};
 pub use crate::provider::Providers;
-pub use crate::secrets::{prepare_push, seal_push_headers};
+pub use crate::secrets::{prepare_push, seal_push_headers, seal_secrets};
 pub use crate::server::acceptor::listen;
 pub use crate::server::adapter::{AdapterRequest, AdapterResponse, ProtocolAdapter, status};
 pub use crate::server::gateway::Gateway;

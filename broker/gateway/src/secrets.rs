@@ -17,16 +17,7 @@ pub fn seal_push_headers(service: &Service, push: &mut Push) {
 /// # Errors
 /// `invalid_value` for a secret that claims to be encrypted already, and for an unusable `ca`.
 pub fn prepare_push(service: &Service, push: &mut Push) -> Result<(), ServiceError> {
-    let keys = service.auth().sealing_keys();
-    for secret in push.secrets.iter_mut().flatten() {
-        let key = secret.key().map_err(|_| {
-            let detail = "a secret is `whsec_` and 24 to 64 random bytes in base64";
-            ServiceError::problem("/push/secrets", "invalid_value", detail)
-        })?;
-        if let Some(sealing) = keys.first() {
-            *secret = Secret::sealed(&seal(sealing, &key));
-        }
-    }
+    seal_secrets(service, push.secrets.iter_mut().flatten(), "/push/secrets")?;
     if let Some(headers) = &push.headers
         && headers.has_stored_value()
     {
@@ -44,6 +35,28 @@ pub fn prepare_push(service: &Service, push: &mut Push) -> Result<(), ServiceErr
     {
         ClientTls::from_pem(ca)
             .map_err(|why| ServiceError::problem("/push/ca", "invalid_value", why))?;
+    }
+    Ok(())
+}
+
+/// Checks the signing secrets of a webhook, and encrypts them if the nodes share a key.
+///
+/// # Errors
+/// `invalid_value` at `pointer`, for a secret that is malformed or claims to be encrypted already.
+pub fn seal_secrets<'a>(
+    service: &Service,
+    secrets: impl Iterator<Item = &'a mut Secret>,
+    pointer: &str,
+) -> Result<(), ServiceError> {
+    let keys = service.auth().sealing_keys();
+    for secret in secrets {
+        let key = secret.key().map_err(|_| {
+            let detail = "a secret is `whsec_` and 24 to 64 random bytes in base64";
+            ServiceError::problem(pointer, "invalid_value", detail)
+        })?;
+        if let Some(sealing) = keys.first() {
+            *secret = Secret::sealed(&seal(sealing, &key));
+        }
     }
     Ok(())
 }

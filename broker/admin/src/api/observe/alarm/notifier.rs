@@ -7,10 +7,10 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_gateway::problem::Failure;
 use millrace_gateway::response::Response;
+use millrace_gateway::seal_secrets;
 use millrace_model::Name;
 use millrace_model::alarm::{HiddenUrl, NotifierConfig};
 use millrace_model::catalog::Notifier;
-use millrace_model::push::Secret;
 use millrace_service::{Service, ServiceError};
 use millrace_trust::seal;
 use serde::Serialize;
@@ -55,15 +55,7 @@ pub(crate) struct NotifierTest {
 fn sealed(service: &Service, mut config: NotifierConfig) -> Result<NotifierConfig, ServiceError> {
     let keys = service.auth().sealing_keys();
     let webhook = config.webhook.as_mut().and_then(|it| it.secrets.as_mut());
-    for secret in webhook.into_iter().flatten() {
-        let key = secret.key().map_err(|_| {
-            let detail = "a secret is `whsec_` and 24 to 64 random bytes in base64";
-            ServiceError::problem("/webhook/secrets", "invalid_value", detail)
-        })?;
-        if let Some(sealing) = keys.first() {
-            *secret = Secret::sealed(&seal(sealing, &key));
-        }
-    }
+    seal_secrets(service, webhook.into_iter().flatten(), "/webhook/secrets")?;
     if let Some(url) = config.slack.as_mut().and_then(|slack| slack.url.as_mut()) {
         let text = url.text().map_err(|_| {
             let detail = "must be the URL that Slack gave you";
