@@ -85,7 +85,7 @@ pub use observe::alarms::{
     AlarmState, AlarmStates, AlarmStatesQuery, AlarmTrial, AlarmView, Episode,
 };
 pub use observe::explanation::{DeliveryState, DeliveryStatus, Explanation, SubscriptionDecision};
-pub use observe::history::{CurrentStats, History, HistoryRequest, Line, Named};
+pub use observe::history::{CurrentStats, History, HistoryRequest, Line};
 pub use observe::live_streams::LiveStreamPermit;
 pub use observe::plugin_log::LogRequest;
 pub use rollout::Rollout;

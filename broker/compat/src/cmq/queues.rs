@@ -118,7 +118,10 @@ pub(super) async fn rewind(call: &Call) -> Result<Output, Fault> {
     }
     let to = RewindTo::Time(Timestamp(since.saturating_mul(1_000)));
     let (service, name) = (call.service(), queue.name.as_str());
-    service.messaging().rewind(call.principal, name, to).await?;
+    service
+        .messaging()
+        .rewind(call.principal, name, to, None)
+        .await?;
     Ok(Output::nothing())
 }
 
@@ -127,7 +130,7 @@ pub(super) async fn clear(call: &Call) -> Result<Output, Fault> {
     let name = call.parameters.required("queueName")?;
     call.service()
         .messaging()
-        .purge(call.principal, name)
+        .purge(call.principal, name, None)
         .await?;
     Ok(Output::nothing())
 }

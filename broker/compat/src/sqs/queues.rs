@@ -412,7 +412,7 @@ pub(super) async fn purge(call: &Call) -> Result<Output, Fault> {
     strict::purge(call, name).await?;
     call.service()
         .messaging()
-        .purge(call.principal, name)
+        .purge(call.principal, name, None)
         .await
         .map_err(unnamed)?;
     Ok(Output::nothing())

@@ -11,8 +11,9 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use millrace_model::catalog::{Queue, Subscription, Topic, TopicRoute};
+use millrace_model::query::ParkedEvent;
 use millrace_model::queue::QueueCounters;
-use millrace_model::{Answer, Catalog, GroupId, Query, limit};
+use millrace_model::{Catalog, GroupId, Query, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::context::commit::GroupResult;
@@ -117,13 +118,9 @@ impl CatalogApi<'_> {
                 after: None,
                 limit: limit::PAGE_ITEMS_MAX,
             };
-            let parked = |answer| match answer {
-                Answer::Parked(events) => Some(events.len() as u64),
-                _ => None,
-            };
-            self.context
-                .query(route.topic.group, question, parked)
-                .await
+            let parked: Result<Vec<ParkedEvent>, _> =
+                self.context.read(route.topic.group, question).await?;
+            Ok(parked.map(|events| events.len() as u64))
         };
         Ok(each(subscriptions, |(route, _)| route.topic.group, count).await)
     }

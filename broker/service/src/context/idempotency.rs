@@ -5,8 +5,7 @@ use millrace_model::command::{Keyed, Once, Paired};
 use millrace_model::digest::Digester;
 use millrace_model::outcome::Accepted;
 use millrace_model::{
-    Answer, Command, DeduplicationKey, Feature, GroupId, KeyScope, Outcome, Proposal, Query,
-    Refusal,
+    Command, DeduplicationKey, Feature, GroupId, KeyScope, Outcome, Proposal, Query, Refusal,
 };
 
 use crate::context::commit::GroupResult;
@@ -154,6 +153,16 @@ impl Context {
             .await
     }
 
+    /// Commits a command without payloads in the group of `queue`, unless `key` was seen there.
+    pub(crate) fn commit_once<C: Paired>(
+        &self,
+        queue: &Queue,
+        key: Option<IdempotencyKey>,
+        command: C,
+    ) -> impl Future<Output = GroupResult<Execution<C::Outcome>>> {
+        self.commit_keyed(self.queue_target(queue, key), &[], Proposal::bare(command))
+    }
+
     /// Remembers `context` under the key of a topic, unless the key was seen. Returns the context
     /// of the first request.
     pub(crate) async fn first_context(
@@ -212,11 +221,7 @@ impl Context {
             key,
             has_left,
         };
-        let results = self.query(group, query, |answer| match answer {
-            Answer::Remembered(results) => Some(results),
-            _ => None,
-        });
-        results.await
+        self.read(group, query).await
     }
 }
 

@@ -3,7 +3,7 @@
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Purge, Redrive, RedriveStep};
 use millrace_model::redrive::{RedriveCursor, RedriveProgress};
-use millrace_model::{Catalog, Feature, Name, Proposal, Refusal, limit};
+use millrace_model::{Catalog, Feature, Name, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
@@ -80,19 +80,13 @@ impl Messaging<'_> {
             let mut redrive = command(&catalog, &queue, request)?;
             redrive.max = u32::try_from(left).unwrap_or(request.max);
             if !catalog.has(Feature::RedriveCursor) {
-                let moved = self
-                    .context
-                    .commit(queue.group, Proposal::bare(redrive))
-                    .await?;
+                let moved = self.context.commit_bare(queue.group, redrive).await?;
                 let step = moved.map(|moved| RedriveProgress { moved, next: None });
                 return Ok(step.map(Execution::First));
             }
             let cursor = cursor.cloned();
             let step = RedriveStep { redrive, cursor };
-            let target = self.context.queue_target(&queue, key);
-            self.context
-                .commit_keyed(target, &[], Proposal::bare(step))
-                .await
+            self.context.commit_once(&queue, key, step).await
         });
         step.await
     }
@@ -113,40 +107,26 @@ impl Messaging<'_> {
             .await
     }
 
-    /// Drops everything in a queue: how many entries.
+    /// Deletes all entries of a queue, and returns their number. A retry with `key` deletes
+    /// nothing, and gets the first count.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, `queue_moving`, or what keeps the queue's group from
-    /// answering.
-    pub async fn purge(self, principal: Principal, queue: &str) -> Result<u64, ServiceError> {
-        self.purge_once(principal, queue, None).await
-    }
-
-    /// As [`Self::purge`]. A retry with `key` drops nothing, and gets the first count.
-    ///
-    /// # Errors
-    /// As [`Self::purge`].
-    pub async fn purge_once(
+    /// `queue_not_found`, `invalid_name`, `queue_moving`, or an availability error.
+    pub async fn purge(
         self,
         principal: Principal,
         queue: &str,
         key: Option<IdempotencyKey>,
     ) -> Result<u64, ServiceError> {
         self.auth()
-            .authorize(principal, Action::Purge, Resource::Queue(queue))
-            .await?;
-        self.auth()
-            .audit(principal, Action::Purge, Resource::Queue(queue))
+            .authorize_audited(principal, Action::Purge, Resource::Queue(queue))
             .await?;
         let purged = self.context.locate(queue, |_, queue| async move {
             let purge = Purge {
                 queue: queue.id,
                 sequence: None,
             };
-            let target = self.context.queue_target(&queue, key);
-            self.context
-                .commit_keyed(target, &[], Proposal::bare(purge))
-                .await
+            self.context.commit_once(&queue, key, purge).await
         });
         purged.await?.count()
     }
@@ -170,9 +150,7 @@ impl Messaging<'_> {
                 queue: queue.id,
                 sequence: Some(sequence),
             };
-            self.context
-                .commit(queue.group, Proposal::bare(purge))
-                .await
+            self.context.commit_bare(queue.group, purge).await
         });
         match purged.await? {
             0 => Err(Refusal::MessageNotFound(sequence).into()),

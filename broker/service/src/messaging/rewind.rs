@@ -2,7 +2,7 @@
 
 use millrace_model::command::Rewind;
 use millrace_model::outcome::Rewound;
-use millrace_model::{Proposal, Refusal, Timestamp};
+use millrace_model::{Refusal, Timestamp};
 
 use crate::auth::access::{Action, Resource};
 use crate::context::idempotency::{Execution, numbers};
@@ -19,7 +19,8 @@ pub enum RewindTo {
 
 impl Messaging<'_> {
     /// Brings acked messages back, in their order, and gives how many: those that the queue still
-    /// has. They come behind what waits, with new sequences.
+    /// has. They come behind what waits, with new sequences. A retry with `key` skips the
+    /// steps that were done.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `rewind_off`, `queue_moving`, `account_full`,
@@ -29,26 +30,10 @@ impl Messaging<'_> {
         principal: Principal,
         queue: &str,
         to: RewindTo,
-    ) -> Result<u64, ServiceError> {
-        self.rewind_once(principal, queue, to, None).await
-    }
-
-    /// As [`Self::rewind`]. A retry with `key` skips the steps that were done.
-    ///
-    /// # Errors
-    /// As [`Self::rewind`].
-    pub async fn rewind_once(
-        self,
-        principal: Principal,
-        queue: &str,
-        to: RewindTo,
         key: Option<IdempotencyKey>,
     ) -> Result<u64, ServiceError> {
         self.auth()
-            .authorize(principal, Action::Redrive, Resource::Queue(queue))
-            .await?;
-        self.auth()
-            .audit(principal, Action::Redrive, Resource::Queue(queue))
+            .authorize_audited(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         let (since, mut from) = match to {
             RewindTo::Time(since) => (since, 0),
@@ -70,10 +55,7 @@ impl Messaging<'_> {
                     from,
                     until,
                 };
-                let target = self.context.queue_target(&queue, key);
-                self.context
-                    .commit_keyed(target, &[], Proposal::bare(rewind))
-                    .await
+                self.context.commit_once(&queue, key, rewind).await
             });
             let step = match step.await? {
                 Execution::First(step) => step,

@@ -5,17 +5,15 @@ mod findings;
 mod tests;
 mod throughput;
 
-use std::sync::Arc;
-
 use millrace_model::board::Thing;
 use millrace_model::catalog::Queue;
 use millrace_model::finding::Finding;
-use millrace_model::query::States;
+use millrace_model::query::{Peeked, States};
 use millrace_model::subscription::DestinationRef;
-use millrace_model::{Answer, Catalog, Query, TopicId};
+use millrace_model::{Catalog, Name, Query, TopicId};
 
 use crate::auth::access::{Action, Resource};
-use crate::catalog::queues::counters;
+use crate::catalog::detach;
 use crate::{Observe, Principal, ServiceError};
 use findings::Facts;
 use throughput::Throughput;
@@ -47,14 +45,11 @@ impl Observe<'_> {
         let catalog = self.context.log().catalog();
         let now = self.context.clock().now().0 / 1_000;
         let flow = Throughput::read(&*self.state.watch, Thing::Queue(queue.id), now);
-        let Ok(Ok(counters)) = self
-            .context
-            .query(queue.group, Query::Counters(queue.id), counters)
-            .await
-        else {
+        let counters = self.context.read(queue.group, Query::Counters(queue.id));
+        let Ok(Ok(counters)) = counters.await else {
             return vec![findings::no_leader(queue)];
         };
-        let sources = letters_of(&catalog, queue);
+        let sources = detach::sources(&catalog, &queue.name);
         let has_letters = !sources.is_empty();
         let (feeds, letters_of) = match reader {
             Some(reader) => (
@@ -94,24 +89,22 @@ impl Observe<'_> {
             after: None,
             limit: 1,
         };
-        let first = self
-            .context
-            .query(queue.group, question, |answer| match answer {
-                Answer::Peeked(entries) => Some(entries.first().map_or(0, |it| it.receive_count)),
-                _ => None,
-            });
-        first.await.ok().and_then(Result::ok).unwrap_or(0)
+        let entries = self.context.read::<Vec<Peeked>>(queue.group, question);
+        let Ok(Ok(entries)) = entries.await else {
+            return 0;
+        };
+        entries.first().map_or(0, |entry| entry.receive_count)
     }
 
     /// The queues of these that the caller may see.
-    async fn seen(self, principal: Principal, queues: Vec<String>) -> Vec<String> {
+    async fn seen(self, principal: Principal, queues: Vec<Name>) -> Vec<String> {
         let mut seen = Vec::new();
         for queue in queues {
-            let may_see = self
-                .auth()
-                .authorize(principal, Action::Get, Resource::Queue(&queue));
+            let may_see =
+                self.auth()
+                    .authorize(principal, Action::Get, Resource::Queue(queue.as_str()));
             if may_see.await.is_ok() {
-                seen.push(queue);
+                seen.push(queue.to_string());
             }
         }
         seen
@@ -153,14 +146,4 @@ struct Feed {
     waits_for_queue: bool,
     /// The subscriptions that bring them, as `TOPIC/NAME`.
     subscriptions: Vec<String>,
-}
-
-/// The queues whose dead letters come here.
-fn letters_of(catalog: &Catalog, queue: &Queue) -> Vec<String> {
-    let sends = |other: &&Arc<Queue>| {
-        let rule = other.settings.config.dead_letter.as_ref();
-        rule.is_some_and(|rule| rule.queue == queue.name)
-    };
-    let sources = catalog.queues.values().filter(sends);
-    sources.map(|source| source.name.to_string()).collect()
 }

@@ -6,16 +6,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use millrace_model::board::Thing;
-use millrace_model::metric::{
-    Figures, GroupFigures, Metric, NodeFigures, Object, PluginFigures, QueueFigures,
-    SubscriptionFigures, TopicFigures,
-};
+use millrace_model::metric::{Figures, Metric, Object};
 use millrace_model::name::fits;
 use millrace_model::watch::{Past, Range};
 use millrace_model::{Account, Catalog, GroupId, Name, Refusal, Timestamp, limit, with_figures};
 
 use crate::auth::access::{Action, Resource};
-use crate::base::lookup;
 use crate::{Observe, Principal, ServiceError};
 use subject::Subject;
 
@@ -145,14 +141,15 @@ impl Observe<'_> {
     ///
     /// # Errors
     /// `forbidden`.
-    pub async fn led_figures<F: Named>(
+    pub async fn led_figures<F: Figures>(
         self,
         principal: Principal,
         matches: &str,
         most: usize,
     ) -> Result<(Vec<(String, F)>, usize), ServiceError> {
+        let kind = Object::of(F::KIND).ok_or_else(|| ServiceError::bug("unknown kind of stats"))?;
         self.auth()
-            .authorize(principal, Action::Get, F::all())
+            .authorize(principal, Action::Get, all_of(kind))
             .await?;
         let status = self.context.log().status();
         let leads = |group| {
@@ -163,7 +160,7 @@ impl Observe<'_> {
         let observe = owned.part();
         let catalog = observe.context.log().catalog();
         let is_wanted = |name: &str| fits(matches, name) || fits(matches, Account::split(name).1);
-        let named = F::named(observe, &catalog);
+        let named = objects_of(observe, kind, &catalog);
         let led = named.filter(|(name, group, _)| is_wanted(name) && leads(*group));
         let led: Vec<_> = led.collect();
         let omitted = led.len().saturating_sub(most);
@@ -205,100 +202,55 @@ impl Observe<'_> {
 
     /// The thing of a name like `queue:orders`, for whoever may see it.
     async fn thing(self, principal: Principal, object: &str) -> Result<Thing, ServiceError> {
+        let authorize = |resource| self.auth().authorize(principal, Action::Get, resource);
         match object.split_once(':').unwrap_or((object, "")) {
             ("queues", "") => {
-                self.auth()
-                    .authorize(principal, Action::Get, Resource::Queue("*"))
-                    .await?;
+                authorize(Resource::Queue("*")).await?;
                 Ok(Thing::Queues)
             }
             ("topics", "") => {
-                self.auth()
-                    .authorize(principal, Action::Get, Resource::Topic("*"))
-                    .await?;
+                authorize(Resource::Topic("*")).await?;
                 Ok(Thing::Topics)
             }
             ("queue", name) => {
-                self.auth()
-                    .authorize(principal, Action::Get, Resource::Queue(name))
-                    .await?;
-                let catalog = self
-                    .context
-                    .catalog_with(|it| it.queues.contains_key(name))
-                    .await?;
-                Ok(Thing::Queue(lookup::queue(&catalog, name)?.id))
+                authorize(Resource::Queue(name)).await?;
+                Ok(Thing::Queue(self.context.queue(name).await?.id))
             }
             ("topic", name) => {
-                self.auth()
-                    .authorize(principal, Action::Get, Resource::Topic(name))
-                    .await?;
-                let catalog = self
-                    .context
-                    .catalog_with(|it| it.topics.contains_key(name))
-                    .await?;
-                Ok(Thing::Topic(lookup::topic(&catalog, name)?.topic.id))
+                authorize(Resource::Topic(name)).await?;
+                Ok(Thing::Topic(self.context.topic(name).await?.id))
             }
-            (word, name) => match Object::of(word).filter(|_| !name.is_empty()) {
-                Some(Object::Subscription) => self.subscription_thing(principal, name).await,
-                Some(Object::Plugin) => self.plugin_thing(principal, name).await,
-                Some(Object::Group | Object::Node) => self.cluster_thing(principal, object).await,
-                _ => Err(invalid_object(format!("{object:?} must be {OBJECTS}"))),
-            },
+            ("subscription", path) if !path.is_empty() => {
+                let (topic, name) = path.split_once('/').unwrap_or((path, ""));
+                authorize(Resource::Subscription(topic, name)).await?;
+                let subscription = self.context.subscription(topic, name).await?;
+                Ok(Thing::Subscription(subscription.id))
+            }
+            ("plugin", path) if !path.is_empty() => {
+                let (name, version) = path.split_once('@').unwrap_or((path, ""));
+                authorize(Resource::Plugin(name)).await?;
+                let is_known = |catalog: &Catalog| {
+                    Name::new(name).is_ok_and(|name| catalog.plugin(&name, version).is_some())
+                };
+                if !is_known(&*self.context.catalog_with(is_known).await?) {
+                    return Err(Refusal::PluginNotFound(path.to_owned()).into());
+                }
+                Ok(Thing::plugin(&self.context.account().full(path)))
+            }
+            (kind @ ("group" | "node"), number) if !number.is_empty() => {
+                authorize(Resource::Cluster).await?;
+                let kind = if kind == "group" {
+                    Object::Group
+                } else {
+                    Object::Node
+                };
+                let catalog = self.context.log().catalog();
+                let found = objects_of(self, kind, &catalog).find(|(name, ..)| name == number);
+                let missing = || invalid_object(format!("the cluster has no {object:?}"));
+                Ok(found.ok_or_else(missing)?.2)
+            }
+            _ => Err(invalid_object(format!("{object:?} must be {OBJECTS}"))),
         }
-    }
-
-    async fn subscription_thing(
-        self,
-        principal: Principal,
-        path: &str,
-    ) -> Result<Thing, ServiceError> {
-        let (topic, name) = path.split_once('/').unwrap_or((path, ""));
-        let resource = Resource::Subscription(topic, name);
-        self.auth()
-            .authorize(principal, Action::Get, resource)
-            .await?;
-        let is_known = |catalog: &Catalog| {
-            let route = catalog.topics.get(topic);
-            route.is_some_and(|route| route.subscriptions.contains_key(name))
-        };
-        let catalog = self.context.catalog_with(is_known).await?;
-        let route = lookup::topic(&catalog, topic)?;
-        let id = lookup::subscription(route, name)?.id;
-        Ok(Thing::Subscription(id))
-    }
-
-    async fn plugin_thing(self, principal: Principal, path: &str) -> Result<Thing, ServiceError> {
-        let (name, version) = path.split_once('@').unwrap_or((path, ""));
-        let resource = Resource::Plugin(name);
-        self.auth()
-            .authorize(principal, Action::Get, resource)
-            .await?;
-        let is_known = |catalog: &Catalog| {
-            let plugin = Name::new(name).ok();
-            plugin.is_some_and(|name| catalog.plugin(&name, version).is_some())
-        };
-        match is_known(&*self.context.catalog_with(is_known).await?) {
-            true => Ok(Thing::plugin(&self.context.account().full(path))),
-            false => Err(Refusal::PluginNotFound(path.to_owned()).into()),
-        }
-    }
-
-    async fn cluster_thing(
-        self,
-        principal: Principal,
-        object: &str,
-    ) -> Result<Thing, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Get, Resource::Cluster)
-            .await?;
-        let groups = self.groups().map(Thing::Group);
-        let mut things = groups.chain(self.nodes().into_iter().map(Thing::Node));
-        let found = things.find(|thing| match thing {
-            Thing::Group(id) => object == format!("group:{id}"),
-            Thing::Node(id) => object == format!("node:{id}"),
-            _ => false,
-        });
-        found.ok_or_else(|| invalid_object(format!("the cluster has no {object:?}")))
     }
 }
 
@@ -341,109 +293,53 @@ fn check_count(count: usize, most: usize, parameter: &str) -> Result<(), Service
     Err(ServiceError::problem(parameter, "too_many_objects", detail))
 }
 
-/// Things with figures and names.
-pub trait Named: Figures {
-    /// All things of this kind, as policies name them.
-    fn all() -> Resource<'static>;
-
-    /// All of them by name, each with the group whose leader tells of it.
-    fn named<'t>(
-        observe: Observe<'_>,
-        catalog: &'t Arc<Catalog>,
-    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)>;
-}
-
-impl Named for QueueFigures {
-    fn all() -> Resource<'static> {
-        Resource::Queue("*")
-    }
-
-    fn named<'t>(
-        _observe: Observe<'_>,
-        catalog: &'t Arc<Catalog>,
-    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        let queues = catalog.queues.iter();
-        queues.map(|(name, queue)| (name.as_str().into(), queue.group, Thing::Queue(queue.id)))
+/// All objects of a kind, as policies name them.
+fn all_of(kind: Object) -> Resource<'static> {
+    match kind {
+        Object::Queue => Resource::Queue("*"),
+        Object::Topic => Resource::Topic("*"),
+        Object::Subscription => Resource::Subscription("*", "*"),
+        Object::Plugin => Resource::Plugin("*"),
+        Object::Group | Object::Node => Resource::Cluster,
     }
 }
 
-impl Named for TopicFigures {
-    fn all() -> Resource<'static> {
-        Resource::Topic("*")
-    }
-
-    fn named<'t>(
-        _observe: Observe<'_>,
-        catalog: &'t Arc<Catalog>,
-    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        let topics = catalog.topics.iter();
-        let topics = topics.map(|(name, route)| (name.as_str().into(), &route.topic));
-        topics.map(|(name, topic)| (name, topic.group, Thing::Topic(topic.id)))
-    }
-}
-
-impl Named for SubscriptionFigures {
-    fn all() -> Resource<'static> {
-        Resource::Subscription("*", "*")
-    }
-
-    fn named<'t>(
-        _observe: Observe<'_>,
-        catalog: &'t Arc<Catalog>,
-    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        catalog.topics.iter().flat_map(|(topic, route)| {
-            let all = route.subscriptions.iter();
-            all.map(move |(name, it)| {
+/// All objects of a kind by name, each with the group whose leader reports it.
+fn objects_of<'a>(
+    observe: Observe<'a>,
+    kind: Object,
+    catalog: &'a Catalog,
+) -> Box<dyn Iterator<Item = (Cow<'a, str>, GroupId, Thing)> + 'a> {
+    let (account, topics) = (observe.context.account(), catalog.topics.iter());
+    let of_cluster = |name: String, thing| (Cow::from(name), GroupId::CATALOG, thing);
+    match kind {
+        Object::Queue => {
+            let queues = catalog.queues.iter();
+            Box::new(queues.map(|(name, it)| (name.as_str().into(), it.group, Thing::Queue(it.id))))
+        }
+        Object::Topic => Box::new(topics.map(|(name, route)| {
+            let topic = &route.topic;
+            (name.as_str().into(), topic.group, Thing::Topic(topic.id))
+        })),
+        Object::Subscription => Box::new(topics.flat_map(|(topic, route)| {
+            route.subscriptions.iter().map(move |(name, it)| {
                 let name = format!("{topic}/{name}").into();
                 (name, route.topic.group, Thing::Subscription(it.id))
             })
-        })
-    }
-}
-
-impl Named for PluginFigures {
-    fn all() -> Resource<'static> {
-        Resource::Plugin("*")
-    }
-
-    fn named<'t>(
-        observe: Observe<'_>,
-        catalog: &'t Arc<Catalog>,
-    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        let account = observe.context.account();
-        catalog.plugins.keys().map(move |(name, version)| {
+        })),
+        Object::Plugin => Box::new(catalog.plugins.keys().map(move |(name, version)| {
             let name = format!("{name}@{version}");
             let thing = Thing::plugin(&account.full(&name));
-            (name.into(), GroupId::CATALOG, thing)
-        })
-    }
-}
-
-impl Named for GroupFigures {
-    fn all() -> Resource<'static> {
-        Resource::Cluster
-    }
-
-    fn named<'t>(
-        observe: Observe<'_>,
-        _catalog: &'t Arc<Catalog>,
-    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        let groups = observe.groups();
-        groups.map(|id| (id.to_string().into(), GroupId::CATALOG, Thing::Group(id)))
-    }
-}
-
-impl Named for NodeFigures {
-    fn all() -> Resource<'static> {
-        Resource::Cluster
-    }
-
-    fn named<'t>(
-        observe: Observe<'_>,
-        _catalog: &'t Arc<Catalog>,
-    ) -> impl Iterator<Item = (Cow<'t, str>, GroupId, Thing)> {
-        let nodes = observe.nodes().into_iter();
-        nodes.map(|id| (id.to_string().into(), GroupId::CATALOG, Thing::Node(id)))
+            of_cluster(name, thing)
+        })),
+        Object::Group => {
+            let groups = observe.groups();
+            Box::new(groups.map(move |id| of_cluster(id.to_string(), Thing::Group(id))))
+        }
+        Object::Node => {
+            let nodes = observe.nodes().into_iter();
+            Box::new(nodes.map(move |id| of_cluster(id.to_string(), Thing::Node(id))))
+        }
     }
 }
 

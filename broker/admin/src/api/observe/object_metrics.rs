@@ -10,7 +10,7 @@ use millrace_gateway::problem::Failure;
 use millrace_gateway::response::Response;
 use millrace_model::metric::{Export, Figures, Kind as SeriesKind, Object};
 use millrace_model::{limit, with_figures};
-use millrace_service::Named;
+
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
@@ -57,7 +57,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 
 async fn text<F>(call: &Call, query: &Query) -> Result<String, Failure>
 where
-    F: Named + fmt::Debug + Send + Sync,
+    F: Figures + fmt::Debug + Send + Sync,
 {
     let matches = query.get("match").unwrap_or("*");
     let most = query.number("limit").unwrap_or(OBJECTS);

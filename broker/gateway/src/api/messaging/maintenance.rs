@@ -71,7 +71,7 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
     let purged = call
         .service()
         .messaging()
-        .purge_once(call.principal, call.param("queue"), key)
+        .purge(call.principal, call.param("queue"), key)
         .await?;
     Ok(json::answer(StatusCode::OK, &PurgedAnswer { purged }))
 }

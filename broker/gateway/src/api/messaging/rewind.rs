@@ -48,10 +48,10 @@ pub(crate) async fn rewind(mut call: Call) -> Result<Response, Failure> {
             return Err(Failure::new("out_of_range", detail).at(""));
         }
     };
-    let rewound =
-        call.service()
-            .messaging()
-            .rewind_once(call.principal, call.param("queue"), to, key);
+    let rewound = call
+        .service()
+        .messaging()
+        .rewind(call.principal, call.param("queue"), to, key);
     let rewound = rewound.await?;
     Ok(json::answer(StatusCode::OK, &RewindAnswer { rewound }))
 }
