@@ -78,7 +78,7 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
     let task = call
         .service()
         .jobs()
-        .start_redrive(call.principal, queue, &order)
+        .start_redrive(call.principal, queue, &order, None)
         .await;
     let task = task.map_err(resource)?;
     Ok(Output::of(

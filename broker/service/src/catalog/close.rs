@@ -2,7 +2,7 @@
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::{CatalogCommand, Close, CloseIf, Expect};
-use millrace_model::{Catalog, Feature, Name, Proposal, Timestamp};
+use millrace_model::{Catalog, Feature, Name, Timestamp};
 
 use crate::auth::access::Action;
 use crate::catalog::detach::{leading_only_to, sources};
@@ -49,10 +49,7 @@ impl CatalogApi<'_> {
             queue: queue.id,
             condition,
         };
-        let closed = self
-            .context
-            .commit(queue.group, Proposal::bare(close))
-            .await?;
+        let closed = self.context.commit_bare(queue.group, close).await?;
         Ok(closed.map(|deadline| deadline.is_some().then_some(Closed { deadline })))
     }
 

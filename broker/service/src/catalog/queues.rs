@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::query::States;
+use millrace_model::query::{Peeked, States};
 use millrace_model::queue::QueueCounters;
 use millrace_model::{
-    Answer, Catalog, Feature, GroupId, Name, Push, Query, QueueConfig, Refusal, Versioned,
+    Catalog, Feature, GroupId, Name, Push, Query, QueueConfig, Refusal, Versioned,
 };
 
 use crate::auth::access::{Action, Resource};
@@ -136,7 +136,8 @@ impl CatalogApi<'_> {
     /// which may be long ago: the age is told by the clock of this node.
     pub(crate) async fn count(self, queue: &Queue) -> GroupResult<QueueCounters> {
         let question = Query::Counters(queue.id);
-        let mut counted = match self.context.query(queue.group, question, counters).await? {
+        let counted = self.context.read::<QueueCounters>(queue.group, question);
+        let mut counted = match counted.await? {
             Ok(counted) if counted.oldest_ready_age_seconds.is_some() => counted,
             other => return Ok(other),
         };
@@ -150,14 +151,9 @@ impl CatalogApi<'_> {
             after: None,
             limit: 1,
         };
-        let oldest = self
-            .context
-            .query(queue.group, question, |answer| match answer {
-                Answer::Peeked(entries) => Some(entries.first().map(|entry| entry.enqueued_at)),
-                _ => None,
-            });
-        if let Ok(Some(enqueued_at)) = oldest.await? {
-            let age = self.context.clock().now().since(enqueued_at) / 1_000;
+        let entries = self.context.read::<Vec<Peeked>>(queue.group, question);
+        if let Ok([oldest, ..]) = entries.await?.as_deref() {
+            let age = self.context.clock().now().since(oldest.enqueued_at) / 1_000;
             counted.oldest_ready_age_seconds = Some(age);
         }
         Ok(Ok(counted))
@@ -182,12 +178,4 @@ fn check_push(catalog: &Catalog, name: &Name, push: &mut Push) -> Result<(), Ser
     let before = catalog.queues.get(name);
     let before = before.and_then(|queue| queue.settings.config.push.as_deref());
     ServiceError::check(push.missing_header_values(before))
-}
-
-/// How many entries a queue has.
-pub(crate) fn counters(answer: Answer) -> Option<QueueCounters> {
-    match answer {
-        Answer::Counters(counters) => Some(counters),
-        _ => None,
-    }
 }

@@ -3,11 +3,14 @@
 use millrace_model::command::Paired;
 use millrace_model::cursor::Cursor;
 use millrace_model::outcome::{Accepted, Lease};
-use millrace_model::query::{KeptEvents, ParkedEvent, Peeked};
+use millrace_model::query::{KeptEvents, MadeEvents, ParkedEvent, Peeked};
 use millrace_model::queue::QueueCounters;
+use millrace_model::redo::RedoTask;
+use millrace_model::redrive::RedriveTask;
 use millrace_model::trail::Linked;
 use millrace_model::{
     Answer, Command, Decisions, GroupId, Outcome, Proposal, Query, Receipt, Refusal,
+    SubscriptionId, Timestamp, state,
 };
 
 use crate::{Context, ServiceError};
@@ -115,12 +118,17 @@ query_results! {
     Counters => QueueCounters,
     Decisions => Option<Vec<Decisions>>,
     Events => KeptEvents,
+    LastUse => Timestamp,
     Leased => Vec<Receipt>,
     LeasesOf => Vec<Lease>,
+    Made => MadeEvents,
     Moving => u64,
     Parked => Vec<ParkedEvent>,
     Peeked => Vec<Peeked>,
+    Redos => Vec<(SubscriptionId, RedoTask)>,
+    Redrives => Vec<RedriveTask>,
     Remembered => Option<Vec<Result<Accepted, Refusal>>>,
+    State => Vec<state::Entry>,
     Trail => Vec<Linked>,
 }
 

@@ -2,7 +2,7 @@
 
 use millrace_model::command::{StartRedrive, StopRedrive};
 use millrace_model::redrive::RedriveTask;
-use millrace_model::{Answer, Name, Proposal, Query, Refusal, limit};
+use millrace_model::{Name, Query, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
@@ -22,25 +22,13 @@ pub struct RedriveOrder {
 }
 
 impl Jobs<'_> {
-    /// Begins to move the dead letters of a queue back.
+    /// Starts to redrive the dead letters of a queue. A retry with `key` gets the current state of
+    /// the first redrive.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `cannot_redrive`, `kinds_differ`,
     /// `redrive_running`, `queue_moving`, or what keeps the queue's group from answering.
     pub async fn start_redrive(
-        self,
-        principal: Principal,
-        queue: &str,
-        order: &RedriveOrder,
-    ) -> Result<RedriveTask, ServiceError> {
-        self.start_redrive_once(principal, queue, order, None).await
-    }
-
-    /// As [`Self::start_redrive`]. A retry with `key` gets the first redrive as it stands now.
-    ///
-    /// # Errors
-    /// As [`Self::start_redrive`].
-    pub async fn start_redrive_once(
         self,
         principal: Principal,
         queue: &str,
@@ -83,10 +71,7 @@ impl Jobs<'_> {
                 per_second: order.per_second,
                 max: order.max,
             };
-            let target = self.context.queue_target(&queue, key);
-            self.context
-                .commit_keyed(target, &[], Proposal::bare(start))
-                .await
+            self.context.commit_once(&queue, key, start).await
         });
         match started.await? {
             Execution::First(task) => Ok(task),
@@ -109,17 +94,14 @@ impl Jobs<'_> {
         id: u64,
     ) -> Result<RedriveTask, ServiceError> {
         self.auth()
-            .authorize(principal, Action::Redrive, Resource::Queue(queue))
-            .await?;
-        self.auth()
-            .audit(principal, Action::Redrive, Resource::Queue(queue))
+            .authorize_audited(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         let stopped = self.context.locate(queue, |_, queue| async move {
             let stop = StopRedrive {
                 queue: queue.id,
                 id,
             };
-            self.context.commit(queue.group, Proposal::bare(stop)).await
+            self.context.commit_bare(queue.group, stop).await
         });
         stopped.await
     }
@@ -138,14 +120,7 @@ impl Jobs<'_> {
             .authorize(principal, Action::Get, Resource::Queue(queue))
             .await?;
         let found = self.context.locate(queue, |_, queue| {
-            self.context.query(
-                queue.group,
-                Query::Redrives(queue.id),
-                |answer| match answer {
-                    Answer::Redrives(redrives) => Some(redrives),
-                    _ => None,
-                },
-            )
+            self.context.read(queue.group, Query::Redrives(queue.id))
         });
         found.await
     }

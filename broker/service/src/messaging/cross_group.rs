@@ -1,14 +1,7 @@
 //! Finds the queues and subscriptions of a plan that are in other groups than the event.
 
-use millrace_model::command::{Advance, Delivery, Elsewhere, Park, Redo};
+use millrace_model::command::{Delivery, Elsewhere, Park, Redo};
 use millrace_model::{Catalog, GroupId};
-
-/// Fills in the destinations of `advance` that are outside group `home`.
-pub(crate) fn advance(catalog: &Catalog, home: GroupId, mut advance: Advance) -> Advance {
-    let plans = advance.events.iter().map(|it| (&it.deliveries, &it.parked));
-    advance.elsewhere = elsewhere(catalog, home, plans);
-    advance
-}
 
 /// Fills in the destinations of `redo` that are outside group `home`.
 pub(crate) fn redo(catalog: &Catalog, home: GroupId, mut redo: Redo) -> Redo {

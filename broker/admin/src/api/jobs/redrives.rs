@@ -94,7 +94,7 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
     let (service, queue) = (call.service(), call.param("queue"));
     let task = service
         .jobs()
-        .start_redrive_once(call.principal, queue, &order, key);
+        .start_redrive(call.principal, queue, &order, key);
     let view = RedriveView::from(task.await?);
     Ok(json::answer(StatusCode::ACCEPTED, &view))
 }

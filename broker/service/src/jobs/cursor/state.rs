@@ -3,7 +3,7 @@
 use millrace_model::command::SetState;
 use millrace_model::cursor::Cursor;
 use millrace_model::state::{Entry, Size, Wanted, Write};
-use millrace_model::{Answer, Query, limit};
+use millrace_model::{Query, limit, state};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
@@ -61,13 +61,8 @@ impl Jobs<'_> {
             of_next: false,
             wanted,
         };
-        let entries = self
-            .context
-            .query(route.topic.group, question, |answer| match answer {
-                Answer::State(entries) => Some(entries),
-                _ => None,
-            });
-        let entries = entries.await??;
+        let entries = self.context.read(route.topic.group, question);
+        let entries: Vec<state::Entry> = entries.await??;
         let bytes = entries
             .iter()
             .map(|(key, value)| key.len() + value.bytes.len());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::command::{Advance, Elsewhere, Replanned};
+use millrace_model::command::{Advance, Replanned};
 use millrace_model::cursor::{Cursor, Obstacle, Replaying};
 use millrace_model::query::KeptEvent;
 use millrace_model::router::{Rejection, Scope};
@@ -241,20 +241,19 @@ impl Step {
     }
 
     fn finish(self, here: Here<'_>) -> Proposal<Advance> {
-        let advance = Advance {
+        let plans = self.events.iter().map(|it| (&it.deliveries, &it.parked));
+        let command = Advance {
             subscription: here.subscription.id,
             step: here.cursor.step,
             upto: self.upto,
             revision: here.catalog.revision,
             since: self.since,
-            elsewhere: Elsewhere::default(),
+            elsewhere: cross_group::elsewhere(here.catalog, here.route.topic.group, plans),
             events: self.events,
             obstacle: self.obstacle,
         };
-        Proposal {
-            command: cross_group::advance(here.catalog, here.route.topic.group, advance),
-            payloads: self.payloads,
-        }
+        let payloads = self.payloads;
+        Proposal { command, payloads }
     }
 }
 

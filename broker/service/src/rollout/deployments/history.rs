@@ -10,7 +10,7 @@ use millrace_model::query::EventsWanted;
 use millrace_model::score::Figures;
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trail::Actor;
-use millrace_model::{Answer, Query, Revision, Timestamp};
+use millrace_model::{Revision, Timestamp};
 use tokio::time::Instant;
 
 use super::DeploymentRef;
@@ -174,18 +174,9 @@ impl Rollout<'_> {
     /// The first event that was accepted when the topic's group had adopted this revision, or the
     /// next one; `None` when that is not known any more, or the group does not answer.
     async fn first_event(self, topic: &Topic, revision: Revision) -> Option<u64> {
-        let question = Query::Events {
-            topic: topic.id,
-            wanted: EventsWanted::Following(revision),
-            limit: 1,
-        };
-        let found = self
-            .context
-            .query(topic.group, question, |answer| match answer {
-                Answer::Events(page) => Some(page),
-                _ => None,
-            });
-        let page = found.await.ok()?.ok()?;
+        let wanted = EventsWanted::Following(revision);
+        let page = self.messaging().retained_page(topic, wanted, 1);
+        let page = page.await.ok()?;
         let first = page.events.first().map(|event| event.sequence);
         let sequence = first.unwrap_or(page.last + 1);
         // The event before it tells that this one is the first.

@@ -10,7 +10,7 @@ use millrace_model::deployment::Candidate;
 use millrace_model::plugin::World;
 use millrace_model::redo::{Corrected, RedoTask};
 use millrace_model::subscription::PluginBinding;
-use millrace_model::{Answer, Catalog, Name, Proposal, Query, Refusal};
+use millrace_model::{Catalog, Name, Proposal, Query, Refusal, SubscriptionId};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
@@ -128,13 +128,10 @@ impl Rollout<'_> {
         let route = lookup::topic(&catalog, topic)?;
         let found = lookup::subscription(route, name)?;
         let question = Query::Redos(Some(found.id));
-        let last = self
+        let redos = self
             .context
-            .query(route.topic.group, question, |answer| match answer {
-                Answer::Redos(redos) => Some(redos),
-                _ => None,
-            });
-        let (_, last) = last.await??.pop().ok_or(Refusal::RedoNotFound)?;
+            .read::<Vec<(SubscriptionId, RedoTask)>>(route.topic.group, question);
+        let (_, last) = redos.await??.pop().ok_or(Refusal::RedoNotFound)?;
         Ok(self.redone(&catalog, last))
     }
 
