@@ -174,14 +174,14 @@ impl<'a> Auth<'a> {
         let (id, secret) = rest.split_once('_')?;
         let id = KeyId(id.parse().ok()?);
         let catalog = self.context.full_catalog();
-        let key = self.good_key(&catalog, id)?;
+        let key = self.valid_key(&catalog, id)?;
         // Digests may be compared in any time: whoever learns a part of one knows no token.
         let is_token = key.config.access.is_none() && key.digest == digest::of(secret.as_bytes());
         is_token.then_some(Who::Key(id))
     }
 
     /// The key, unless it has ended, or its user is disabled.
-    fn good_key<'t>(self, catalog: &'t Catalog, id: KeyId) -> Option<&'t Arc<Key>> {
+    fn valid_key<'t>(self, catalog: &'t Catalog, id: KeyId) -> Option<&'t Arc<Key>> {
         let key = catalog.keys.get(&id)?;
         let is_good =
             enabled(catalog, &key.user).is_some() && !key.has_expired(self.context.clock().now());
@@ -226,7 +226,7 @@ impl<'a> Auth<'a> {
         action: Action,
         resource: Resource<'a>,
     ) -> impl Future<Output = Result<(), ServiceError>> + Send + use<'a> {
-        let again = self.unsure(principal, action, resource);
+        let again = self.slow_path(principal, action, resource);
         async move {
             match again {
                 Some(again) => again.await,
@@ -237,7 +237,7 @@ impl<'a> Auth<'a> {
 
     /// The slow path of `authorize`; `None` if this node already knows that `principal` may do it.
     /// Not async, so that the future of every waiting request stays small.
-    fn unsure(
+    fn slow_path(
         self,
         principal: Principal,
         action: Action,
@@ -330,7 +330,7 @@ impl<'a> Auth<'a> {
         let catalog = self.context.full_catalog();
         match who {
             Who::Key(key) => {
-                let key = self.good_key(&catalog, key);
+                let key = self.valid_key(&catalog, key);
                 key.is_some_and(|key| may(&catalog, key, deed, there))
             }
             Who::Login(login) => self.may_login(&catalog, login, deed, there),

@@ -1,4 +1,4 @@
-//! Account numbers, and the alias by which clients of other APIs know the default account.
+//! Accounts and their collaborators, who are users of other accounts.
 
 use millrace_model::{Name, account};
 

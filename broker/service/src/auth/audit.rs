@@ -52,7 +52,7 @@ impl Auth<'_> {
         if !principal.who.is_operator() && !principal.who.is_user() {
             return Ok(());
         }
-        self.check_there(resource).await?;
+        self.check_exists(resource).await?;
         // The trail is that of all accounts.
         let deed = Deed::new(action, resource).within(self.context.account());
         let deed = deed.read_by(Account::DEFAULT);
@@ -82,7 +82,7 @@ impl Auth<'_> {
 
     /// Refuses a resource that does not exist, so that nobody can fill the trail with made-up
     /// names.
-    async fn check_there(self, resource: Resource<'_>) -> Result<(), ServiceError> {
+    async fn check_exists(self, resource: Resource<'_>) -> Result<(), ServiceError> {
         match resource {
             Resource::Queue(name) => self.context.queue(name).await.map(drop),
             Resource::Subscription(topic, name) => {

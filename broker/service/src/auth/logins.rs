@@ -125,7 +125,7 @@ impl Auth<'_> {
     /// The principal of a login, if this node knows that the login is valid.
     #[must_use]
     pub fn known_login(self, id: LoginId) -> Option<Who> {
-        let is_good = self.is_good_login(&self.context.full_catalog(), id);
+        let is_good = self.is_valid_login(&self.context.full_catalog(), id);
         (is_good && self.state.lease.is_current()).then_some(Who::Login(id))
     }
 
@@ -135,7 +135,7 @@ impl Auth<'_> {
     /// `invalid_credentials`, or an availability error.
     pub async fn confirm_login(self, id: LoginId) -> Result<Who, ServiceError> {
         self.renew_lease().await?;
-        if self.is_good_login(&self.context.full_catalog(), id) {
+        if self.is_valid_login(&self.context.full_catalog(), id) {
             return Ok(Who::Login(id));
         }
         let login = self.login(id).map(|login| login.identity.clone());
@@ -154,7 +154,7 @@ impl Auth<'_> {
         self.state.logins.get(id)
     }
 
-    fn is_good_login(self, catalog: &Catalog, id: LoginId) -> bool {
+    fn is_valid_login(self, catalog: &Catalog, id: LoginId) -> bool {
         let Some(login) = self.login(id) else {
             return false;
         };

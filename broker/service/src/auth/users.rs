@@ -1,4 +1,6 @@
-//! The identity of a caller, and the keys of users.
+//! Users, teams, keys and policies.
+//!
+//! Changing these can grant any permission, so a restricted key may not.
 
 #[cfg(test)]
 mod tests;
@@ -72,7 +74,7 @@ impl Auth<'_> {
     /// Refuses whoever may not read the metrics of the node.
     ///
     /// # Errors
-    /// `forbidden`, or what keeps the node from telling.
+    /// `forbidden`, or an availability error.
     pub async fn may_measure(self, principal: Principal) -> Result<(), ServiceError> {
         self.authorize(principal, Action::Get, Resource::Cluster)
             .await
@@ -120,7 +122,7 @@ impl Auth<'_> {
     ///
     /// # Errors
     /// `forbidden`, `user_not_found`, `limit_reached`, `out_of_range`, `secrets_missing`, what is
-    /// wrong with the restriction, or what keeps the catalog from being changed.
+    /// wrong with the restriction, or an availability error.
     pub async fn add_key(
         self,
         principal: Principal,
@@ -155,7 +157,7 @@ impl Auth<'_> {
     /// Deletes a key. No node accepts it once this returns.
     ///
     /// # Errors
-    /// `forbidden`, `key_not_found`, or what keeps the catalog from being changed.
+    /// `forbidden`, `key_not_found`, or an availability error.
     pub async fn delete_key(
         self,
         principal: Principal,

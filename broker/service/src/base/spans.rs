@@ -18,7 +18,7 @@ pub(crate) fn commit(group: GroupId) -> Span {
 
 /// The span in which an event was made, as the event names it.
 #[derive(Deserialize)]
-struct Made<'event> {
+struct TraceContext<'event> {
     #[serde(borrow)]
     traceparent: Option<Cow<'event, str>>,
 }
@@ -29,8 +29,8 @@ pub(crate) fn link(messages: &[Message]) {
         return;
     }
     for message in messages.iter().take(LINKS_MAX) {
-        let made = serde_json::from_slice(&message.event).ok();
-        if let Some(parent) = made.and_then(|made: Made<'_>| made.traceparent) {
+        let trace = serde_json::from_slice(&message.event).ok();
+        if let Some(parent) = trace.and_then(|trace: TraceContext<'_>| trace.traceparent) {
             tracing::info!(target: SPANS, traceparent = &*parent);
         }
     }

@@ -17,7 +17,7 @@ impl CatalogApi<'_> {
     /// The queues whose dead letters come to a queue, by name.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, or what keeps the node from telling.
+    /// `queue_not_found`, `invalid_name`, or an availability error.
     pub async fn dead_letter_sources(
         self,
         principal: Principal,
@@ -34,8 +34,8 @@ impl CatalogApi<'_> {
     /// that refer to it. Whoever asks must have the rights for all of that.
     ///
     /// # Errors
-    /// `queue_not_found`, `in_use` when something leads to other places as well, or what keeps the
-    /// catalog from being changed.
+    /// `queue_not_found`, `in_use` when something leads to other places as well, or an availability
+    /// error.
     pub async fn delete_used_queue(
         self,
         principal: Principal,
@@ -47,10 +47,10 @@ impl CatalogApi<'_> {
             attempt += 1;
             let deleted = self.delete::<Queue>(principal, name.clone(), &any);
             match deleted.await {
-                Err(denied) if denied.code() == "in_use" && attempt < ATTEMPTS_MAX => {
+                Err(error) if error.code() == "in_use" && attempt < ATTEMPTS_MAX => {
                     match self.detach(principal, &name).await {
                         // Somebody changed a subscription meanwhile: the next attempt looks again.
-                        Err(denied) if denied.code() == "precondition_failed" => {}
+                        Err(error) if error.code() == "precondition_failed" => {}
                         detached => detached?,
                     }
                 }

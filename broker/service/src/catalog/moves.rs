@@ -111,11 +111,11 @@ impl CatalogApi<'_> {
         // A prepare may have come between the check and the move. It shows once all entries have
         // arrived, and later prepares see the move. A longer move goes on without this check.
         if self.has_arrived(name).await
-            && let Err(denied) = self.messaging().check_may_leave(transactions, from).await
-            && denied.code() == "groups_differ"
+            && let Err(error) = self.messaging().check_may_leave(transactions, from).await
+            && error.code() == "groups_differ"
         {
             self.begin_move(principal, name, from).await?;
-            return Err(denied);
+            return Err(error);
         }
         Ok(())
     }

@@ -116,8 +116,8 @@ impl CatalogApi<'_> {
             .await?;
         let bytes = usize::try_from(version.bytes).unwrap_or(usize::MAX);
         let charge = self.context.responses().take(bytes).await?;
-        let question = Query::Component(version.digest.clone());
-        let component = self.context.read(GroupId::CATALOG, question);
+        let query = Query::Component(version.digest.clone());
+        let component = self.context.read(GroupId::CATALOG, query);
         Ok((component.await??, charge))
     }
 

@@ -108,7 +108,7 @@ impl CatalogApi<'_> {
     /// Shows a queue with its counters.
     ///
     /// # Errors
-    /// As [`Self::get`]; `queue_moving`, or what keeps the queue's group from answering.
+    /// As [`Self::get`]; `queue_moving`, or an availability error.
     pub async fn counted_queue(
         self,
         principal: Principal,
@@ -135,13 +135,13 @@ impl CatalogApi<'_> {
     /// Counts the entries of a queue. Its group knows how old the oldest one was at the last batch,
     /// which may be long ago: the age is told by the clock of this node.
     pub(crate) async fn count(self, queue: &Queue) -> GroupResult<QueueCounters> {
-        let question = Query::Counters(queue.id);
-        let counted = self.context.read::<QueueCounters>(queue.group, question);
+        let query = Query::Counters(queue.id);
+        let counted = self.context.read::<QueueCounters>(queue.group, query);
         let mut counted = match counted.await? {
             Ok(counted) if counted.oldest_ready_age_seconds.is_some() => counted,
             other => return Ok(other),
         };
-        let question = Query::Peek {
+        let query = Query::Peek {
             queue: queue.id,
             states: States {
                 ready: true,
@@ -151,7 +151,7 @@ impl CatalogApi<'_> {
             after: None,
             limit: 1,
         };
-        let entries = self.context.read::<Vec<Peeked>>(queue.group, question);
+        let entries = self.context.read::<Vec<Peeked>>(queue.group, query);
         if let Ok([oldest, ..]) = entries.await?.as_deref() {
             let age = self.context.clock().now().since(oldest.enqueued_at) / 1_000;
             counted.oldest_ready_age_seconds = Some(age);

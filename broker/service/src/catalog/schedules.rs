@@ -55,7 +55,7 @@ impl NamedResource for Schedule {
         }
         let event = event::at(name, &config.event, now);
         let event = event.and_then(|event| checked(catalog, &config.to, Incoming::new(event)));
-        event.map_err(|denied| denied.below("/event"))?;
+        event.map_err(|error| error.below("/event"))?;
         Ok(())
     }
 }

@@ -1,8 +1,8 @@
-//! Counts for lists: what each of many queues, topics and subscriptions holds.
+//! Counters for pages of queues, topics and subscriptions.
 //!
-//! A list asks one question for each thing, many at a time. What cannot be counted now has no
-//! count, and holds the list up no further: the thing was deleted or moves, or its group has no
-//! leader.
+//! Each resource takes one query, and the queries run concurrently. A resource that cannot be
+//! counted now gets no count and does not delay the list: it was deleted or is moving, or its group
+//! has no leader.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -38,7 +38,7 @@ impl CatalogApi<'_> {
     /// Counts the entries of `queues`, which a list with `prefix` has found.
     ///
     /// # Errors
-    /// `forbidden`, or what keeps the node from telling.
+    /// `forbidden`, or an availability error.
     pub async fn queue_usage(
         self,
         principal: Principal,
@@ -74,7 +74,7 @@ impl CatalogApi<'_> {
     /// Counts the events of one topic.
     ///
     /// # Errors
-    /// As [`Self::get`], or what keeps the topic's group from answering.
+    /// As [`Self::get`], or an availability error.
     pub async fn counted_topic(
         self,
         principal: Principal,
@@ -129,7 +129,7 @@ impl CatalogApi<'_> {
     /// there is one. The prefix is that of the topics, and `after` is `TOPIC/NAME`.
     ///
     /// # Errors
-    /// What keeps the node from telling.
+    /// An availability error.
     pub async fn all_subscriptions(
         self,
         principal: Principal,

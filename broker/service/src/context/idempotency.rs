@@ -1,4 +1,4 @@
-//! Idempotency keys of requests that bring no events, such as a purge or a redrive.
+//! Idempotency keys of requests that carry no events, such as a purge or a redrive.
 
 use millrace_model::catalog::{Queue, Topic};
 use millrace_model::command::{Keyed, Once, Paired};

@@ -31,7 +31,7 @@ use millrace_model::{
 /// The ledger and the router as one account has them.
 pub(crate) struct AccountScope {
     account: Account,
-    ledger: Arc<dyn ReplicatedLog>,
+    log: Arc<dyn ReplicatedLog>,
     router: Arc<dyn Router>,
     /// What the account saw last.
     seen: Mutex<Arc<Catalog>>,
@@ -40,12 +40,12 @@ pub(crate) struct AccountScope {
 impl AccountScope {
     pub(crate) fn new(
         account: Account,
-        ledger: Arc<dyn ReplicatedLog>,
+        log: Arc<dyn ReplicatedLog>,
         router: Arc<dyn Router>,
     ) -> Self {
         Self {
             account,
-            ledger,
+            log,
             router,
             seen: Mutex::default(),
         }
@@ -132,9 +132,9 @@ impl AccountScope {
     }
 
     fn shorten_plan(&self, plan: &mut Plan) {
-        for told in &mut plan.explained {
-            let places = told.to.iter_mut().chain(&mut told.topic);
-            (places.chain(&mut told.plugin)).for_each(|name| self.shorten(name));
+        for explained in &mut plan.explained {
+            let places = explained.to.iter_mut().chain(&mut explained.topic);
+            (places.chain(&mut explained.plugin)).for_each(|name| self.shorten(name));
         }
     }
 }
@@ -152,7 +152,7 @@ impl ReplicatedLog for AccountScope {
             },
             _ => false,
         };
-        let committed = self.ledger.commit(group, proposal);
+        let committed = self.log.commit(group, proposal);
         if !is_catalog || self.account.is_default() {
             return committed;
         }
@@ -164,7 +164,7 @@ impl ReplicatedLog for AccountScope {
     }
 
     fn relayed(&self, home: GroupId, relay: Relay) -> BoxFuture<'_, Result<(), Unavailable>> {
-        self.ledger.relayed(home, relay)
+        self.log.relayed(home, relay)
     }
 
     fn receive(
@@ -173,7 +173,7 @@ impl ReplicatedLog for AccountScope {
         receive: Receive,
         wait: Duration,
     ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
-        let received = self.ledger.receive(group, receive, wait);
+        let received = self.log.receive(group, receive, wait);
         if self.account.is_default() {
             return received;
         }
@@ -187,7 +187,7 @@ impl ReplicatedLog for AccountScope {
     }
 
     fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
-        let answered = self.ledger.query(group, query);
+        let answered = self.log.query(group, query);
         if self.account.is_default() {
             return answered;
         }
@@ -207,7 +207,7 @@ impl ReplicatedLog for AccountScope {
     }
 
     fn look(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
-        self.ledger.look(group, query)
+        self.log.look(group, query)
     }
 
     fn payloads(
@@ -215,19 +215,19 @@ impl ReplicatedLog for AccountScope {
         group: GroupId,
         places: Vec<PayloadRef>,
     ) -> BoxFuture<'_, Result<Vec<Bytes>, Unavailable>> {
-        self.ledger.payloads(group, places)
+        self.log.payloads(group, places)
     }
 
     fn next_event(&self, group: GroupId, topic: TopicId, after: u64) -> BoxFuture<'_, ()> {
-        self.ledger.next_event(group, topic, after)
+        self.log.next_event(group, topic, after)
     }
 
     fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>> {
-        self.ledger.fresh()
+        self.log.fresh()
     }
 
     fn catalog(&self) -> Arc<Catalog> {
-        let whole = self.ledger.catalog();
+        let whole = self.log.catalog();
         if whole.accounts.is_empty() && self.account.is_default() {
             return whole;
         }
@@ -243,15 +243,15 @@ impl ReplicatedLog for AccountScope {
     }
 
     fn copy_catalog(&self) -> Box<dyn CatalogCopy> {
-        self.ledger.copy_catalog()
+        self.log.copy_catalog()
     }
 
     fn data_groups(&self) -> Vec<GroupId> {
-        self.ledger.data_groups()
+        self.log.data_groups()
     }
 
     fn status(&self) -> Status {
-        self.ledger.status()
+        self.log.status()
     }
 }
 

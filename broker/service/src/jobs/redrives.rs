@@ -27,7 +27,7 @@ impl Jobs<'_> {
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `cannot_redrive`, `kinds_differ`,
-    /// `redrive_running`, `queue_moving`, or what keeps the queue's group from answering.
+    /// `redrive_running`, `queue_moving`, or an availability error.
     pub async fn start_redrive(
         self,
         principal: Principal,
@@ -85,8 +85,8 @@ impl Jobs<'_> {
     /// Cancels a redrive. What has moved stays where it is.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, `redrive_not_found`, `queue_moving`, or what keeps the
-    /// queue's group from answering.
+    /// `queue_not_found`, `invalid_name`, `redrive_not_found`, `queue_moving`, or an availability
+    /// error.
     pub async fn stop_redrive(
         self,
         principal: Principal,
@@ -109,8 +109,7 @@ impl Jobs<'_> {
     /// The last redrives of a queue, the oldest first.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, `queue_moving`, or what keeps the queue's group from
-    /// answering.
+    /// `queue_not_found`, `invalid_name`, `queue_moving`, or an availability error.
     pub async fn redrives(
         self,
         principal: Principal,

@@ -23,10 +23,10 @@ const UNIT_BYTES: usize = 1024;
 const COMPONENTS_BYTES_MAX: usize = 2 * limit::COMPONENT_BYTES_MAX;
 
 /// How long an answer waits for room. A lease runs on meanwhile.
-const ROOM_WAIT_MAX: Duration = Duration::from_secs(5);
+const BUDGET_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Why a request waits in vain for the room of its answer.
-const ANSWERS_FULL: &str = "too many response bytes are waiting for slow clients: retry later";
+const RESPONSES_FULL: &str = "too many response bytes are waiting for slow clients: retry later";
 
 /// Room for the bytes of answers. Copies share the room.
 #[derive(Clone, Debug)]
@@ -44,12 +44,12 @@ pub struct Charge {
 }
 
 /// The text of an answer with its room.
-struct Held<T> {
+struct ChargedBody<T> {
     text: T,
     _charge: Charge,
 }
 
-impl<T: AsRef<[u8]>> AsRef<[u8]> for Held<T> {
+impl<T: AsRef<[u8]>> AsRef<[u8]> for ChargedBody<T> {
     fn as_ref(&self) -> &[u8] {
         self.text.as_ref()
     }
@@ -86,8 +86,8 @@ impl MemoryBudget {
             Ok(self.take(bytes).await?.with(share))
         };
         // Boxed, to keep the future of a long poll small.
-        let taken = Box::pin(tokio::time::timeout(ROOM_WAIT_MAX, taking)).await;
-        taken.unwrap_or(Err(ServiceError::Overloaded(ANSWERS_FULL)))
+        let taken = Box::pin(tokio::time::timeout(BUDGET_WAIT_MAX, taking)).await;
+        taken.unwrap_or(Err(ServiceError::Overloaded(RESPONSES_FULL)))
     }
 
     /// Fails if no room is free. Called before doing work whose answer would find no room.
@@ -96,7 +96,7 @@ impl MemoryBudget {
     /// `overloaded`.
     pub fn check(&self) -> Result<(), ServiceError> {
         match self.units.available_permits() {
-            0 => Err(ServiceError::Overloaded(ANSWERS_FULL)),
+            0 => Err(ServiceError::Overloaded(RESPONSES_FULL)),
             _ => Ok(()),
         }
     }
@@ -111,8 +111,8 @@ impl MemoryBudget {
             return Ok(charge);
         }
         let units = Arc::clone(&self.units).acquire_many_owned(units(bytes).min(self.units_max));
-        let taken = tokio::time::timeout(ROOM_WAIT_MAX, units).await;
-        let permit = taken.map_err(|_| ServiceError::Overloaded(ANSWERS_FULL))?;
+        let taken = tokio::time::timeout(BUDGET_WAIT_MAX, units).await;
+        let permit = taken.map_err(|_| ServiceError::Overloaded(RESPONSES_FULL))?;
         Ok(Charge::new(permit.expect("the semaphore is never closed")))
     }
 
@@ -123,7 +123,7 @@ impl MemoryBudget {
     pub fn try_take(&self, bytes: usize) -> Result<Charge, ServiceError> {
         let units = units(bytes).min(self.units_max);
         let taken = Arc::clone(&self.units).try_acquire_many_owned(units);
-        let units = taken.map_err(|_| ServiceError::Overloaded(ANSWERS_FULL))?;
+        let units = taken.map_err(|_| ServiceError::Overloaded(RESPONSES_FULL))?;
         Ok(Charge::new(units))
     }
 }
@@ -148,7 +148,7 @@ impl Charge {
 
     /// `text`, which keeps its room as long as it is in memory.
     pub fn hold(self, text: impl AsRef<[u8]> + Send + 'static) -> Bytes {
-        Bytes::from_owner(Held {
+        Bytes::from_owner(ChargedBody {
             text,
             _charge: self,
         })
@@ -184,13 +184,13 @@ impl Admission {
         self.admit_to(&self.components)
     }
 
-    fn admit_to(&self, room: &Arc<Semaphore>) -> Result<Permit, ServiceError> {
+    fn admit_to(&self, budget: &Arc<Semaphore>) -> Result<Permit, ServiceError> {
         let request = Arc::clone(&self.requests).try_acquire_owned();
         let request = request.map_err(|_| {
             ServiceError::Overloaded("too many requests are in flight: retry later")
         })?;
         Ok(Permit {
-            bounds: Some((Arc::clone(room), request)),
+            bounds: Some((Arc::clone(budget), request)),
             taken: None,
             bytes: 0,
         })
@@ -222,11 +222,13 @@ impl Permit {
         if bytes <= self.bytes {
             return Ok(());
         }
-        if let Some((room, _)) = &self.bounds {
+        if let Some((budget, _)) = &self.bounds {
             let more = u32::try_from(bytes - self.bytes).unwrap_or(u32::MAX);
-            let more = Arc::clone(room).try_acquire_many_owned(more).map_err(|_| {
-                ServiceError::Overloaded("too many request bytes are in memory: retry later")
-            })?;
+            let more = Arc::clone(budget)
+                .try_acquire_many_owned(more)
+                .map_err(|_| {
+                    ServiceError::Overloaded("too many request bytes are in memory: retry later")
+                })?;
             match &mut self.taken {
                 Some(taken) => taken.merge(more),
                 none => *none = Some(more),
@@ -278,16 +280,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn what_an_answer_takes_comes_back_when_its_text_is_gone() {
-        let room = MemoryBudget::new(10 * UNIT_BYTES);
-        let all = room.take(99 * UNIT_BYTES).await.expect("all of it");
+        let budget = MemoryBudget::new(10 * UNIT_BYTES);
+        let all = budget.take(99 * UNIT_BYTES).await.expect("all of it");
         let text = all.hold("x");
         assert_eq!(&text[..], b"x");
-        assert!(room.check().is_err() && room.try_take(1).is_err());
-        let waits = room.take(1);
+        assert!(budget.check().is_err() && budget.try_take(1).is_err());
+        let waits = budget.take(1);
         assert_eq!(waits.await.expect_err("no room").code(), "overloaded");
-        let (charge, ()) = tokio::join!(room.take(1), async { drop(text) });
+        let (charge, ()) = tokio::join!(budget.take(1), async { drop(text) });
         charge.expect("room again");
-        room.check().expect("room again");
+        budget.check().expect("room again");
     }
 
     #[test]

@@ -109,8 +109,8 @@ impl Quotas {
         let mut used = lock(&self.0);
         for (holder, limits) in &new {
             let open = used.of(holder).connections;
-            let room = check_room(holder, "connections", open, limits.connections);
-            room.inspect_err(|_| connection.refuse())?;
+            let checked = check_quota(holder, "connections", open, limits.connections);
+            checked.inspect_err(|_| connection.refuse())?;
         }
         for (holder, _) in new {
             used.of(holder).connections += 1;
@@ -134,7 +134,7 @@ impl Used {
         for (holder, limits) in limited {
             let usage = self.of(holder);
             let most = limits.requests_in_flight;
-            check_room(holder, "requests_in_flight", usage.in_flight, most)?;
+            check_quota(holder, "requests_in_flight", usage.in_flight, most)?;
             let most = limits.requests_per_second;
             usage.requests.check(holder, "requests_per_second", most)?;
         }
@@ -191,7 +191,7 @@ impl Rate {
     }
 }
 
-fn check_room(
+fn check_quota(
     holder: &Holder,
     field: &str,
     used: u32,

@@ -1,4 +1,4 @@
-//! Empties a queue: dead letters go back, or everything is dropped.
+//! Redrives dead letters, purges queues and deletes single messages.
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Purge, Redrive, RedriveStep};
@@ -24,7 +24,7 @@ impl Messaging<'_> {
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `cannot_redrive`, `kinds_differ`,
-    /// `queue_moving`, or what keeps the queue's group from answering.
+    /// `queue_moving`, or an availability error.
     pub async fn redrive(
         self,
         principal: Principal,
@@ -135,7 +135,7 @@ impl Messaging<'_> {
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `message_not_found`, `message_leased`, `queue_moving`, or
-    /// what keeps the queue's group from answering.
+    /// an availability error.
     pub async fn cancel(
         self,
         principal: Principal,

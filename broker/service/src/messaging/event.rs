@@ -42,7 +42,7 @@ pub struct Options {
 
 /// How a topic or queue recognizes duplicate events.
 #[derive(Clone, Copy)]
-pub(crate) struct Recognition {
+pub(crate) struct DeduplicationRules {
     /// For how long, in milliseconds; 0 is not at all.
     pub(crate) window_ms: u64,
     /// Whether an event without a deduplication id is known by its data.
@@ -51,7 +51,7 @@ pub(crate) struct Recognition {
     by_key: bool,
 }
 
-impl Recognition {
+impl DeduplicationRules {
     /// How a queue recognizes duplicates.
     pub(crate) fn of_queue(config: &QueueConfig) -> Self {
         Self {
@@ -92,7 +92,7 @@ impl Recognition {
 
 impl Options {
     /// The options of one event. The event's own attributes win over the options of its request.
-    pub(crate) fn of(self, event: &Event, known: Recognition) -> EventOptions {
+    pub(crate) fn of(self, event: &Event, known: DeduplicationRules) -> EventOptions {
         let window_ms = known.window_ms;
         // Events that the broker publishes under its own key are not deduplicated by content or id.
         let key = known.key(event).filter(|_| self.window_ms.is_none());
@@ -158,7 +158,7 @@ impl Incoming {
     pub(crate) fn fits(self, kind: QueueKind) -> Result<Self, Refused> {
         match kind {
             QueueKind::Fifo if self.event.partition_key().is_none() => {
-                Err(refused(self.event, lacks_key()))
+                Err(refused(self.event, missing_key()))
             }
             _ => Ok(self),
         }
@@ -178,9 +178,9 @@ impl Incoming {
     }
 
     /// The event in its stored form, if a topic takes it.
-    pub(crate) fn taken_by(self, topic: &TopicConfig) -> Result<CheckedEvent, Refused> {
+    pub(crate) fn checked_for_topic(self, topic: &TopicConfig) -> Result<CheckedEvent, Refused> {
         if topic.key_required && self.event.partition_key().is_none() {
-            return Err(refused(self.event, lacks_key()));
+            return Err(refused(self.event, missing_key()));
         }
         self.taken(topic.event_bytes_max())
     }
@@ -220,7 +220,7 @@ fn refused(event: Event, denied: ServiceError) -> Refused {
 }
 
 /// An event has no key, where events with one key are kept in order.
-pub(crate) fn lacks_key() -> ServiceError {
+pub(crate) fn missing_key() -> ServiceError {
     let detail = "events are ordered by key here: set `partitionkey`";
     ServiceError::problem("/partitionkey", "missing_partition_key", detail)
 }

@@ -271,8 +271,8 @@ impl Messaging<'_> {
         state: &MessageState,
     ) -> Result<CopiedMessage, ServiceError> {
         let now = self.context.clock().now();
-        if let Some(denied) = outlives(queue, state.deliver_at.map(|at| at.since(now))) {
-            return Err(denied);
+        if let Some(error) = outlives(queue, state.deliver_at.map(|at| at.since(now))) {
+            return Err(error);
         }
         let letter = state.letter.as_ref().map(|letter| Letter {
             queue: (catalog.queues.get(&*letter.name)).map_or(NO_QUEUE, |it| it.id),

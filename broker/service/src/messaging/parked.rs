@@ -17,7 +17,7 @@ use crate::base::lookup;
 use crate::context::idempotency::{Execution, numbers};
 use crate::limits::memory::{Listed, cut};
 use crate::messaging::cross_group;
-use crate::messaging::plugin_state::{StepMemory, check_rest};
+use crate::messaging::plugin_state::{StepMemory, check_not_migrating};
 use crate::messaging::replan::{delay_until, failed, readable, replanned};
 use crate::{IdempotencyKey, Messaging, Principal, ServiceError};
 
@@ -73,7 +73,7 @@ impl ParkedSelection {
 const LINES_MAX: u32 = 100;
 
 /// Most pages of a parked list that one request looks at for the events that it wants.
-const LOOKS_MAX: u32 = 20;
+const PAGES_MAX: u32 = 20;
 
 /// What came of a redrive of parked events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +113,7 @@ fn not_parked(sequence: u64) -> ServiceError {
 }
 
 /// A redrive that is to be committed.
-struct Drive {
+struct PlannedRedrive {
     /// None when nothing would change.
     proposal: Option<Proposal<RedriveParked>>,
     /// 1 if the first event alone had no room: it stays as it is. Else 0.
@@ -294,7 +294,7 @@ impl Messaging<'_> {
             limit::PAGE_ITEMS_MAX
         };
         let (mut found, mut after) = (Vec::new(), wanted.begins_after());
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..PAGES_MAX {
             let parked = self.parked_page(group, subscription, after, page).await?;
             let (count, last) = (parked.len(), parked.last().map(|event| event.sequence));
             found.extend(parked.into_iter().filter(|event| wanted.has(event)));
@@ -373,12 +373,12 @@ impl Messaging<'_> {
             if let Some(record) = self.context.earlier_record(target).await? {
                 return ParkedRedrive::recorded(&record);
             }
-            let drive = self.plan_parked(&catalog, route, subscription, (wanted, max));
-            let Drive {
+            let planned = self.plan_parked(&catalog, route, subscription, (wanted, max));
+            let PlannedRedrive {
                 proposal,
                 passed_over,
                 next,
-            } = drive.await?;
+            } = planned.await?;
             let Some(proposal) = proposal else {
                 return Ok(ParkedRedrive {
                     redriven: 0,
@@ -415,14 +415,14 @@ impl Messaging<'_> {
         route: &Arc<TopicRoute>,
         subscription: &Arc<Subscription>,
         (wanted, max): (&ParkedSelection, u32),
-    ) -> Result<Drive, ServiceError> {
+    ) -> Result<PlannedRedrive, ServiceError> {
         let group = route.topic.group;
         let found = self
             .read_parked(group, subscription.id, wanted, max)
             .await?;
         let memory = self.memory(catalog, (route, subscription), None).await?;
         if memory.is_some() {
-            check_rest(&subscription.settings.config)?;
+            check_not_migrating(&subscription.settings.config)?;
         }
         let texts = found.items.into_iter();
         let texts = texts.map(|(parked, text)| (parked.sequence, text));
@@ -471,7 +471,7 @@ impl Messaging<'_> {
         };
         let is_empty = command.events.is_empty();
         let proposal = Proposal { command, payloads };
-        Ok(Drive {
+        Ok(PlannedRedrive {
             proposal: (!is_empty).then_some(proposal),
             passed_over,
             next,

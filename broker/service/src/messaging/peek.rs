@@ -88,13 +88,13 @@ impl Messaging<'_> {
         request: PeekRequest,
     ) -> Result<(GroupId, Vec<Peeked>), ServiceError> {
         let found = self.context.locate(queue, |_, queue| async move {
-            let question = Query::Peek {
+            let query = Query::Peek {
                 queue: queue.id,
                 states: request.states,
                 after: request.after,
                 limit: request.limit,
             };
-            let entries = self.context.read(queue.group, question).await?;
+            let entries = self.context.read(queue.group, query).await?;
             Ok(entries.map(|entries| (queue.group, entries)))
         });
         found.await

@@ -198,14 +198,14 @@ impl StepMemory {
         if committed.size.keys == 0 {
             return Ok(Vec::new());
         }
-        let question = Query::State {
+        let query = Query::State {
             subscription: committed.subscription,
             step: Some(committed.step),
             of_next: committed.of_next,
             wanted,
         };
-        let ledger = committed.context.log();
-        match ledger.look(committed.group, question).await {
+        let log = committed.context.log();
+        match log.look(committed.group, query).await {
             Ok(Answer::State(entries)) => Ok(entries),
             _ => Err(Moved),
         }
@@ -295,7 +295,7 @@ impl StepMemory {
     }
 
     /// Whether the state has room for this value.
-    async fn has_room(&self, key: &str, value: &Value) -> Result<bool, Moved> {
+    async fn has_capacity(&self, key: &str, value: &Value) -> Result<bool, Moved> {
         if self.is_copy {
             return Ok(self.changes().bytes < COPY_BYTES_MAX);
         }
@@ -328,7 +328,7 @@ impl StepMemory {
             return Ok(Err(Refusal::TooLarge));
         }
         if let Some(value) = value
-            && !self.has_room(&write.key, value).await?
+            && !self.has_capacity(&write.key, value).await?
         {
             return Ok(Err(Refusal::Full));
         }
@@ -368,7 +368,7 @@ impl Memory for StepMemory {
 }
 
 /// Refuses to change a plugin's state while the next plugin migrates it.
-pub(crate) fn check_rest(config: &SubscriptionConfig) -> Result<(), ServiceError> {
+pub(crate) fn check_not_migrating(config: &SubscriptionConfig) -> Result<(), ServiceError> {
     let Some(PluginBinding { name, version, .. }) = config.migration() else {
         return Ok(());
     };

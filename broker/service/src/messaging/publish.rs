@@ -24,7 +24,7 @@ use crate::messaging::event::CheckedEvent;
 use crate::{Incoming, Messaging, Options, Permit, Principal, Refused, ServiceError};
 
 pub(crate) use commit::{late, routed};
-pub(crate) use results::{deduplication, fates, refused, results};
+pub(crate) use results::{deduplication, pending, refused, results};
 
 /// The result of one event.
 #[derive(Debug)]
@@ -69,7 +69,7 @@ impl Published {
     /// The events, each with its id if it has one.
     pub fn events(&self) -> impl Iterator<Item = (Option<&str>, &EventResult)> {
         let ids = self.request.slots.iter().map(|slot| match slot {
-            Slot::Passed(at) => Some(self.request.going.events[*at].id.as_str()),
+            Slot::Passed(at) => Some(self.request.passed.events[*at].id.as_str()),
             Slot::Refused(refused) => refused.id.as_deref(),
         });
         ids.zip(&self.results)
@@ -103,31 +103,31 @@ pub(crate) struct CheckedEvents {
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) slots: Vec<Slot>,
-    pub(crate) going: CheckedEvents,
+    pub(crate) passed: CheckedEvents,
 }
 
 impl Request {
     /// Separates the events that passed the checks from the refused ones, and keeps their order.
     pub(crate) fn sort(events: Vec<Result<CheckedEvent, Refused>>) -> Self {
-        let mut going = Vec::with_capacity(events.len());
+        let mut passed = Vec::with_capacity(events.len());
         let mut stored = Vec::with_capacity(events.len());
         let mut bytes = Vec::with_capacity(events.len());
         let slot = |event: Result<CheckedEvent, Refused>| match event {
             Err(refused) => Slot::Refused(refused),
             Ok(taken) => {
-                going.push(taken.event);
+                passed.push(taken.event);
                 stored.push(taken.stored);
                 bytes.push(taken.bytes);
                 Slot::Passed(stored.len() - 1)
             }
         };
         let slots = events.into_iter().map(slot).collect();
-        let going = CheckedEvents {
-            events: going.into(),
+        let passed = CheckedEvents {
+            events: passed.into(),
             stored,
             bytes: bytes.into(),
         };
-        Self { slots, going }
+        Self { slots, passed }
     }
 }
 
@@ -164,12 +164,14 @@ impl Messaging<'_> {
         permit: &mut Permit,
     ) -> Result<Published, ServiceError> {
         let count = events.len() as u64;
-        let published = self.take_in(topic, events, options, explain, permit).await;
+        let published = self
+            .publish_events(topic, events, options, explain, permit)
+            .await;
         self.note_refused(topic, count, &published);
         published
     }
 
-    async fn take_in(
+    async fn publish_events(
         self,
         topic: &Arc<Topic>,
         events: Vec<Result<Incoming, Refused>>,
@@ -183,7 +185,7 @@ impl Messaging<'_> {
         // With an admission plugin, the topic's rules are checked later, after the plugin has run.
         let is_judged = config.admission.is_none();
         let taken = |event: Incoming| match is_judged {
-            true => event.taken_by(config),
+            true => event.checked_for_topic(config),
             false => event.taken(limit::EVENT_BYTES_MAX),
         };
         let events = events.into_iter().map(|event| taken(event?));
@@ -208,7 +210,7 @@ impl Messaging<'_> {
             options,
             explain,
         };
-        let results = publishing.first_or_recalled(permit).await?;
+        let results = publishing.commit_or_repeat(permit).await?;
         self.state.metrics.published(&results);
         Published::new(request, results)
     }
@@ -219,12 +221,12 @@ impl Messaging<'_> {
             Ok(published) => {
                 let results = published.results.iter();
                 let errors = results.filter_map(|event| event.result.as_ref().err());
-                errors.map(|denied| (denied, 1)).collect()
+                errors.map(|error| (error, 1)).collect()
             }
-            Err(denied) => vec![(denied, count)],
+            Err(error) => vec![(error, count)],
         };
-        for (denied, events) in errors {
-            self.state.metrics.refused(denied.code(), events);
+        for (error, events) in errors {
+            self.state.metrics.refused(error.code(), events);
             self.context.router().note_refused(topic.id, events);
         }
     }

@@ -137,7 +137,7 @@ impl<'a> Messaging<'a> {
         request: ReceiveRequest,
         left: impl Fn() -> L,
     ) -> impl Future<Output = Result<Received, ServiceError>> {
-        let received = self.receive_freely(nonce, binding, principal, queue, request, left);
+        let received = self.receive_unguarded(nonce, binding, principal, queue, request, left);
         match principal.who.is_revocable() {
             true => Either::Right(Box::pin(async move {
                 tokio::select! {
@@ -151,7 +151,7 @@ impl<'a> Messaging<'a> {
         }
     }
 
-    async fn receive_freely<L: Future<Output = ()>>(
+    async fn receive_unguarded<L: Future<Output = ()>>(
         self,
         nonce: u64,
         binding: Binding,
@@ -192,7 +192,7 @@ impl<'a> Messaging<'a> {
         let is_limited = queue.settings.config.max_received_per_second.is_some();
         let messages = match is_limited {
             false => self.context.log().receive(queue.group, receive, wait),
-            true => Box::pin(self.receive_slowly(Arc::clone(&queue), receive, wait)),
+            true => Box::pin(self.receive_rate_limited(Arc::clone(&queue), receive, wait)),
         };
         let waits = !wait.is_zero();
         async move {
@@ -243,9 +243,9 @@ impl<'a> Messaging<'a> {
                     charge: Some(charge),
                 })
             }
-            Err(denied) => {
+            Err(error) => {
                 self.give_back(leased).await;
-                Err(denied)
+                Err(error)
             }
         }
     }
@@ -287,8 +287,8 @@ impl<'a> Messaging<'a> {
             visibility_ms: None,
             nonce: 0,
         };
-        if let Err(denied) = self.context.commit_bare(queue.group, nothing).await {
-            let (queue, code) = (&queue.name, denied.code());
+        if let Err(error) = self.context.commit_bare(queue.group, nothing).await {
+            let (queue, code) = (&queue.name, error.code());
             tracing::debug!(%queue, code, "cannot mark the queue as in use");
         }
     }
@@ -329,7 +329,7 @@ pub(crate) fn check_visibility(seconds: u32) -> Result<(), ServiceError> {
 async fn return_leases(context: &Context, group: GroupId, holder: Holder, messages: &[Message]) {
     let receipts = messages.iter().map(|one| one.lease.receipt);
     let settle = Settle::all(holder.queue, receipts, Verb::unseen(context.format()));
-    if let Err(denied) = context.commit_bare(group, settle).await {
-        tracing::debug!(code = denied.code(), "cannot release leases");
+    if let Err(error) = context.commit_bare(group, settle).await {
+        tracing::debug!(code = error.code(), "cannot release leases");
     }
 }

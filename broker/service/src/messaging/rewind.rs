@@ -1,4 +1,4 @@
-//! Brings acked messages of a queue back.
+//! Restores the acked messages of a queue.
 
 use millrace_model::command::Rewind;
 use millrace_model::outcome::Rewound;
@@ -24,7 +24,7 @@ impl Messaging<'_> {
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `rewind_off`, `queue_moving`, `account_full`,
-    /// `queue_full`, or what keeps the queue's group from answering: then some are back.
+    /// `queue_full`, or an availability error: then some are back.
     pub async fn rewind(
         self,
         principal: Principal,

@@ -14,8 +14,8 @@ use crate::base::spans;
 use crate::context::commit::GroupResult;
 use crate::context::locate::moving;
 use crate::limits::rates::Limited;
-use crate::messaging::event::Recognition;
-use crate::messaging::publish::{Request, deduplication, fates, refused, results};
+use crate::messaging::event::DeduplicationRules;
+use crate::messaging::publish::{Request, deduplication, pending, refused, results};
 use crate::{
     EventResult, Incoming, Messaging, Options, Principal, Published, Refused, ServiceError,
 };
@@ -113,21 +113,21 @@ impl Sending<'_> {
         let key_ms = self.options.window_ms.unwrap_or(window_ms);
         let key = self.options.deduplication.filter(|_| key_ms > 0);
         if let Some(key) = key {
-            match self.recalled(&queue, key).await? {
+            match self.earlier_results(&queue, key).await? {
                 Ok(None) => {}
                 Ok(Some(results)) => return Ok(Ok(results)),
                 Err(refusal) => return Ok(Err(refusal)),
             }
         }
         (self.check)(&queue)?;
-        let fates = fates(self.request);
-        let payloads = self.request.going.stored.clone();
+        let pending = pending(self.request);
+        let payloads = self.request.passed.stored.clone();
         if payloads.is_empty() {
-            return Ok(Ok(refused(fates)?));
+            return Ok(Ok(refused(pending)?));
         }
-        let known = Recognition::of_queue(config);
-        let going = &self.request.going.events;
-        let events: Vec<_> = going.iter().map(|it| self.options.of(it, known)).collect();
+        let known = DeduplicationRules::of_queue(config);
+        let passed = &self.request.passed.events;
+        let events: Vec<_> = passed.iter().map(|it| self.options.of(it, known)).collect();
         if queue.moving.is_some_and(|it| it.leaves)
             && events.iter().any(|options| options.once.is_some())
         {
@@ -136,14 +136,14 @@ impl Sending<'_> {
         }
         let command = Send {
             queue: queue.id,
-            deduplication: key.map(|key| deduplication(key, key_ms, &fates)),
+            deduplication: key.map(|key| deduplication(key, key_ms, &pending)),
             events,
-            marks: marks(going, config.kind, self.messaging.stamp_seed()),
+            marks: marks(passed, config.kind, self.messaging.stamp_seed()),
         };
         let proposal = Proposal { command, payloads };
         let answered = self.messaging.context.commit(queue.group, proposal);
         match answered.instrument(spans::commit(queue.group)).await? {
-            Ok(accepted) => Ok(Ok(results(fates, accepted, key.is_some())?)),
+            Ok(accepted) => Ok(Ok(results(pending, accepted, key.is_some())?)),
             Err(refusal) => Ok(Err(refusal)),
         }
     }
@@ -151,7 +151,7 @@ impl Sending<'_> {
     /// The earlier results of the request, in the two cases where the command cannot find them. A
     /// moving queue hands its keys over last, so its old group is asked. If all events were
     /// refused, there is no command, so the current group is asked.
-    async fn recalled(
+    async fn earlier_results(
         &self,
         queue: &Queue,
         key: DeduplicationKey,
@@ -164,7 +164,7 @@ impl Sending<'_> {
                 return Ok(left);
             }
         }
-        if !self.request.going.stored.is_empty() {
+        if !self.request.passed.stored.is_empty() {
             return Ok(Ok(None));
         }
         recorded_in(queue.group, false).await

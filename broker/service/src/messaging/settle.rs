@@ -203,7 +203,7 @@ impl Messaging<'_> {
                         .extend(open.iter().map(|(place, _)| (*place, moving(queue))));
                     return Ok(());
                 }
-                Err(denied) => return Err(denied),
+                Err(error) => return Err(error),
             };
             all.done += settled.done;
             let refused = settled.failed.into_iter();

@@ -141,7 +141,7 @@ impl MessageStream {
         }
         let until = Instant::now() + Duration::from_secs(SILENT_SECONDS_MAX.into());
         let mut pause = PAUSE.0;
-        while self.room() == 0 {
+        while self.capacity() == 0 {
             // A full stream does not receive, so nothing else would notice a revoked right.
             let queue = Resource::Queue(&self.queue);
             self.messaging
@@ -150,7 +150,7 @@ impl MessageStream {
                 .authorize(self.principal, Action::Receive, queue)
                 .await?;
             self.forget_settled().await?;
-            if self.room() > 0 || Instant::now() >= until {
+            if self.capacity() > 0 || Instant::now() >= until {
                 break;
             }
             tokio::select! {
@@ -162,14 +162,14 @@ impl MessageStream {
         // The wait for room was silent too.
         let seconds = until.saturating_duration_since(Instant::now()).as_secs();
         let seconds = u32::try_from(seconds).unwrap_or(SILENT_SECONDS_MAX);
-        match self.room() {
+        match self.capacity() {
             0 => Ok(Some(Received::default())),
             _ => Ok(Some(self.receive(seconds, left).await?)),
         }
     }
 
     /// How many more messages the client may have.
-    fn room(&self) -> u32 {
+    fn capacity(&self) -> u32 {
         let in_flight = u32::try_from(self.in_flight.len()).unwrap_or(u32::MAX);
         self.request.in_flight_max.saturating_sub(in_flight)
     }
@@ -180,7 +180,7 @@ impl MessageStream {
         left: impl Fn() -> L,
     ) -> Result<Received, ServiceError> {
         let request = ReceiveRequest {
-            max: self.room().min(MESSAGES_AT_ONCE_MAX),
+            max: self.capacity().min(MESSAGES_AT_ONCE_MAX),
             wait_seconds: Some(wait_seconds),
             visibility_seconds: Some(self.next_lease_seconds()),
         };
@@ -208,11 +208,11 @@ impl MessageStream {
     async fn forget_settled(&mut self) -> Result<(), ServiceError> {
         let context = self.messaging.part().context;
         let leased = context.locate_as(&self.queue, Binding::Id(self.id), |_, queue| {
-            let question = Query::Leased {
+            let query = Query::Leased {
                 queue: queue.id,
                 receipts: self.in_flight.clone(),
             };
-            context.read(queue.group, question)
+            context.read(queue.group, query)
         });
         self.in_flight = leased.await?;
         Ok(())

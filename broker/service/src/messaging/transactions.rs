@@ -28,7 +28,7 @@ use crate::base::lookup;
 use crate::context::commit::GroupResult;
 use crate::context::locate::moving;
 use crate::messaging::cross_group;
-use crate::messaging::event::{CheckedEvent, Recognition};
+use crate::messaging::event::{CheckedEvent, DeduplicationRules};
 use crate::messaging::publish::{late, routed};
 use crate::messaging::retained::id_crc;
 use crate::{EventResult, Incoming, Messaging, Options, PeekRequest, Principal, ServiceError};
@@ -41,13 +41,13 @@ const KIND: &str = "millrace.transaction";
 
 /// The data of the event that holds a transaction.
 #[derive(Serialize, Deserialize)]
-struct Held<'a> {
+struct TransactionData<'a> {
     #[serde(borrow)]
-    messages: Vec<HeldEvent<'a>>,
+    messages: Vec<TransactionEvent<'a>>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct HeldEvent<'a> {
+struct TransactionEvent<'a> {
     to: Destination,
     #[serde(borrow)]
     event: &'a RawValue,
@@ -75,9 +75,9 @@ impl Messaging<'_> {
             return self.ended(queue, sequence, true).await;
         };
         let data = holder.data.bytes();
-        let held: Option<Held<'_>> = serde_json::from_slice(&data).ok();
+        let held: Option<TransactionData<'_>> = serde_json::from_slice(&data).ok();
         // Anybody who may send to the queue can forge an event that looks like a transaction.
-        let is_own = |held: &Held<'_>| {
+        let is_own = |held: &TransactionData<'_>| {
             let counts = 1..=limit::TRANSACTION_EVENTS_MAX;
             holder.kind == KIND && counts.contains(&held.messages.len())
         };
@@ -198,7 +198,7 @@ impl Messaging<'_> {
         self,
         principal: Principal,
         (catalog, home): (&Arc<Catalog>, &Queue),
-        held: &Held<'_>,
+        held: &TransactionData<'_>,
     ) -> Result<Vec<Ready>, ServiceError> {
         let (mut all, mut bytes) = (Vec::with_capacity(held.messages.len()), 0);
         for message in &held.messages {
@@ -221,7 +221,7 @@ impl Messaging<'_> {
         self,
         catalog: &Arc<Catalog>,
         home: &Queue,
-        message: &HeldEvent<'_>,
+        message: &TransactionEvent<'_>,
     ) -> Result<Ready, ServiceError> {
         let text = Bytes::copy_from_slice(message.event.get().as_bytes());
         let event = Event::from_json(text).map_err(ServiceError::Problems)?;
@@ -255,9 +255,9 @@ impl Messaging<'_> {
         let topic = &route.topic;
         let config = &topic.settings.config;
         let events = vec![Ok(Incoming::new(event))];
-        let taken = self.taken_in(catalog, route, events).await?.remove(0);
+        let taken = self.admit_events(catalog, route, events).await?.remove(0);
         let taken = taken.map_err(|refused| refused.denied)?;
-        let known = Recognition::of_topic(config);
+        let known = DeduplicationRules::of_topic(config);
         let options = Options::default().of(&taken.event, known);
         let id_crc = id_crc(&taken.event.id);
         let request = self.plan_request(catalog, route, [taken.event].into());
@@ -338,7 +338,7 @@ fn memory((concluded, payloads, _): &Ready) -> usize {
 /// An event that goes straight to a queue.
 fn to_queue(catalog: &Catalog, queue: &Queue, taken: CheckedEvent, stamp: Stamp) -> Ready {
     let (config, event) = (&queue.settings.config, &taken.event);
-    let known = Recognition::of_queue(config);
+    let known = DeduplicationRules::of_queue(config);
     let delivery = Delivery {
         queue: queue.id,
         payload: 0,

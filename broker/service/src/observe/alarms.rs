@@ -1,4 +1,4 @@
-//! Alarms and silences as named resources, and the trial of an alarm on past data.
+//! Alarms: their configuration, and trial runs against the history.
 
 mod changes;
 mod evaluate;

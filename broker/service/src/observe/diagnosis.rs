@@ -1,4 +1,4 @@
-//! Why a queue grows, or why nothing leaves it: what is known of the queue, put together.
+//! Diagnoses why a queue grows or is stuck: collects the facts for the rules in `findings`.
 
 mod findings;
 #[cfg(test)]
@@ -22,8 +22,8 @@ impl Observe<'_> {
     /// Says what there is to say of a queue, the worst first; always something.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, `forbidden`, or what keeps the node from telling. A group
-    /// without a leader is a finding.
+    /// `queue_not_found`, `invalid_name`, `forbidden`, or an availability error. A group without a
+    /// leader is a finding.
     pub async fn diagnose(
         self,
         principal: Principal,
@@ -79,7 +79,7 @@ impl Observe<'_> {
 
     /// The receive count of the first message that is not acked.
     async fn receives_of_first(self, queue: &Queue) -> u32 {
-        let question = Query::Peek {
+        let query = Query::Peek {
             queue: queue.id,
             states: States {
                 // A message whose push failed is delayed until the next try.
@@ -89,7 +89,7 @@ impl Observe<'_> {
             after: None,
             limit: 1,
         };
-        let entries = self.context.read::<Vec<Peeked>>(queue.group, question);
+        let entries = self.context.read::<Vec<Peeked>>(queue.group, query);
         let Ok(Ok(entries)) = entries.await else {
             return 0;
         };

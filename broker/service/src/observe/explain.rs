@@ -49,8 +49,8 @@ impl Observe<'_> {
         let catalog = self.context.log().catalog();
         let route = lookup::topic(&catalog, name)?;
         let topic = route.topic.id;
-        let question = Query::Decisions { topic, sequence };
-        let decisions = self.context.read(route.topic.group, question);
+        let query = Query::Decisions { topic, sequence };
+        let decisions = self.context.read(route.topic.group, query);
         let decisions: Option<Vec<Decisions>> = decisions.await??;
         let decisions = decisions.ok_or_else(|| {
             let detail = format!("topic {name} has just deleted the event");
@@ -58,31 +58,31 @@ impl Observe<'_> {
         })?;
         let published = event.items.first().map(|(_, stored)| stored.clone());
         let to_come = self.jobs().still_to_come(route, sequence).await?;
-        let mut teller = Explainer {
+        let mut explainer = Explainer {
             observe: self,
             catalog: &catalog,
             route,
             event: published.and_then(|stored| Event::from_json(stored).ok()),
             bytes_left: FILTERED_BYTES_MAX,
             to_come,
-            stops: vec![Stop {
+            stops: vec![VisitedTopic {
                 id: topic,
                 name: Some(route.topic.name.clone()),
             }],
             redone_by: None,
-            told: Vec::new(),
+            explained: Vec::new(),
         };
-        teller.tell(decisions).await?;
-        teller.tell_lines(&event.items).await;
-        let mut subscriptions = teller.told;
+        explainer.explain(decisions).await?;
+        explainer.add_log_lines(&event.items).await;
+        let mut subscriptions = explainer.explained;
         self.redact_decisions(principal, name, &mut subscriptions);
-        let told = subscriptions
+        let explained = subscriptions
             .iter()
             .map(SubscriptionDecision::bytes)
             .sum::<usize>();
         // All of it at once: an answer that waits for more room must not keep what it has.
         drop(event.charge);
-        let bytes = event.bytes + told;
+        let bytes = event.bytes + explained;
         Ok(Explanation {
             event: Listed {
                 items: event.items,
@@ -136,15 +136,15 @@ struct Explainer<'a> {
     /// The subscriptions that run from events and have not come to this one.
     to_come: BTreeSet<SubscriptionId>,
     /// The topics that the event came to.
-    stops: Vec<Stop>,
+    stops: Vec<VisitedTopic>,
     /// The plugin version of the redo whose decisions are told of.
     redone_by: Option<String>,
-    told: Vec<SubscriptionDecision>,
+    explained: Vec<SubscriptionDecision>,
 }
 
 /// A topic that an event came to.
 #[derive(Clone, Debug, PartialEq)]
-struct Stop {
+struct VisitedTopic {
     id: TopicId,
     /// `None` when it was deleted since.
     name: Option<Name>,
@@ -156,7 +156,7 @@ type Made = Vec<(Decision, Vec<(QueueId, u64)>, Option<u64>)>;
 impl Explainer<'_> {
     /// Tells what was decided at the publish, and what a redrive from a parked list came to, which
     /// counts in place of the subscription's first decision.
-    async fn tell(&mut self, all: Vec<Decisions>) -> Result<(), ServiceError> {
+    async fn explain(&mut self, all: Vec<Decisions>) -> Result<(), ServiceError> {
         let redriven = all.iter().skip(1);
         let redriven = redriven.filter_map(|later| Some(later.made.first()?.subscription));
         let redriven: Vec<SubscriptionId> = redriven.collect();
@@ -169,23 +169,23 @@ impl Explainer<'_> {
             let redone_by = decisions.redone_by.as_ref();
             self.redone_by = redone_by.map(|plugin| account.short(plugin).into_owned());
             if at > 0 {
-                self.tell_stops(revision, made, &|_| false).await?;
+                self.explain_topics(revision, made, &|_| false).await?;
                 continue;
             }
             made.retain(|id, _| !redriven.contains(id));
-            let is_told = |id: &SubscriptionId| is_whole && !redriven.contains(id);
-            self.tell_stops(revision, made, &is_told).await?;
+            let is_reported = |id: &SubscriptionId| is_whole && !redriven.contains(id);
+            self.explain_topics(revision, made, &is_reported).await?;
         }
         Ok(())
     }
 
     /// Adds what plugins wrote about the event. Nodes that do not answer are left out: their lines
     /// may be gone anyway.
-    async fn tell_lines(&mut self, event: &[(KeptEvent, Bytes)]) {
+    async fn add_log_lines(&mut self, event: &[(KeptEvent, Bytes)]) {
         let (Some((kept, _)), Some(published)) = (event.first(), &self.event) else {
             return;
         };
-        if self.told.iter().all(|one| one.plugin.is_none()) {
+        if self.explained.iter().all(|one| one.plugin.is_none()) {
             return;
         }
         let query = LogQuery {
@@ -198,7 +198,7 @@ impl Explainer<'_> {
         };
         let found = self.observe.messaging().plugin_lines(query).await;
         for (node, line) in found.lines {
-            let own = self.told.iter_mut().find(|one| {
+            let own = self.explained.iter_mut().find(|one| {
                 let topic = one.topic.as_ref().unwrap_or(&self.route.topic.name);
                 let names = one.name.as_ref().zip(line.subscription.as_ref());
                 names.is_some_and(|(name, (of, own))| topic.as_str() == of && name.as_str() == own)
@@ -210,13 +210,13 @@ impl Explainer<'_> {
     }
 
     /// Tells what the subscriptions of each topic decided, from topic to topic as the event went.
-    /// Of those that decided nothing, the filter refused the event; `tells_filtered` says whom to
+    /// Of those that decided nothing, the filter refused the event; `reports_filtered` says whom to
     /// name.
-    async fn tell_stops(
+    async fn explain_topics(
         &mut self,
         revision: Revision,
         mut made: BTreeMap<SubscriptionId, Made>,
-        tells_filtered: &(dyn Fn(&SubscriptionId) -> bool + Sync),
+        reports_filtered: &(dyn Fn(&SubscriptionId) -> bool + Sync),
     ) -> Result<(), ServiceError> {
         let mut at = 0;
         while let Some(stop) = self.stops.get(at).cloned() {
@@ -228,9 +228,9 @@ impl Explainer<'_> {
                 // A filter may have to read a megabyte of data.
                 tokio::task::yield_now().await;
                 let decided = made.remove(&subscription.id).unwrap_or_default();
-                if decided.is_empty() && tells_filtered(&subscription.id) {
-                    let told = self.filtered(&stop, subscription);
-                    self.told.push(told);
+                if decided.is_empty() && reports_filtered(&subscription.id) {
+                    let explained = self.filtered(&stop, subscription);
+                    self.explained.push(explained);
                 }
                 for one in decided {
                     for topic in &one.0.topics {
@@ -251,7 +251,11 @@ impl Explainer<'_> {
     }
 
     /// A subscription whose filter did not take the event, or that has not come to it.
-    fn filtered(&mut self, stop: &Stop, subscription: &Subscription) -> SubscriptionDecision {
+    fn filtered(
+        &mut self,
+        stop: &VisitedTopic,
+        subscription: &Subscription,
+    ) -> SubscriptionDecision {
         let is_to_come = self.to_come.contains(&subscription.id);
         let config = &subscription.settings.config;
         // A plugin may have changed the event on the way to another topic.
@@ -289,7 +293,7 @@ impl Explainer<'_> {
 
     async fn decided(
         &mut self,
-        stop: &Stop,
+        stop: &VisitedTopic,
         subscription: Option<&Subscription>,
         (made, entries, parked): (Decision, Vec<(QueueId, u64)>, Option<u64>),
     ) -> Result<(), ServiceError> {
@@ -310,7 +314,7 @@ impl Explainer<'_> {
             None => config.plugin.as_ref(),
         });
         let plugin = plugin.map(|plugin| format!("{}@{}", plugin.name, plugin.version));
-        self.told.push(SubscriptionDecision {
+        self.explained.push(SubscriptionDecision {
             topic: self.elsewhere(stop),
             name: subscription.map(|one| one.name.clone()),
             outcome: made.outcome,
@@ -325,7 +329,7 @@ impl Explainer<'_> {
     }
 
     /// The name of the stop, where that is not the topic of the publish.
-    fn elsewhere(&self, stop: &Stop) -> Option<Name> {
+    fn elsewhere(&self, stop: &VisitedTopic) -> Option<Name> {
         stop.name.clone().filter(|_| stop.id != self.route.topic.id)
     }
 
@@ -400,7 +404,7 @@ fn by_subscription(decisions: &Decisions) -> BTreeMap<SubscriptionId, Made> {
 }
 
 /// The topic `id` that a subscription leads to.
-fn onward(catalog: &Catalog, subscription: &Subscription, id: TopicId) -> Stop {
+fn onward(catalog: &Catalog, subscription: &Subscription, id: TopicId) -> VisitedTopic {
     let to = subscription.settings.config.to.iter();
     let mut names = to.filter_map(|(_, to)| match to {
         DestinationRef::Topic(name) => Some(name),
@@ -413,7 +417,7 @@ fn onward(catalog: &Catalog, subscription: &Subscription, id: TopicId) -> Stop {
             .is_some_and(|it| it.topic.id == id)
     };
     let name = names.find(is_it).cloned();
-    Stop { id, name }
+    VisitedTopic { id, name }
 }
 
 /// The name of the queue `id` that a subscription leads to. One that was deleted since is known if

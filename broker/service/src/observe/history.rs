@@ -1,4 +1,4 @@
-//! What queues, topics and whatever else has series look like, and what they have looked like.
+//! Current and past stats of queues, topics, subscriptions, plugins, groups and nodes.
 
 mod subject;
 
@@ -63,7 +63,7 @@ impl Observe<'_> {
     ///
     /// # Errors
     /// `too_many_objects`, `invalid_object`, `unknown_metric`, `invalid_range`, `forbidden`,
-    /// `queue_not_found` and the like, or what keeps the node from telling.
+    /// `queue_not_found` and the like, or an availability error.
     pub async fn history(
         self,
         principal: Principal,
@@ -94,8 +94,8 @@ impl Observe<'_> {
     /// exist is an error at the first look. Later it gives `None`: it was deleted in between.
     ///
     /// # Errors
-    /// `too_many_objects`, `invalid_object`, `forbidden`, `queue_not_found` and the like, or what
-    /// keeps the node from telling.
+    /// `too_many_objects`, `invalid_object`, `forbidden`, `queue_not_found` and the like, or an
+    /// availability error.
     pub async fn look(
         self,
         principal: Principal,
@@ -113,7 +113,7 @@ impl Observe<'_> {
                     | Refusal::SubscriptionNotFound(_)
                     | Refusal::PluginNotFound(_),
                 )) if !is_first => None,
-                Err(denied) => return Err(denied),
+                Err(error) => return Err(error),
             });
         }
         Ok(looks)

@@ -16,7 +16,7 @@ pub(crate) struct LiveStreams(Mutex<Vec<Option<String>>>);
 /// The place of a client that looks again and again, given back when it is dropped.
 #[derive(Debug)]
 pub struct LiveStreamPermit {
-    lookers: Arc<LiveStreams>,
+    streams: Arc<LiveStreams>,
     who: Option<String>,
 }
 
@@ -29,7 +29,7 @@ impl LiveStreams {
 
 impl Drop for LiveStreamPermit {
     fn drop(&mut self) {
-        let mut all = self.lookers.lock();
+        let mut all = self.streams.lock();
         if let Some(own) = all.iter().position(|who| *who == self.who) {
             all.swap_remove(own);
         }
@@ -45,8 +45,8 @@ impl Observe<'_> {
         let me = self.auth().me(principal);
         let user = me.user.map(|user| user.name.full(me.account).to_string());
         let who = user.or_else(|| me.subject.map(|subject| subject.name.clone()));
-        let lookers = Arc::clone(&self.state.live_streams);
-        let mut all = lookers.lock();
+        let streams = Arc::clone(&self.state.live_streams);
+        let mut all = streams.lock();
         let own = all.iter().filter(|it| **it == who).count();
         if all.len() >= limit::LIVE_STREAMS_MAX || (who.is_some() && own >= OF_A_USER_MAX) {
             let detail = "the limit of open stats and task streams is reached, for this node or \
@@ -55,6 +55,6 @@ impl Observe<'_> {
         }
         all.push(who.clone());
         drop(all);
-        Ok(LiveStreamPermit { lookers, who })
+        Ok(LiveStreamPermit { streams, who })
     }
 }

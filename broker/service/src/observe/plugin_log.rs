@@ -17,7 +17,7 @@ pub(crate) const FOLLOWERS_MAX: usize = 64;
 const FOLLOW_MAX: Duration = Duration::from_secs(20);
 
 /// How often the nodes are asked meanwhile.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Which lines of a plugin version are wanted.
 #[derive(Clone, Debug)]
@@ -109,7 +109,7 @@ impl Observe<'_> {
                 return found;
             }
             query.after = Some(found.next);
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

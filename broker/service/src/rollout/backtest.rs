@@ -99,7 +99,7 @@ impl Rollout<'_> {
     /// first.
     ///
     /// # Errors
-    /// `topic_not_found`, `subscription_not_found`, or what keeps the node from telling.
+    /// `topic_not_found`, `subscription_not_found`, or an availability error.
     pub async fn backtests(
         self,
         principal: Principal,

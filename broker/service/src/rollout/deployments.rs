@@ -15,7 +15,7 @@ use millrace_model::{Name, SubscriptionConfig, limit, problem};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::precondition::Tag;
-use crate::messaging::plugin_state::check_rest;
+use crate::messaging::plugin_state::check_not_migrating;
 use crate::{Precondition, Principal, Rollout, ServiceError};
 
 pub(crate) use guard::GuardDecision;
@@ -113,7 +113,7 @@ impl Rollout<'_> {
         let present = self.subscription_to_change(principal, &names).await?;
         let place = history::place(&present.deployments, which)?;
         let is_last = place + 1 == present.deployments.len();
-        check_rest(&present.settings.config)?;
+        check_not_migrating(&present.settings.config)?;
         let canary = present.settings.config.canary.clone();
         let Some(canary) = canary.filter(|_| is_last) else {
             let number = present.deployments[place].number;

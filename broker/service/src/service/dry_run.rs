@@ -34,15 +34,15 @@ impl Service {
         let clock = self.context.clock();
         let turn = Arc::clone(&real.dry_runs).acquire_owned().await;
         real.ports.log.fresh().await?;
-        let ledger = Arc::new(DryRunLedger {
+        let dry_log = Arc::new(DryRunLog {
             real: real.ports.clone(),
             catalog: Mutex::new(real.ports.log.copy_catalog()),
             clock: clock.clone(),
             _turn: turn.expect("the semaphore is never closed"),
         });
         let ports = Ports {
-            log: Arc::clone(&ledger) as _,
-            admin: ledger,
+            log: Arc::clone(&dry_log) as _,
+            admin: dry_log,
             ..real.ports.clone()
         };
         let context = new_context(&ports, clock.clone(), Entropy::system(), Limits::default());
@@ -55,14 +55,14 @@ impl Service {
 }
 
 /// Reads from the real groups, and writes to a copy of the catalog.
-struct DryRunLedger {
+struct DryRunLog {
     real: Ports,
     catalog: Mutex<Box<dyn CatalogCopy>>,
     clock: Clock,
     _turn: OwnedSemaphorePermit,
 }
 
-impl DryRunLedger {
+impl DryRunLog {
     fn copy(&self) -> MutexGuard<'_, Box<dyn CatalogCopy>> {
         self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -72,7 +72,7 @@ fn refuse<T: Send + 'static>() -> BoxFuture<'static, Result<T, Unavailable>> {
     Box::pin(ready(Err(Unavailable::NotReady(CATALOG_ONLY.to_owned()))))
 }
 
-impl ReplicatedLog for DryRunLedger {
+impl ReplicatedLog for DryRunLog {
     fn commit(
         &self,
         _: GroupId,
@@ -135,7 +135,7 @@ impl ReplicatedLog for DryRunLedger {
     }
 }
 
-impl ClusterAdmin for DryRunLedger {
+impl ClusterAdmin for DryRunLog {
     fn cluster_status(&self) -> BoxFuture<'_, Status> {
         self.real.admin.cluster_status()
     }

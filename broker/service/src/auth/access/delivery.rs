@@ -35,10 +35,10 @@ impl Auth<'_> {
         let (action, resource) = sending(to);
         let deed = Deed::new(action, resource).within(self.context.account());
         if deed.owner == self.context.account() {
-            self.authorize_at_home(principal, topic, to, deed).await?;
+            self.authorize_local(principal, topic, to, deed).await?;
         } else {
             let deed = principal.context(deed);
-            self.authorize_abroad(principal, topic, deed).await?;
+            self.authorize_foreign(principal, topic, deed).await?;
         }
         let deed = Deed {
             for_topic: Some((self.context.account(), topic)),
@@ -47,15 +47,15 @@ impl Auth<'_> {
         self.check_deed_not_denied(principal, deed)
     }
 
-    async fn authorize_at_home(
+    async fn authorize_local(
         self,
         principal: Principal,
         topic: &str,
         to: DestinationRef<'_>,
         deed: Deed<'_>,
     ) -> Result<(), ServiceError> {
-        let denied = match self.authorize_for(principal, to).await {
-            Err(denied) if denied.code() == "forbidden" => denied,
+        let error = match self.authorize_for(principal, to).await {
+            Err(error) if error.code() == "forbidden" => error,
             done => return done,
         };
         // The catalog is current: `authorize` refreshed it before it refused.
@@ -64,13 +64,13 @@ impl Auth<'_> {
         if decide(Asker::Topic(self.context.account(), topic), [], own, &deed) {
             return Ok(());
         }
-        Err(denied)
+        Err(error)
     }
 
     /// The same for a queue of another account. Whoever makes the subscription must be allowed at
     /// home to send there. The queue must let in the topic: its owner has no say over who changes
     /// the subscription later.
-    async fn authorize_abroad(
+    async fn authorize_foreign(
         self,
         principal: Principal,
         topic: &str,

@@ -143,7 +143,7 @@ impl Auth<'_> {
 
     fn find_signer(self, id: AccessKeyId) -> Option<Signer> {
         let catalog = self.context.full_catalog();
-        let key = self.good_key(&catalog, id.key)?;
+        let key = self.valid_key(&catalog, id.key)?;
         let all = self.state.shared_secrets.with_fallbacks();
         let secrets = all.iter().map(|shared| derived(shared, id.salt));
         let secret = { secrets }.find(|secret| digest::of(secret.as_bytes()) == key.digest)?;

@@ -35,8 +35,8 @@ impl Jobs<'_> {
     /// The position of a subscription that runs from events, and the last event of its topic.
     ///
     /// # Errors
-    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `cursor_not_found`, or what
-    /// keeps the topic's group from answering.
+    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `cursor_not_found`, or an
+    /// availability error.
     pub async fn cursor(
         self,
         principal: Principal,

@@ -7,7 +7,7 @@ use millrace_model::{Query, limit, state};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::messaging::plugin_state::check_rest;
+use crate::messaging::plugin_state::check_not_migrating;
 use crate::{Charge, Jobs, Principal, ServiceError};
 
 /// About how many bytes of values end a page.
@@ -107,7 +107,7 @@ impl Jobs<'_> {
         let route = lookup::topic(&catalog, topic)?;
         let found = lookup::subscription(route, name)?;
         super::check_run(found)?;
-        check_rest(&found.settings.config)?;
+        check_not_migrating(&found.settings.config)?;
         self.auth().audit(principal, Action::Put, resource).await?;
         let set = SetState {
             subscription: found.id,

@@ -40,12 +40,12 @@ impl Holder {
 #[derive(Debug)]
 pub(crate) struct Shares {
     total: usize,
-    held: Mutex<Held>,
+    held: Mutex<Usage>,
     released: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Held {
+struct Usage {
     all: usize,
     by_queue: BTreeMap<QueueId, usize>,
     by_account: BTreeMap<Account, usize>,
@@ -90,7 +90,7 @@ impl Shares {
         }
     }
 
-    fn admits(&self, held: &Held, holder: Holder, bytes: usize) -> bool {
+    fn admits(&self, held: &Usage, holder: Holder, bytes: usize) -> bool {
         let of_queue = held.by_queue.get(&holder.queue).unwrap_or(&0) + bytes;
         let of_account = held.by_account.get(&holder.account).unwrap_or(&0) + bytes;
         let free_of = |budget: usize| budget.saturating_sub(held.all + bytes);
@@ -99,7 +99,7 @@ impl Shares {
         held.all == 0 || (queue_fits && of_account <= ACCOUNT_TIMES_FREE * free_of(self.total))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Held> {
+    fn lock(&self) -> MutexGuard<'_, Usage> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -123,7 +123,7 @@ impl Share {
     }
 }
 
-impl Held {
+impl Usage {
     fn add(&mut self, holder: Holder, bytes: usize) {
         if bytes > 0 {
             self.all += bytes;

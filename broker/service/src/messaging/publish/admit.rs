@@ -8,7 +8,7 @@ use millrace_model::topic::SchemaMode;
 use millrace_model::{Event, Problem, problem};
 
 use super::CheckedEvents;
-use crate::messaging::event::{CheckedEvent, lacks_key, too_large};
+use crate::messaging::event::{CheckedEvent, missing_key, too_large};
 use crate::schema::{self, Budget, Schema};
 use crate::{Incoming, Messaging, Refused, ServiceError};
 
@@ -19,7 +19,7 @@ const TURN: Duration = Duration::from_millis(20);
 impl Messaging<'_> {
     /// Runs the topic's admission plugin and then checks the topic's rules, so that the rules hold
     /// for the events as they are stored.
-    pub(crate) async fn taken_in(
+    pub(crate) async fn admit_events(
         self,
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
@@ -29,7 +29,9 @@ impl Messaging<'_> {
         if config.admission.is_some() {
             self.ask_admission(catalog, route, &mut events).await?;
         }
-        let taken = events.into_iter().map(|event| event?.taken_by(config));
+        let taken = events
+            .into_iter()
+            .map(|event| event?.checked_for_topic(config));
         let taken = taken.collect();
         match self.state.schemas.of(catalog, &route.topic).await? {
             Some(schema) => self.checked(&route.topic, schema, taken).await,
@@ -163,7 +165,7 @@ impl Messaging<'_> {
         self,
         catalog: &Catalog,
         topic: &Arc<Topic>,
-        going: &CheckedEvents,
+        passed: &CheckedEvents,
     ) -> Result<Vec<Option<ServiceError>>, ServiceError> {
         let schema = self.state.schemas.of(catalog, topic).await?;
         let (most, key_required) = {
@@ -171,18 +173,21 @@ impl Messaging<'_> {
             (config.event_bytes_max(), config.key_required)
         };
         let (own, of) = (self.owned(), Arc::clone(topic));
-        let (events, sizes) = (Arc::clone(&going.events), Arc::clone(&going.bytes));
+        let (events, sizes) = (Arc::clone(&passed.events), Arc::clone(&passed.bytes));
         let refusal = move |at: usize, budget: &mut Budget| {
             let (event, bytes) = (&events[at], sizes[at]);
             if bytes > most {
                 return Some(too_large(bytes, most));
             }
             if key_required && event.partition_key().is_none() {
-                return Some(lacks_key());
+                return Some(missing_key());
             }
             own.part().violation(&of, schema.as_ref()?, event, budget)
         };
-        let (all, bytes) = ((0..going.events.len()).collect(), going.bytes.iter().sum());
+        let (all, bytes) = (
+            (0..passed.events.len()).collect(),
+            passed.bytes.iter().sum(),
+        );
         self.in_turns(topic, all, bytes, refusal).await
     }
 }

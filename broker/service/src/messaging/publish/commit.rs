@@ -10,12 +10,12 @@ use millrace_model::trace::SPANS;
 use millrace_model::{Proposal, Refusal, limit};
 use tracing::{Instrument as _, info_span};
 
-use super::results::{PendingResult, deduplication, fates, refused, results};
+use super::results::{PendingResult, deduplication, pending, refused, results};
 use super::{EventResult, Request, Slot, size};
 use crate::base::backoff::wait;
 use crate::base::{lookup, spans};
 use crate::messaging::cross_group;
-use crate::messaging::event::{Recognition, outlives};
+use crate::messaging::event::{DeduplicationRules, outlives};
 use crate::messaging::retained::id_crc;
 use crate::{Incoming, Messaging, Options, Permit, ServiceError};
 
@@ -34,12 +34,12 @@ impl Publishing<'_> {
     /// Publishes the events that passed the checks, and charges their plans to `permit`. Returns
     /// one result for each event of the request. If the request has an idempotency key and no event
     /// is accepted, another attempt may have succeeded meanwhile: its results are returned.
-    pub(super) async fn first_or_recalled(
+    pub(super) async fn commit_or_repeat(
         &self,
         permit: &mut Permit,
     ) -> Result<Vec<EventResult>, ServiceError> {
-        let results = if self.request.going.stored.is_empty() {
-            refused(fates(self.request))?
+        let results = if self.request.passed.stored.is_empty() {
+            refused(pending(self.request))?
         } else {
             self.commit(permit).await?
         };
@@ -68,24 +68,24 @@ impl Publishing<'_> {
                 ..*self
             });
             let refusals = own.refusals(&catalog, route).await?;
-            let count = own.request.going.stored.len();
+            let count = own.request.passed.stored.len();
             let span = info_span!(target: SPANS, "plan", "messaging.batch.message_count" = count);
-            let events = Arc::clone(&own.request.going.events);
+            let events = Arc::clone(&own.request.passed.events);
             let mut request = self.messaging.plan_request(&catalog, route, events);
             request.explain = self.explain;
             let plans = self.messaging.plan(request).instrument(span).await?;
-            let changed = admitted.iter().flat_map(|request| &request.going.stored);
+            let changed = admitted.iter().flat_map(|request| &request.passed.stored);
             let changed = changed.map(Bytes::len).sum::<usize>();
             permit.grow_to(body_bytes + changed + plans.iter().map(size::memory).sum::<usize>())?;
-            let (proposal, fates) = own.planned(&catalog, route, plans, refusals);
+            let (proposal, pending) = own.planned(&catalog, route, plans, refusals);
             if proposal.payloads.is_empty() {
-                return refused(fates);
+                return refused(pending);
             }
             let group = route.topic.group;
             let answered = self.messaging.context.commit(group, proposal);
             match answered.instrument(spans::commit(group)).await? {
                 Ok(accepted) => {
-                    return results(fates, accepted, self.options.deduplication.is_some());
+                    return results(pending, accepted, self.options.deduplication.is_some());
                 }
                 Err(Refusal::StalePlan(_)) if attempt < limit::PLAN_ATTEMPTS_MAX => {
                     wait(attempt).await;
@@ -105,17 +105,17 @@ impl Publishing<'_> {
         if route.topic.settings.config.admission.is_none() {
             return Ok(None);
         }
-        let going = &self.request.going;
+        let passed = &self.request.passed;
         let event = |slot: &Slot| match slot {
             Slot::Refused(refused) => Err(refused.clone()),
             Slot::Passed(at) => Ok(Incoming::of_size(
-                going.events[*at].clone(),
-                going.bytes[*at],
+                passed.events[*at].clone(),
+                passed.bytes[*at],
             )),
         };
         let events = self.request.slots.iter().map(event).collect();
         // Boxed: events that meet no such plugin pay nothing for it.
-        let taken = Box::pin(self.messaging.taken_in(catalog, route, events)).await?;
+        let taken = Box::pin(self.messaging.admit_events(catalog, route, events)).await?;
         Ok(Some(Request::sort(taken)))
     }
 
@@ -129,7 +129,7 @@ impl Publishing<'_> {
             return Ok(Vec::new());
         }
         self.messaging
-            .refusals(catalog, &route.topic, &self.request.going)
+            .refusals(catalog, &route.topic, &self.request.passed)
             .await
     }
 
@@ -141,37 +141,37 @@ impl Publishing<'_> {
         plans: Vec<Plan>,
         refusals: Vec<Option<ServiceError>>,
     ) -> (Proposal<Publish>, Vec<PendingResult>) {
-        let Request { slots, going } = self.request;
+        let Request { slots, passed } = self.request;
         let mut events = Vec::with_capacity(plans.len());
         let mut payloads = Vec::with_capacity(plans.len());
         let config = &route.topic.settings.config;
         let window_ms = config.deduplication_seconds * 1_000;
-        let known = Recognition::of_topic(config);
-        let asked = going.events.iter();
-        let asked = asked.map(|event| (self.options.of(event, known), id_crc(&event.id)));
+        let known = DeduplicationRules::of_topic(config);
+        let headers = passed.events.iter();
+        let headers = headers.map(|event| (self.options.of(event, known), id_crc(&event.id)));
         let since = plans.iter().map(|plan| plan.since).max();
-        let mut plans = plans.into_iter().zip(asked).zip(&going.stored);
+        let mut plans = plans.into_iter().zip(headers).zip(&passed.stored);
         let mut refusals = refusals.into_iter();
         let now = self.messaging.context.clock().now();
-        let fate = |slot: &Slot| match slot {
+        let entry = |slot: &Slot| match slot {
             Slot::Refused(refused) => PendingResult {
                 refused: Some(refused.denied.clone()),
                 ..PendingResult::default()
             },
             Slot::Passed(_) => {
-                let ((mut plan, asked), stored) =
+                let ((mut plan, headers), stored) =
                     plans.next().expect("each that goes on has a plan");
                 let refused = refusals.next().flatten();
-                let refused = refused.or_else(|| late(catalog, &plan, asked.0.delay_ms_at(now)));
-                let fate = fate_of(&mut plan, refused);
-                if fate.refused.is_none() {
+                let refused = refused.or_else(|| late(catalog, &plan, headers.0.delay_ms_at(now)));
+                let entry = pending_result(&mut plan, refused);
+                if entry.refused.is_none() {
                     payloads.push(stored.clone());
-                    events.push(routed(plan, asked, &mut payloads));
+                    events.push(routed(plan, headers, &mut payloads));
                 }
-                fate
+                entry
             }
         };
-        let fates: Vec<_> = slots.iter().map(fate).collect();
+        let pending: Vec<_> = slots.iter().map(entry).collect();
         let key = self.options.deduplication;
         let window_ms = self.options.window_ms.unwrap_or(window_ms);
         let plans = events.iter().map(|it| (&it.deliveries, &it.parked));
@@ -180,15 +180,15 @@ impl Publishing<'_> {
             revision: catalog.revision,
             since: since.unwrap_or_default(),
             elsewhere: cross_group::elsewhere(catalog, route.topic.group, plans),
-            deduplication: key.map(|key| deduplication(key, window_ms, &fates)),
+            deduplication: key.map(|key| deduplication(key, window_ms, &pending)),
             events,
         };
-        (Proposal { command, payloads }, fates)
+        (Proposal { command, payloads }, pending)
     }
 }
 
 /// What an event brings into the command beside its plan: its options, and the checksum of its id.
-type Asked = (EventOptions, [u8; 4]);
+type EventHeader = (EventOptions, [u8; 4]);
 
 /// Why an event with this delay cannot go to all queues of its plan. The delay of a delivery wins
 /// over the delay of the event.
@@ -200,7 +200,7 @@ pub(crate) fn late(catalog: &Catalog, plan: &Plan, delay_ms: Option<u64>) -> Opt
 }
 
 /// Takes the rejection and the explanation out of a plan. `refused` wins over the rejection.
-fn fate_of(plan: &mut Plan, refused: Option<ServiceError>) -> PendingResult {
+fn pending_result(plan: &mut Plan, refused: Option<ServiceError>) -> PendingResult {
     let rejection = plan.rejection.take();
     PendingResult {
         refused: refused.or_else(|| rejection.map(ServiceError::from)),
@@ -210,7 +210,11 @@ fn fate_of(plan: &mut Plan, refused: Option<ServiceError>) -> PendingResult {
 }
 
 /// Converts a plan for the command. Bodies that plugins changed are appended to `payloads`.
-pub(crate) fn routed(plan: Plan, (options, id_crc): Asked, payloads: &mut Vec<Bytes>) -> Routed {
+pub(crate) fn routed(
+    plan: Plan,
+    (options, id_crc): EventHeader,
+    payloads: &mut Vec<Bytes>,
+) -> Routed {
     let routed = Routed {
         payloads: 1 + u32::try_from(plan.bodies.len()).expect("bounded by the deliveries"),
         deliveries: plan.deliveries,

@@ -18,25 +18,25 @@ pub(crate) struct PendingResult {
 }
 
 /// The fates of events that need no plan: only the earlier checks refuse any.
-pub(crate) fn fates(request: &Request) -> Vec<PendingResult> {
-    let fate = |slot: &Slot| PendingResult {
+pub(crate) fn pending(request: &Request) -> Vec<PendingResult> {
+    let entry = |slot: &Slot| PendingResult {
         refused: match slot {
             Slot::Passed(_) => None,
             Slot::Refused(refused) => Some(refused.denied.clone()),
         },
         ..PendingResult::default()
     };
-    request.slots.iter().map(fate).collect()
+    request.slots.iter().map(entry).collect()
 }
 
 /// The deduplication record of a request with `key`. It includes the events refused so far.
 pub(crate) fn deduplication(
     key: DeduplicationKey,
     window_ms: u64,
-    fates: &[PendingResult],
+    pending: &[PendingResult],
 ) -> Deduplication {
-    let declined = (0..).zip(fates).filter_map(|(place, fate)| {
-        let denied = fate.refused.as_ref()?;
+    let declined = (0..).zip(pending).filter_map(|(place, entry)| {
+        let denied = entry.refused.as_ref()?;
         Some((place, denied.told().shortened()))
     });
     Deduplication {
@@ -47,47 +47,47 @@ pub(crate) fn deduplication(
 }
 
 /// The results of a request whose events were all refused.
-pub(crate) fn refused(fates: Vec<PendingResult>) -> Result<Vec<EventResult>, ServiceError> {
-    results(fates, Vec::new(), false)
+pub(crate) fn refused(pending: Vec<PendingResult>) -> Result<Vec<EventResult>, ServiceError> {
+    results(pending, Vec::new(), false)
 }
 
 /// Merges the fates with the command's `results` into one result for each event. `is_whole` is set
 /// for a request with an idempotency key: `results` then covers every event, and may come from an
 /// earlier attempt, which wins. Otherwise it covers only the events in the command.
 pub(crate) fn results(
-    fates: Vec<PendingResult>,
+    pending: Vec<PendingResult>,
     results: Vec<Result<Accepted, Refusal>>,
     is_whole: bool,
 ) -> Result<Vec<EventResult>, ServiceError> {
-    let told = |fate: &&PendingResult| is_whole || fate.refused.is_none();
-    if fates.iter().filter(told).count() != results.len() {
+    let told = |entry: &&PendingResult| is_whole || entry.refused.is_none();
+    if pending.iter().filter(told).count() != results.len() {
         return Err(ServiceError::bug(
             "the number of results differs from the number of events",
         ));
     }
     let mut results = results.into_iter();
-    let result = |fate: PendingResult| match fate.refused {
+    let result = |entry: PendingResult| match entry.refused {
         Some(denied) if !is_whole => EventResult {
             result: Err(denied),
-            explained: fate.explained,
+            explained: entry.explained,
             parked: 0,
         },
-        _ => told_by(results.next().expect("their number was looked at"), fate),
+        _ => merged(results.next().expect("their number was looked at"), entry),
     };
-    Ok(fates.into_iter().map(result).collect())
+    Ok(pending.into_iter().map(result).collect())
 }
 
 /// The result of one event. This attempt's explanation is added only if it agrees with the outcome,
 /// which may come from an earlier attempt.
-fn told_by(result: Result<Accepted, Refusal>, fate: PendingResult) -> EventResult {
+fn merged(result: Result<Accepted, Refusal>, entry: PendingResult) -> EventResult {
     let was_declined = matches!(result, Err(Refusal::Declined(_)));
     let told = EventResult::of(result);
-    if was_declined != fate.refused.is_some() {
+    if was_declined != entry.refused.is_some() {
         return told;
     }
     EventResult {
-        explained: fate.explained,
-        parked: fate.parked,
+        explained: entry.explained,
+        parked: entry.parked,
         ..told
     }
 }

@@ -13,7 +13,7 @@ use crate::Messaging;
 
 impl Messaging<'_> {
     /// Receives within the limit of the queue: fewer messages, or later.
-    pub(super) async fn receive_slowly(
+    pub(super) async fn receive_rate_limited(
         self,
         queue: Arc<Queue>,
         receive: Receive,

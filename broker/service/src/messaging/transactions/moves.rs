@@ -6,7 +6,7 @@ use millrace_model::query::States;
 use millrace_model::subscription::Destination;
 use millrace_model::{Event, GroupId, limit};
 
-use super::{Held, KIND};
+use super::{KIND, TransactionData};
 use crate::{Messaging, PeekRequest, Principal, ServiceError};
 
 impl Messaging<'_> {
@@ -67,7 +67,7 @@ fn is_bound_to(catalog: &Catalog, queue: &Queue, holder: &Event, group: GroupId)
         return false;
     }
     let data = holder.data.bytes();
-    let Ok(held) = serde_json::from_slice::<Held<'_>>(&data) else {
+    let Ok(held) = serde_json::from_slice::<TransactionData<'_>>(&data) else {
         return false;
     };
     let account = queue.name.account().unwrap_or_default();

@@ -11,7 +11,7 @@ use millrace_model::topic::SchemaMode;
 use millrace_model::{Data, Event, Refusal, Timestamp, limit};
 use serde_json::value::RawValue;
 
-use super::{Held, HeldEvent, KIND, checked, groups_differ};
+use super::{KIND, TransactionData, TransactionEvent, checked, groups_differ};
 use crate::base::lookup;
 use crate::context::fifo_order::reachable;
 use crate::messaging::event::outlives;
@@ -52,7 +52,7 @@ impl Messaging<'_> {
         key: Option<IdempotencyKey>,
     ) -> Result<Prepared, ServiceError> {
         let queue = self.queue_for_events(principal, queue).await?;
-        let rules = queue.settings.config.transactions.ok_or_else(none_kept)?;
+        let rules = queue.settings.config.transactions.ok_or_else(not_enabled)?;
         let most = limit::TRANSACTION_EVENTS_MAX as u64;
         ServiceError::check_range("/messages", messages.len() as u64, 1, most)?;
         for (to, _) in &messages {
@@ -137,11 +137,11 @@ impl Messaging<'_> {
             self.to_topic(catalog, name, taken.event).await?;
         } else if config.schema_mode == SchemaMode::Warn {
             // A warning is counted once, at the commit.
-            let checked = Incoming::new(taken.event).taken_by(config);
+            let checked = Incoming::new(taken.event).checked_for_topic(config);
             checked.map_err(|refused| refused.denied)?;
         } else {
             let events = vec![Ok(Incoming::new(taken.event))];
-            let checked = self.taken_in(catalog, route, events).await?.remove(0);
+            let checked = self.admit_events(catalog, route, events).await?.remove(0);
             checked.map_err(|refused| refused.denied)?;
         }
         Ok(taken.stored)
@@ -231,7 +231,7 @@ fn check_capacity(
     Ok(())
 }
 
-fn none_kept() -> ServiceError {
+fn not_enabled() -> ServiceError {
     let detail = "transactions are not enabled for the queue: run `millrace queue update NAME \
                   --transactions 30`, or set \"transactions\": {} in its configuration";
     ServiceError::problem("", "no_transactions", detail)
@@ -239,11 +239,11 @@ fn none_kept() -> ServiceError {
 
 /// The event that holds a transaction in its queue.
 fn holder(queue: &Queue, messages: &[(Destination, Box<RawValue>)]) -> Result<Event, ServiceError> {
-    let messages = messages.iter().map(|(to, event)| HeldEvent {
+    let messages = messages.iter().map(|(to, event)| TransactionEvent {
         to: to.clone(),
         event,
     });
-    let held = Held {
+    let held = TransactionData {
         messages: messages.collect(),
     };
     let data = serde_json::to_vec(&held);

@@ -11,13 +11,13 @@ pub(super) struct Changes<'c> {
     config: &'c AlarmConfig,
     at: Timestamp,
     /// For how many more objects the alarm may fire.
-    room: usize,
+    capacity: usize,
     /// The objects for which the alarm fires now.
     pub(super) firing: Firing,
-    told: Vec<Seen>,
+    notified: Vec<Seen>,
     silenced: Vec<Seen>,
     cleared: Vec<Seen>,
-    cleared_unheard: Vec<Seen>,
+    cleared_silently: Vec<Seen>,
 }
 
 impl<'c> Changes<'c> {
@@ -26,12 +26,12 @@ impl<'c> Changes<'c> {
         Self {
             config,
             at,
-            room: limit::ALARM_OBJECTS_MAX.saturating_sub(before.len()),
+            capacity: limit::ALARM_OBJECTS_MAX.saturating_sub(before.len()),
             firing: Firing::new(),
-            told: Vec::new(),
+            notified: Vec::new(),
             silenced: Vec::new(),
             cleared: Vec::new(),
-            cleared_unheard: Vec::new(),
+            cleared_silently: Vec::new(),
         }
     }
 
@@ -56,8 +56,8 @@ impl<'c> Changes<'c> {
                     self.firing.insert(name.to_owned(), fired.clone());
                 }
             }
-            (Verdict::Fires(value), None) if self.room > 0 => {
-                self.room -= 1;
+            (Verdict::Fires(value), None) if self.capacity > 0 => {
+                self.capacity -= 1;
                 self.fire(name, self.at, value, !is_silenced());
             }
             (Verdict::Rests(value) | Verdict::Pending(value), Some(fired)) => {
@@ -70,14 +70,14 @@ impl<'c> Changes<'c> {
         }
     }
 
-    fn fire(&mut self, name: &str, since: Timestamp, value: f64, is_told: bool) {
+    fn fire(&mut self, name: &str, since: Timestamp, value: f64, is_notified: bool) {
         let fired = Fired {
             since,
             value: number(value),
-            told_at: is_told.then_some(self.at),
+            told_at: is_notified.then_some(self.at),
         };
-        let list = if is_told {
-            &mut self.told
+        let list = if is_notified {
+            &mut self.notified
         } else {
             &mut self.silenced
         };
@@ -91,17 +91,17 @@ impl<'c> Changes<'c> {
         seen.value = value;
         match fired.told_at {
             Some(_) => self.cleared.push(seen),
-            None => self.cleared_unheard.push(seen),
+            None => self.cleared_silently.push(seen),
         }
     }
 
     /// The changes to record, if there are any.
     pub(super) fn news(self) -> (Firing, Vec<News>) {
         let lists = [
-            (NewsKind::Firing, false, self.told),
+            (NewsKind::Firing, false, self.notified),
             (NewsKind::Firing, true, self.silenced),
             (NewsKind::Cleared, false, self.cleared),
-            (NewsKind::Cleared, true, self.cleared_unheard),
+            (NewsKind::Cleared, true, self.cleared_silently),
         ];
         let lists = lists.into_iter().filter(|(_, _, seen)| !seen.is_empty());
         let news = lists.map(|(kind, silenced, seen)| News::new(kind, silenced, seen));
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     /// What comes of verdicts on one object, one a minute, while it is silenced or not.
-    fn told(steps: &[(f64, bool)]) -> Vec<String> {
+    fn notified(steps: &[(f64, bool)]) -> Vec<String> {
         let config = json!({"metric": "queue.ready", "threshold": 0, "repeat_seconds": 120});
         let config: AlarmConfig = serde_json::from_value(config).unwrap();
         let (mut firing, mut said) = (Firing::new(), Vec::new());
@@ -157,7 +157,7 @@ mod tests {
     fn an_alarm_is_told_when_it_begins_again_and_again_and_when_it_ends() {
         let steps = [1.0, 1.0, 1.0, 1.0, 1.0, 0.0, 0.0].map(|value| (value, false));
         assert_eq!(
-            told(&steps),
+            notified(&steps),
             ["1 firing", "3 firing", "5 firing", "6 cleared"]
         );
     }
@@ -166,12 +166,12 @@ mod tests {
     fn a_silence_delays_what_still_holds_and_never_hides_an_end() {
         let delayed = [(1.0, true), (1.0, true), (1.0, false), (0.0, false)];
         assert_eq!(
-            told(&delayed),
+            notified(&delayed),
             ["1 firing unheard", "3 firing", "4 cleared"]
         );
         let hidden = [(1.0, true), (0.0, true)];
-        assert_eq!(told(&hidden), ["1 firing unheard", "2 cleared unheard"]);
+        assert_eq!(notified(&hidden), ["1 firing unheard", "2 cleared unheard"]);
         let ended = [(1.0, false), (1.0, true), (1.0, true), (0.0, true)];
-        assert_eq!(told(&ended), ["1 firing", "4 cleared"]);
+        assert_eq!(notified(&ended), ["1 firing", "4 cleared"]);
     }
 }

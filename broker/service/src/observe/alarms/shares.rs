@@ -28,7 +28,7 @@ pub(crate) struct Shares {
 
 /// An alarm by its full name, whether somebody has made or changed it, and how many objects it
 /// would look at.
-type Wish<'t> = (&'t Name, bool, usize);
+type Demand<'t> = (&'t Name, bool, usize);
 
 impl Shares {
     /// The shares of the alarms of a catalog, that of all accounts.
@@ -47,14 +47,14 @@ impl Shares {
     }
 
     /// What is left of `most` for each alarm.
-    fn within(most: usize, alarms: &[Wish<'_>]) -> Self {
+    fn within(most: usize, alarms: &[Demand<'_>]) -> Self {
         let (mut shares, mut left) = (Self::default(), most);
         for is_own in [true, false] {
             let mut accounts = BTreeMap::<_, Vec<_>>::new();
             for alarm in alarms.iter().filter(|(_, own, _)| *own == is_own) {
                 accounts.entry(alarm.0.account()).or_default().push(alarm);
             }
-            let wanted = |alarms: &[&Wish<'_>]| alarms.iter().map(|(.., all)| all).sum::<usize>();
+            let wanted = |alarms: &[&Demand<'_>]| alarms.iter().map(|(.., all)| all).sum::<usize>();
             let mut accounts: Vec<_> = accounts
                 .into_iter()
                 .map(|(account, alarms)| (wanted(&alarms), account, alarms))
@@ -73,7 +73,7 @@ impl Shares {
     }
 
     /// Gives the alarms of an account their shares of its part.
-    fn give(&mut self, mut part: usize, account: Option<Account>, alarms: &[&Wish<'_>]) {
+    fn give(&mut self, mut part: usize, account: Option<Account>, alarms: &[&Demand<'_>]) {
         for (alarm, _, all) in alarms {
             let share = part.min(*all);
             part -= share;

@@ -17,10 +17,10 @@ const AGAIN_MIN: u64 = 10;
 
 /// Those who receive from the queues that are in use.
 #[derive(Default)]
-pub(super) struct Receivers(BTreeMap<QueueId, Known>);
+pub(super) struct Receivers(BTreeMap<QueueId, QueueReceivers>);
 
 #[derive(Default)]
-struct Known {
+struct QueueReceivers {
     figures: ReceiverFigures,
     /// What the queue had counted at the last turn but one, and at the last one.
     turns: Option<[Turn; 2]>,
@@ -91,7 +91,7 @@ impl Receivers {
     }
 }
 
-impl Known {
+impl QueueReceivers {
     /// Which part of the messages that were received lately had been received before, in
     /// millionths.
     fn again(&mut self, at: u64, totals: &QueueTotals) -> u64 {
@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn the_part_that_was_received_again_is_that_of_the_last_minutes() {
-        let (mut known, mut totals, mut told) = (Known::default(), QueueTotals::default(), vec![]);
+        let (mut known, mut totals, mut told) =
+            (QueueReceivers::default(), QueueTotals::default(), vec![]);
         for minute in 0..20 {
             // Every second message comes again for five minutes.
             totals.received += 20;

@@ -46,7 +46,7 @@ impl Rollout<'_> {
     /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`,
     /// `impure_plugin`, `wrong_world`, `missing_field` when nobody says which plugin decides,
     /// `event_not_kept` when the topic does not keep the first event, `out_of_range`,
-    /// `redo_running`, `account_full`, or what keeps the topic's group from answering.
+    /// `redo_running`, `account_full`, or an availability error.
     pub async fn start_redo(
         self,
         principal: Principal,
@@ -114,8 +114,8 @@ impl Rollout<'_> {
     /// The last redo of a subscription.
     ///
     /// # Errors
-    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `redo_not_found`, or what keeps
-    /// the topic's group from answering.
+    /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `redo_not_found`, or an
+    /// availability error.
     pub async fn last_redo(
         self,
         principal: Principal,
