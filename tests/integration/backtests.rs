@@ -274,7 +274,7 @@ fn the_command_judges_what_would_change() {
     let (code, complaint) = ended(&broker, &broken);
     assert_eq!(
         (code, complaint.trim()),
-        (Some(3), "millrace: changed>49% holds")
+        (Some(3), "millrace: condition changed>49% is met")
     );
 }
 

@@ -194,7 +194,7 @@ fn the_command_deploys_only_what_passes() {
     let (code, complaint) = ended(&broker, &careful("changed>1%"));
     assert_eq!(
         (code, complaint.trim()),
-        (Some(3), "millrace: changed>1% holds")
+        (Some(3), "millrace: condition changed>1% is met")
     );
     assert_eq!(history(&client).len(), 1);
     let told = said(&broker, &careful("newly_failing>0"));

@@ -1,75 +1,30 @@
 //! `millrace account …`
 
-use anyhow::Result;
-use clap::{Args, Subcommand};
+use clap::Args;
 use serde_json::Value;
 
-use crate::ClientArgs;
+use crate::failure::Usage;
 use crate::limits::RequestLimits;
-use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::resource::{Fields, Kind, Resource};
 
-const ACCOUNTS: Kind = Kind {
-    noun: "account",
-    path: "accounts",
-    fields: &["display_name", "disabled", "limits"],
-    columns: &["name", "display_name", "disabled", "limits"],
-    empty: "only the default account exists; see `millrace account create --help`",
-    delete_advice: None,
-};
-
-#[derive(Debug, Args)]
-pub struct AccountArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: AccountVerb,
-}
-
-#[derive(Debug, Subcommand)]
-enum AccountVerb {
-    /// Create an account
-    #[command(after_help = "\
+const EXAMPLES: &str = "\
 Examples:
   millrace account create 123456789012 --display-name Shop --queues 100
   millrace user create root --account 123456789012
   millrace key create root --account 123456789012
 
 The user named root has all permissions in the account and creates the other users.
-Requests with a key of the account do not need --account.")]
-    Create {
-        /// Account number (12 digits)
-        number: String,
-        #[command(flatten)]
-        config: AccountConfig,
-    },
-    /// List accounts
-    List(ListArgs),
-    /// Show an account
-    Show {
-        /// Account number
-        number: String,
-    },
-    /// Change the limits of an account, or disable it
-    Update {
-        /// Account number
-        number: String,
-        #[command(flatten)]
-        config: AccountConfig,
-        /// Reset a setting to its default: display_name, disabled or limits; repeatable
-        #[arg(long, value_name = "SETTING")]
-        unset: Vec<String>,
-    },
-    /// Delete an account and its users, teams, policies and alarms
-    ///
-    /// The account must have no topics, queues, schedules or plugins.
-    Delete {
-        /// Account number
-        number: String,
-    },
-}
+Requests with a key of the account do not need --account.";
+
+const DELETE: &str = "\
+Delete an account and its users, teams, policies and alarms.
+
+The account must have no topics, queues, schedules or plugins.";
+
+const UNSET: &str = "Reset a setting to its default: display_name, disabled or limits; repeatable";
 
 #[derive(Debug, Args)]
-struct AccountConfig {
+pub(crate) struct AccountConfig {
     /// Display name of the account
     #[arg(long, value_name = "TEXT")]
     display_name: Option<String>,
@@ -92,38 +47,30 @@ struct AccountConfig {
     requests: RequestLimits,
 }
 
-impl AccountConfig {
-    /// The fields that are given. Limits that are not given stay as `present` has them.
-    fn fields(&self, present: &Value) -> Fields {
-        let things = Fields::default()
+impl Resource for AccountConfig {
+    const KIND: Kind = Kind {
+        fields: &["display_name", "disabled", "limits"],
+        columns: &["name", "display_name", "disabled", "limits"],
+        empty: Some("only the default account exists; see `millrace account create --help`"),
+        examples: Some(EXAMPLES),
+        help: &[
+            ("update", "Change the limits of an account, or disable it"),
+            ("delete", DELETE),
+        ],
+        unset: Some(("SETTING", UNSET)),
+        name: Some(("NUMBER", "Account number (12 digits)")),
+        ..Kind::new("account", "accounts")
+    };
+
+    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
+        let resources = Fields::default()
             .with("topics", self.topics)
             .with("queues", self.queues)
             .with("subscriptions", self.subscriptions)
             .with("stored_bytes", self.stored_bytes);
-        Fields::default()
+        Ok(Fields::default()
             .with("display_name", self.display_name.as_ref())
             .with("disabled", self.disabled)
-            .with("limits", self.requests.over(things, present))
-    }
-}
-
-/// Runs an `account` command.
-pub(crate) async fn run(args: AccountArgs) -> Result<()> {
-    let mut accounts = Collection::open(&args.client, &ACCOUNTS)?;
-    match args.verb {
-        AccountVerb::Create { number, config } => {
-            accounts.create(&number, config.fields(&Value::Null)).await
-        }
-        AccountVerb::List(list) => accounts.list(&list).await,
-        AccountVerb::Show { number } => accounts.show(&number).await,
-        AccountVerb::Update {
-            number,
-            config,
-            unset,
-        } => {
-            let changes = |present: &_| Ok(config.fields(present));
-            accounts.update(&number, changes, &unset).await
-        }
-        AccountVerb::Delete { number } => accounts.delete(&number, None).await,
+            .with("limits", self.requests.over(resources, present)))
     }
 }

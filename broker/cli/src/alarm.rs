@@ -5,91 +5,19 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde::{Deserialize, Serialize};
 use serde_json::{Number, Value};
 
-use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Usage};
 use crate::output::Output;
-use crate::resource::{self, Collection, Fields, Kind, ListArgs};
+use crate::resource::{self, Collection, Fields, Kind, Resource, Verbs};
 use crate::response::{Named, decode};
 
-const ALARMS: Kind = Kind {
-    noun: "alarm",
-    path: "alarms",
-    fields: &[
-        "metric",
-        "match",
-        "except",
-        "dead_letter_queues",
-        "statistic",
-        "comparison",
-        "threshold",
-        "clear_threshold",
-        "period_seconds",
-        "consecutive",
-        "missing",
-        "repeat_seconds",
-        "severity",
-        "notify",
-        "note",
-        "enabled",
-    ],
-    columns: &[
-        "name",
-        "metric",
-        "match",
-        "comparison",
-        "threshold",
-        "severity",
-        "notify",
-        "enabled",
-    ],
-    empty: "there are no alarms",
-    delete_advice: Some(("already_exists", SHIPPED)),
-};
-
-#[derive(Debug, Args)]
-pub struct AlarmArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: AlarmVerb,
-}
-
-#[derive(Debug, Subcommand)]
-enum AlarmVerb {
-    /// Create an alarm
-    #[command(after_help = "\
+const EXAMPLES: &str = "\
 Examples:
   millrace alarm create backlog --metric queue.ready --match \"orders-*\" --above 10000 --notify ops
-  millrace alarm create quiet --metric topic.published --match shop --below 1 --period-seconds 600")]
-    Create {
-        /// Name of the alarm
-        name: String,
-        #[command(flatten)]
-        config: AlarmConfig,
-    },
-    /// List alarms
-    List(ListArgs),
-    /// Show an alarm
-    Show {
-        /// Name of the alarm
-        name: String,
-    },
-    /// Update an alarm
-    Update {
-        /// Name of the alarm
-        name: String,
-        #[command(flatten)]
-        config: AlarmConfig,
-        /// Reset a setting to its default, such as clear_threshold
-        #[arg(long, value_name = "FIELD")]
-        unset: Vec<String>,
-    },
-    /// Delete an alarm
-    Delete {
-        /// Name of the alarm
-        name: String,
-    },
+  millrace alarm create quiet --metric topic.published --match shop --below 1 --period-seconds 600";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AlarmVerb {
     /// Show when an alarm would have fired, without creating it
     Check {
         /// Existing alarm to check; options override its settings
@@ -100,7 +28,7 @@ Examples:
         #[arg(long, value_name = "N")]
         hours: Option<u64>,
     },
-    /// List firing and pending alarms by object
+    /// List firing and pending alarms, one row per watched object
     States {
         /// Name of the alarm [default: all]
         name: Option<String>,
@@ -120,7 +48,7 @@ Examples:
 }
 
 #[derive(Debug, Args)]
-struct Page {
+pub(crate) struct Page {
     /// Maximum number of rows
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
@@ -131,7 +59,7 @@ struct Page {
 
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum State {
+pub(crate) enum State {
     /// The threshold is not crossed
     Ok,
     /// The threshold is crossed, but not yet for long enough
@@ -148,18 +76,19 @@ impl std::fmt::Display for State {
     }
 }
 
-#[derive(Debug, Args)]
-struct AlarmConfig {
+#[derive(Debug, Args, Serialize)]
+pub(crate) struct AlarmConfig {
     /// Metric to watch, such as queue.ready or topic.published
     #[arg(long, value_name = "SERIES")]
     metric: Option<String>,
     /// Pattern for the names of the objects to watch; * is a wildcard [default: *]
     #[arg(long = "match", value_name = "NAMES")]
+    #[serde(rename = "match")]
     matches: Option<String>,
     /// Pattern for names to exclude
     #[arg(long, value_name = "NAMES")]
     except: Option<String>,
-    /// Include dead-letter queues [default: true]
+    /// Whether to watch dead-letter queues too [default: true]
     #[arg(long, value_name = "BOOL")]
     dead_letter_queues: Option<bool>,
     /// Aggregation over each period [default: last for gauges, sum for counters]
@@ -167,6 +96,7 @@ struct AlarmConfig {
     statistic: Option<Statistic>,
     /// Fire when the value is above this threshold
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    #[serde(skip)]
     above: Option<Number>,
     /// Fire when the value is below this threshold
     #[arg(
@@ -175,6 +105,7 @@ struct AlarmConfig {
         allow_negative_numbers = true,
         conflicts_with = "above"
     )]
+    #[serde(skip)]
     below: Option<Number>,
     /// Value at which the alarm clears [default: the threshold]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
@@ -196,6 +127,7 @@ struct AlarmConfig {
     severity: Option<Severity>,
     /// Notifier to send notifications to; repeatable
     #[arg(long, value_name = "NOTIFIER")]
+    #[serde(skip)]
     notify: Vec<String>,
     /// Instructions to include in notifications
     #[arg(long)]
@@ -242,34 +174,69 @@ enum Severity {
     Critical,
 }
 
-impl AlarmConfig {
-    /// The fields that were given.
-    fn fields(&self) -> Fields {
+impl Resource for AlarmConfig {
+    const KIND: Kind = Kind {
+        fields: &[
+            "metric",
+            "match",
+            "except",
+            "dead_letter_queues",
+            "statistic",
+            "comparison",
+            "threshold",
+            "clear_threshold",
+            "period_seconds",
+            "consecutive",
+            "missing",
+            "repeat_seconds",
+            "severity",
+            "notify",
+            "note",
+            "enabled",
+        ],
+        columns: &[
+            "name",
+            "metric",
+            "match",
+            "comparison",
+            "threshold",
+            "severity",
+            "notify",
+            "enabled",
+        ],
+        empty: Some("there are no alarms"),
+        examples: Some(EXAMPLES),
+        unset: Some((
+            "FIELD",
+            "Reset a setting to its default, such as clear_threshold",
+        )),
+        delete_advice: Some(("already_exists", SHIPPED)),
+        ..Kind::new("alarm", "alarms")
+    };
+
+    fn fields(&self, _: &Value) -> Result<Fields, Usage> {
         let comparison = match (&self.above, &self.below) {
             (Some(_), _) => Some(">"),
             (_, Some(_)) => Some("<"),
             _ => None,
         };
         let notify = Some(&self.notify).filter(|notify| !notify.is_empty());
-        Fields::default()
-            .with("metric", self.metric.as_ref())
-            .with("match", self.matches.as_ref())
-            .with("except", self.except.as_ref())
-            .with("dead_letter_queues", self.dead_letter_queues)
-            .with("statistic", self.statistic)
+        Ok(Fields::of(self)
             .with("comparison", comparison)
             .with("threshold", self.above.as_ref().or(self.below.as_ref()))
-            .with("clear_threshold", self.clear_threshold.as_ref())
-            .with("period_seconds", self.period_seconds)
-            .with("consecutive", self.consecutive)
-            .with("missing", self.missing)
-            .with("repeat_seconds", self.repeat_seconds)
-            .with("severity", self.severity)
-            .with("notify", notify)
-            .with("note", self.note.as_ref())
-            .with("enabled", self.enabled)
+            .with("notify", notify))
     }
 
+    async fn create(&self, alarms: &mut Collection, name: &str) -> Result<()> {
+        alarms.create(name, self.whole()?).await?;
+        if let Some(sentence) = idle(&mut alarms.client, self).await {
+            failure::note(&sentence);
+        }
+        Ok(())
+    }
+}
+
+impl AlarmConfig {
     /// The fields of a new alarm.
     ///
     /// # Errors
@@ -280,54 +247,36 @@ impl AlarmConfig {
                 "a metric and a threshold are required, such as --metric queue.ready --above 10000";
             return Err(Usage::new(what));
         }
-        Ok(self.fields())
+        self.fields(&Value::Null)
     }
 }
 
-/// Runs an `alarm` command.
-pub(crate) async fn run(args: AlarmArgs) -> Result<()> {
-    let mut alarms = Collection::open(&args.client, &ALARMS)?;
-    let (client, out) = (&mut alarms.client, alarms.out);
-    match args.verb {
-        AlarmVerb::Create { name, config } => {
-            alarms.create(&name, config.whole()?).await?;
-            if let Some(sentence) = idle(&mut alarms.client, &config).await {
-                failure::note(&sentence);
+impl Verbs for AlarmVerb {
+    async fn run(self, alarms: &mut Collection) -> Result<()> {
+        let (client, out) = (&mut alarms.client, alarms.out);
+        match self {
+            Self::Check {
+                name,
+                config,
+                hours,
+            } => {
+                let present = match &name {
+                    Some(name) => alarms.get(name).await?,
+                    None => Value::Object(config.whole()?.0),
+                };
+                check(&mut alarms.client, out, (&present, &config), hours).await
             }
-            Ok(())
-        }
-        AlarmVerb::List(list) => alarms.list(&list).await,
-        AlarmVerb::Show { name } => alarms.show(&name).await,
-        AlarmVerb::Update {
-            name,
-            config,
-            unset,
-        } => {
-            let changes = |_: &_| Ok(config.fields());
-            alarms.update(&name, changes, &unset).await
-        }
-        AlarmVerb::Delete { name } => alarms.delete(&name, None).await,
-        AlarmVerb::Check {
-            name,
-            config,
-            hours,
-        } => {
-            let present = match &name {
-                Some(name) => alarms.get(name).await?,
-                None => Value::Object(config.whole()?.0),
-            };
-            check(&mut alarms.client, out, (&present, &config), hours).await
-        }
-        AlarmVerb::States { name, state, page } => {
-            let endpoint = Endpoint::of(["v1", "alarm-states"])
-                .query("alarm", name)
-                .query("state", state);
-            let answer = client.get(page.of(endpoint)).await?;
-            out.rows(&answer, "items", &STATE_COLUMNS, "no alarms are firing")
-        }
-        AlarmVerb::Log { name, page } => {
-            let endpoint = Endpoint::of(["v1", "alarm-log"]).query("alarm", name);
-            log(out, client.get(page.of(endpoint)).await?)
+            Self::States { name, state, page } => {
+                let endpoint = Endpoint::of(["v1", "alarm-states"])
+                    .query("alarm", name)
+                    .query("state", state);
+                let answer = client.get(page.of(endpoint)).await?;
+                out.items(&answer, &STATE_COLUMNS, "no alarms are firing")
+            }
+            Self::Log { name, page } => {
+                let endpoint = Endpoint::of(["v1", "alarm-log"]).query("alarm", name);
+                log(out, client.get(page.of(endpoint)).await?)
+            }
         }
     }
 }
@@ -363,7 +312,7 @@ struct Notification {
 /// Says that an alarm watches nothing, as one with a mistyped name does.
 async fn idle(client: &mut Client, config: &AlarmConfig) -> Option<String> {
     let endpoint = Endpoint::of(["v1", "alarms", "check"]).query("hours", Some(1));
-    let rule = Value::Object(config.whole().ok()?.0);
+    let rule = config.whole().ok()?;
     let check: Check = decode(&client.post(endpoint, &rule).await.ok()?).ok()?;
     let (kind, _) = config.metric.as_ref()?.split_once('.')?;
     let names = config.matches.as_deref().unwrap_or("*");
@@ -376,8 +325,8 @@ async fn check(
     (present, config): (&Value, &AlarmConfig),
     hours: Option<u64>,
 ) -> Result<()> {
-    let mut rule = resource::configuration(present, ALARMS.fields);
-    rule.extend(config.fields().0);
+    let mut rule = resource::configuration(present, AlarmConfig::KIND.fields);
+    rule.extend(config.fields(present)?.0);
     let endpoint = Endpoint::of(["v1", "alarms", "check"]).query("hours", hours);
     let answer = client.post(endpoint, &Value::Object(rule)).await?;
     let Check {
@@ -412,7 +361,7 @@ fn log(out: Output, mut answer: Value) -> Result<()> {
             notified.join(", ").into()
         };
     }
-    out.rows(&answer, "items", &LOG_COLUMNS, "no alarm has fired yet")
+    out.items(&answer, &LOG_COLUMNS, "no alarm has fired yet")
 }
 
 /// What to do about an alarm that every account has.
@@ -426,22 +375,16 @@ const LOG_COLUMNS: [&str; 6] = ["sequence", "at", "alarm", "kind", "objects", "n
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use serde_json::json;
 
     use super::*;
     use crate::client::scripted::{Scripted, reply};
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        config: AlarmConfig,
-    }
+    use crate::testing::parse;
 
     #[tokio::test]
     async fn an_alarm_that_watches_nothing_is_told_from_others() {
-        let words = "x --metric queue.ready --above -1 --match order-*";
-        let Line { config } = Line::parse_from(words.split(' '));
+        let words = "--metric queue.ready --above -1 --match order-*";
+        let config: AlarmConfig = parse(&Vec::from_iter(words.split(' ')));
         let check = |count| json!({"objects": count, "would_fire": [], "partial": false});
         let answers = [0, 2].map(|count| reply(200, &check(count).to_string()));
         let server = Scripted::start(answers.into()).await;
@@ -454,10 +397,7 @@ mod tests {
 
     #[test]
     fn a_new_alarm_says_what_is_too_much() {
-        let line = |line: &[&str]| {
-            let line = Line::try_parse_from([&["x"], line].concat());
-            line.expect("a right command line").config.whole()
-        };
+        let line = |line: &[&str]| parse::<AlarmConfig>(line).whole();
         let whole = ["--metric", "queue.ready", "--above", "5", "--notify", "ops"];
         let Fields(fields) = line(&whole).expect("all is there");
         let expected = json!({

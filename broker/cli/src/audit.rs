@@ -21,7 +21,7 @@ pub struct AuditArgs {
     /// Maximum number of rows
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
-    /// Only changes older than the one with this number
+    /// Only records older than this sequence number
     #[arg(long, value_name = "N")]
     after: Option<u64>,
     /// Append new records to this file as JSON Lines, oldest first
@@ -59,7 +59,7 @@ pub(crate) async fn run(args: AuditArgs) -> Result<()> {
             row["user"] = subject.into();
         }
     }
-    out.rows(&answer, "items", &COLUMNS, "the audit log is empty")
+    out.items(&answer, &COLUMNS, "the audit log is empty")
 }
 
 const COLUMNS: [&str; 5] = ["at", "user", "from", "action", "resource"];

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::str::FromStr;
 
+use clap::Args;
 use millrace_trust::text::{self, BOM};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -80,6 +81,12 @@ pub(crate) struct PluginVersion {
     pub(crate) version: String,
 }
 
+impl PluginVersion {
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        Endpoint::of(["v1", "plugins", &self.name, "versions", &self.version])
+    }
+}
+
 impl FromStr for PluginVersion {
     type Err = String;
 
@@ -118,11 +125,19 @@ pub(crate) fn binding(
     Some(binding)
 }
 
+/// The argument of a command that acts on one subscription.
+#[derive(Debug, Args)]
+pub(crate) struct Target {
+    /// Subscription, such as orders/route
+    #[arg(value_name = "TOPIC/SUBSCRIPTION")]
+    pub(crate) on: Subscription,
+}
+
 /// A subscription, written `TOPIC/SUBSCRIPTION`.
 #[derive(Debug, Clone)]
 pub(crate) struct Subscription {
-    topic: String,
-    name: String,
+    pub(crate) topic: String,
+    pub(crate) name: String,
 }
 
 impl Subscription {
@@ -130,16 +145,13 @@ impl Subscription {
         Self { topic, name }
     }
 
-    /// The endpoint `thing` below the subscription, as in `parked`.
-    pub(crate) fn endpoint(&self, thing: &str) -> Endpoint {
-        Endpoint::of([
-            "v1",
-            "topics",
-            &self.topic,
-            "subscriptions",
-            &self.name,
-            thing,
-        ])
+    pub(crate) fn path(&self) -> Endpoint {
+        Endpoint::of(["v1", "topics", &self.topic, "subscriptions", &self.name])
+    }
+
+    /// An endpoint below the subscription, such as `parked`.
+    pub(crate) fn endpoint(&self, segment: &str) -> Endpoint {
+        self.path().then(segment)
     }
 }
 
@@ -154,6 +166,16 @@ impl FromStr for Subscription {
             }),
             _ => Err("expected TOPIC/SUBSCRIPTION, such as orders/route".to_owned()),
         }
+    }
+}
+
+/// The name of a topic alone: other commands take `TOPIC/SUBSCRIPTION`.
+pub(crate) fn topic(text: &str) -> Result<String, String> {
+    match text.split_once('/') {
+        Some((topic, name)) => Err(format!(
+            "pass the topic and name as separate arguments: {topic} {name}"
+        )),
+        None => Ok(text.to_owned()),
     }
 }
 

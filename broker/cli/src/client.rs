@@ -19,6 +19,7 @@ use hyper::client::conn::http1::SendRequest;
 use hyper::header::{AUTHORIZATION, HOST};
 use hyper::{Method, Request, Uri};
 use millrace_trust::{ClientTls, Proxy};
+use serde::Serialize;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -165,9 +166,20 @@ impl Client {
     /// # Errors
     /// [`Problem`] when the broker refuses; else when it cannot be reached or answers no JSON.
     pub async fn get(&mut self, endpoint: Endpoint) -> Result<Value> {
+        self.fetch(endpoint).await?.json()
+    }
+
+    /// As [`Client::get`], but returns the whole response.
+    pub(crate) async fn fetch(&mut self, endpoint: Endpoint) -> Result<Answer> {
         self.send(Method::GET, endpoint, &[], Payload::empty())
-            .await?
-            .json()
+            .await
+    }
+
+    /// `GET` of a top-level path such as `readyz`; no status is an error.
+    pub(crate) async fn probe(&mut self, path: &str) -> Result<Answer> {
+        let endpoint = Endpoint::of([path]);
+        self.exchange(Method::GET, endpoint, &[], Payload::empty())
+            .await
     }
 
     /// `GET`, and the text that comes back.
@@ -175,30 +187,30 @@ impl Client {
     /// # Errors
     /// As [`Client::get`].
     pub async fn get_text(&mut self, endpoint: Endpoint) -> Result<String> {
-        let answer = self.send(Method::GET, endpoint, &[], Payload::empty());
-        Ok(String::from_utf8_lossy(&answer.await?.body).into_owned())
+        Ok(String::from_utf8_lossy(&self.fetch(endpoint).await?.body).into_owned())
     }
 
     /// As [`Client::get`], for a response that contains event data.
     pub(crate) async fn get_events(&mut self, endpoint: Endpoint) -> Result<Verbatim> {
-        let response = self.send(Method::GET, endpoint, &[], Payload::empty());
-        response.await?.verbatim()
-    }
-
-    /// `POST` of JSON, for a response that contains event data.
-    pub(crate) async fn post_for_events(&mut self, to: Endpoint, body: &Value) -> Result<Verbatim> {
-        let response = self.send(Method::POST, to, &JSON, Payload::json(body));
-        response.await?.verbatim()
+        self.fetch(endpoint).await?.verbatim()
     }
 
     /// `POST` of JSON, and the JSON that comes back.
     ///
     /// # Errors
     /// As [`Client::get`].
-    pub async fn post(&mut self, endpoint: Endpoint, body: &Value) -> Result<Value> {
-        self.send(Method::POST, endpoint, &JSON, Payload::json(body))
-            .await?
-            .json()
+    pub async fn post(&mut self, to: Endpoint, body: &impl Serialize) -> Result<Value> {
+        self.post_json(to, body).await?.json()
+    }
+
+    /// As [`Client::post`], but returns the whole response.
+    pub(crate) async fn post_json(
+        &mut self,
+        to: Endpoint,
+        body: &impl Serialize,
+    ) -> Result<Answer> {
+        let body = Payload::bytes(serde_json::to_vec(body)?);
+        self.send(Method::POST, to, &JSON, body).await
     }
 
     /// `PUT` of JSON, only over the version `if_match` when one is given.

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use clap::Args;
+use clap::{Arg, Args, Subcommand};
 
 use crate::client::{Client, Hints};
 use crate::failure::Usage;
@@ -18,75 +18,30 @@ const LOCAL: &str = "http://127.0.0.1:7440";
 #[derive(Debug, Clone, Args)]
 pub struct ClientArgs {
     /// URL of the broker [default: the profile's, or http://127.0.0.1:7440]
-    #[arg(
-        long,
-        global = true,
-        value_name = "URL",
-        env = "MILLRACE_SERVER",
-        hide_env = true,
-        help_heading = CLIENT
-    )]
+    #[arg(long, value_name = "URL", env = "MILLRACE_SERVER", shared())]
     server: Option<String>,
     /// Profile saved by `millrace login` [default: default]
-    #[arg(
-        long,
-        global = true,
-        value_name = "NAME",
-        env = "MILLRACE_PROFILE",
-        hide_env = true,
-        help_heading = CLIENT
-    )]
+    #[arg(long, value_name = "NAME", env = "MILLRACE_PROFILE", shared())]
     profile: Option<String>,
     /// CA certificate for verifying the broker (PEM) [default: system roots]
-    #[arg(
-        long,
-        global = true,
-        value_name = "FILE",
-        env = "MILLRACE_CA",
-        hide_env = true,
-        help_heading = CLIENT
-    )]
+    #[arg(long, value_name = "FILE", env = "MILLRACE_CA", shared())]
     ca: Option<PathBuf>,
     /// Client certificate and key (PEM), instead of a token
-    #[arg(
-        long,
-        global = true,
-        value_name = "FILE",
-        env = "MILLRACE_CERT",
-        hide_env = true,
-        help_heading = CLIENT
-    )]
+    #[arg(long, value_name = "FILE", env = "MILLRACE_CERT", shared())]
     cert: Option<PathBuf>,
     /// File containing the token; or set MILLRACE_TOKEN to the token itself
-    #[arg(
-        long,
-        global = true,
-        value_name = "FILE",
-        help_heading = CLIENT
-    )]
+    #[arg(long, value_name = "FILE", shared())]
     token_file: Option<PathBuf>,
     /// Account to operate on (12 digits) [default: your own]
-    #[arg(
-        long,
-        global = true,
-        value_name = "NUMBER",
-        env = "MILLRACE_ACCOUNT",
-        hide_env = true,
-        help_heading = CLIENT
-    )]
+    #[arg(long, value_name = "NUMBER", env = "MILLRACE_ACCOUNT", shared())]
     account: Option<String>,
     /// Output format: table or json [default: table]
+    #[arg(long, value_name = "FORM", env = "MILLRACE_OUTPUT", shared())]
     #[arg(
-        long,
-        global = true,
-        value_name = "FORM",
         value_enum,
-        env = "MILLRACE_OUTPUT",
         default_value = "table",
         hide_default_value = true,
-        hide_possible_values = true,
-        hide_env = true,
-        help_heading = CLIENT
+        hide_possible_values = true
     )]
     output: OutputForm,
 }
@@ -94,6 +49,26 @@ pub struct ClientArgs {
 /// Heading of the flags that all client commands have.
 const CLIENT: &str = "Broker and output (also MILLRACE_SERVER, _PROFILE, _CA, _CERT, \
                       _TOKEN_FILE, _ACCOUNT, _OUTPUT)";
+
+trait Shared {
+    /// Makes this a flag of all subcommands, listed under [`CLIENT`].
+    fn shared(self) -> Self;
+}
+
+impl Shared for Arg {
+    fn shared(self) -> Self {
+        self.global(true).hide_env(true).help_heading(CLIENT)
+    }
+}
+
+/// A command whose subcommands share the client arguments.
+#[derive(Debug, Args)]
+pub(crate) struct Group<V: Subcommand> {
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+    #[command(subcommand)]
+    pub(crate) verb: V,
+}
 
 impl ClientArgs {
     /// The client and the output that these arguments ask for.

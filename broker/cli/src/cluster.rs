@@ -5,26 +5,20 @@ mod replace;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use serde_json::{Value, json};
 
 use crate::address::member;
 use crate::client::{Client, Endpoint};
+use crate::client_args::Group;
 use crate::job::{Progress, Wait, wait_for_job};
+use crate::moving;
 use crate::output::Output;
+use crate::resource::Fields;
 use crate::response::{Cluster, decode};
-use crate::{ClientArgs, moving};
-
-#[derive(Debug, Args)]
-pub struct ClusterArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: ClusterVerb,
-}
 
 #[derive(Debug, Subcommand)]
-enum ClusterVerb {
+pub(crate) enum ClusterVerb {
     /// Show the groups, their leaders and their members
     Status,
     /// Add a node that is waiting to join
@@ -72,7 +66,7 @@ enum ClusterVerb {
 }
 
 /// Runs a `cluster` command.
-pub(crate) async fn run(args: ClusterArgs) -> Result<()> {
+pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     match args.verb {
         ClusterVerb::Status => {}
@@ -83,12 +77,9 @@ pub(crate) async fn run(args: ClusterArgs) -> Result<()> {
         }
         ClusterVerb::Replace(args) => replace::run(&mut client, args).await?,
         ClusterVerb::Transfer { node, group } => {
-            let body = group.map_or_else(
-                || json!({ "node": node }),
-                |group| json!({ "node": node, "group": group }),
-            );
+            let body = Fields::default().with("node", Some(node));
             let endpoint = Endpoint::of(["v1", "cluster", "transfer"]);
-            client.post(endpoint, &body).await?;
+            client.post(endpoint, &body.with("group", group)).await?;
         }
         ClusterVerb::Move { queue, group, wait } => {
             return moving::run(&mut client, out, &queue, group, wait).await;
@@ -107,21 +98,18 @@ async fn status(client: &mut Client, out: Output) -> Result<()> {
         return out.object(&answer);
     }
     let rows = members(&decode(&answer)?);
-    out.rows(
-        &json!({ "items": rows }),
-        "items",
-        &[
-            "group",
-            "leader",
-            "term",
-            "node",
-            "state",
-            "match_index",
-            "format",
-            "supports",
-        ],
-        "the cluster has no groups yet: not all initial members have connected",
-    )
+    let columns = [
+        "group",
+        "leader",
+        "term",
+        "node",
+        "state",
+        "match_index",
+        "format",
+        "supports",
+    ];
+    let empty = "the cluster has no groups yet: not all initial members have connected";
+    out.items(&json!({ "items": rows }), &columns, empty)
 }
 
 async fn add(client: &mut Client, member: (u64, String), wait: u64) -> Result<()> {

@@ -113,7 +113,7 @@ impl EventArgs {
             (Some(text), ..) => return Ok(argument(text)),
             (_, Some(data), None) if data != "-" => return Ok(argument(data)),
             (_, None, Some(file)) if file.as_os_str() != "-" => {
-                (file.display().to_string(), read(file)?)
+                (file.display().to_string(), text::read_bytes(file)?)
             }
             (_, Some(data), Some(file)) if file.as_os_str() != "-" => {
                 let advice = || {
@@ -121,7 +121,10 @@ impl EventArgs {
                         "{data} names a file; to send text that starts with @, use standard input"
                     )
                 };
-                (file.display().to_string(), read(file).with_context(advice)?)
+                (
+                    file.display().to_string(),
+                    text::read_bytes(file).with_context(advice)?,
+                )
             }
             (_, None, None) if std::io::stdin().is_terminal() => {
                 let why =
@@ -214,11 +217,6 @@ fn complete(headers: &mut Headers, place: &str) -> Result<(), Usage> {
     Ok(())
 }
 
-/// Reads the bytes of a file that the user named.
-pub(crate) fn read(file: &Path) -> Result<Vec<u8>> {
-    Ok(text::read_bytes(file)?)
-}
-
 /// A CloudEvents attribute as a header's value: space, `"`, `%` and all but printable ASCII are
 /// percent-encoded (CloudEvents HTTP binding, 3.1.3.2).
 fn encode_header(value: &str) -> String {
@@ -229,19 +227,12 @@ fn encode_header(value: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        event: EventArgs,
-    }
+    use crate::testing::parse;
 
     fn request(line: &[&str]) -> Result<EventRequest> {
-        let line = Line::try_parse_from([&["x"], line].concat()).expect("a right command line");
-        line.event.request(Headers::default(), "/topics/t")
+        parse::<EventArgs>(line).request(Headers::default(), "/topics/t")
     }
 
     /// Names and values, as a table would show them.

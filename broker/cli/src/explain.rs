@@ -80,9 +80,8 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
             "name": name, "outcome": it.outcome, "to": to, "plugin": it.plugin, "reason": it.reason,
         })
     });
-    out.rows(
+    out.items(
         &json!({ "items": Value::from_iter(rows) }),
-        "items",
         &COLUMNS,
         NOBODY,
     )?;
@@ -148,7 +147,7 @@ pub(crate) fn print(out: Output, answer: &Value) -> Result<()> {
         }
     }
     let columns = ["event", "name", "outcome", "to", "plugin", "reason"];
-    out.rows(&json!({ "items": items }), "items", &columns, NOBODY)?;
+    out.items(&json!({ "items": items }), &columns, NOBODY)?;
     if lacks_reasons {
         out.done(WHY_FILTERED, answer)?;
     }

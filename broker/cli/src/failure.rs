@@ -179,8 +179,13 @@ pub fn note(sentence: &str) {
 
 /// Whether the broker refused a request with this code.
 pub(crate) fn is(error: &anyhow::Error, code: &str) -> bool {
+    self::code(error) == code
+}
+
+/// The error code of a refused request; empty for other errors.
+pub(crate) fn code(error: &anyhow::Error) -> &str {
     let problem = error.downcast_ref::<Problem>();
-    problem.is_some_and(|problem| problem.code == code)
+    problem.map_or("", |problem| &problem.code)
 }
 
 /// Whether the same request may succeed in a moment: the broker is away, or has too much to do.

@@ -1,4 +1,4 @@
-//! Splits files that hold many JSON values.
+//! Splits files into JSON values, and many values into requests.
 
 use anyhow::{Result, anyhow};
 use serde_json::Deserializer;
@@ -30,4 +30,23 @@ pub(crate) fn values<'t>(name: &str, text: &'t str) -> Result<Vec<&'t RawValue>>
         }
     }
     Ok(values)
+}
+
+/// Splits items into requests of at most `count` items and `bytes` bytes. An item that is larger
+/// goes alone.
+pub(crate) fn batches<T>(
+    mut items: &[T],
+    count: usize,
+    bytes: usize,
+    json: fn(&T) -> &RawValue,
+) -> impl Iterator<Item = &[T]> {
+    std::iter::from_fn(move || {
+        let mut sum = 0;
+        let fitting = items.iter().take(count).take_while(|item| {
+            sum += json(item).get().len() + 1;
+            sum <= bytes
+        });
+        let length = fitting.count().max(1);
+        items.split_off(..length)
+    })
 }

@@ -1,27 +1,19 @@
 //! `millrace key …`
 
 use anyhow::Result;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::ClientArgs;
 use crate::client::Endpoint;
+use crate::client_args::Group;
 use crate::failure;
 use crate::policy::Statement;
 use crate::resource::{self, Fields};
 use crate::response::decode;
 
-#[derive(Debug, Args)]
-pub struct KeyArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: KeyVerb,
-}
-
 #[derive(Debug, Subcommand)]
-enum KeyVerb {
+pub(crate) enum KeyVerb {
     /// Create a key and print its token or secret, which is shown only once
     #[command(after_help = "\
 Examples:
@@ -65,7 +57,7 @@ struct NewKey {
 }
 
 /// Runs a `key` command.
-pub(crate) async fn run(args: KeyArgs) -> Result<()> {
+pub(crate) async fn run(args: Group<KeyVerb>) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     let client = &mut client;
     match args.verb {
@@ -81,7 +73,7 @@ pub(crate) async fn run(args: KeyArgs) -> Result<()> {
                 let denies = it["effect"] == "deny";
                 json!({ "statements": if denies { vec![rest, it] } else { vec![it] } })
             });
-            let Fields(body) = Fields::default()
+            let body = Fields::default()
                 .with(
                     "lifetime_seconds",
                     days.map(|days| u64::from(days) * 86_400),
@@ -89,7 +81,7 @@ pub(crate) async fn run(args: KeyArgs) -> Result<()> {
                 .with("restriction", restriction)
                 .with("access_key", access_key.then_some(true));
             let endpoint = Endpoint::of(["v1", "users", &user, "keys"]);
-            let key = client.post(endpoint, &body.into()).await?;
+            let key = client.post(endpoint, &body).await?;
             let NewKey { id, token } = decode(&key)?;
             match &token {
                 // Alone on standard output, so that `>FILE` makes a file for --token-file.
@@ -113,7 +105,7 @@ pub(crate) async fn run(args: KeyArgs) -> Result<()> {
                 "restriction/statements",
             ];
             let empty = format!("{user} has no keys; create one with `{create}`");
-            out.rows(&answer.await?, "items", &columns, &empty)
+            out.items(&answer.await?, &columns, &empty)
         }
         KeyVerb::Delete { user, key } => {
             let key = key.to_string();

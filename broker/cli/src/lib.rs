@@ -46,6 +46,8 @@ mod settle;
 mod silence;
 mod subscription;
 mod team;
+#[cfg(test)]
+mod testing;
 mod top;
 mod topic;
 mod user;
@@ -57,23 +59,43 @@ pub use choice::JsonArg;
 pub use client_args::ClientArgs;
 pub use config::{ApplyError, ConfigVerb, StartupConfig};
 
+use client_args::Group;
+use resource::ResourceArgs;
+
+/// The API paths of the named resources that `config` and `import` cover. A kind follows those
+/// that it refers to.
+const KINDS: [&str; 11] = [
+    "accounts",
+    "policies",
+    "teams",
+    "users",
+    "collaborators",
+    "queues",
+    "topics",
+    "schedules",
+    "notifiers",
+    "alarms",
+    "silences",
+];
+
 /// A command that speaks to a broker. `plugin` has some that do not: those of a plugin's author.
 #[derive(Debug, Subcommand)]
+#[expect(private_interfaces, reason = "other crates only parse and run it")]
 pub enum Command {
     /// Manage topics, which events are published to
-    Topic(topic::TopicArgs),
+    Topic(ResourceArgs<topic::TopicConfig, topic::TopicVerb>),
     /// Manage queues, which hold events for consumers
-    Queue(queue::QueueArgs),
+    Queue(ResourceArgs<queue::QueueConfig, queue::QueueVerb>),
     /// Manage subscriptions, which route events to queues
-    Subscription(subscription::SubscriptionArgs),
+    Subscription(ResourceArgs<subscription::SubscriptionConfig, subscription::SubscriptionVerb>),
     /// Manage schedules, which publish events at set times
-    Schedule(schedule::ScheduleArgs),
+    Schedule(ResourceArgs<schedule::ScheduleConfig>),
     /// Manage alarms on queue, plugin and node metrics
-    Alarm(alarm::AlarmArgs),
+    Alarm(ResourceArgs<alarm::AlarmConfig, alarm::AlarmVerb>),
     /// Manage notifiers, which deliver alarm notifications
-    Notifier(notifier::NotifierArgs),
+    Notifier(ResourceArgs<notifier::NotifierConfig, notifier::NotifierVerb>),
     /// Manage silences, which suppress alarm notifications
-    Silence(silence::SilenceArgs),
+    Silence(ResourceArgs<silence::SilenceConfig>),
     /// Publish an event to a topic
     Publish(publish::PublishArgs),
     /// Send an event directly to a queue
@@ -93,9 +115,9 @@ pub enum Command {
     /// Show a live view of the busiest queues
     Top(top::TopArgs),
     /// Build, deploy and manage WebAssembly plugins
-    Plugin(plugin::PluginArgs),
+    Plugin(Group<plugin::PluginVerb>),
     /// Inspect, redrive or discard events that a plugin failed on
-    Parked(parked::ParkedArgs),
+    Parked(Group<parked::ParkedVerb>),
     /// Save a broker address and token as a profile
     #[command(after_help = login::EXAMPLES)]
     Login(login::LoginArgs),
@@ -106,21 +128,21 @@ pub enum Command {
     /// Show the current broker and user
     Whoami(login::LoginArgs),
     /// Manage accounts, which isolate queues, topics and users
-    Account(account::AccountArgs),
+    Account(ResourceArgs<account::AccountConfig>),
     /// Manage access for users of other accounts
-    Collaborator(collaborator::CollaboratorArgs),
+    Collaborator(ResourceArgs<collaborator::CollaboratorConfig>),
     /// Manage users
-    User(user::UserArgs),
+    User(ResourceArgs<user::UserConfig, user::UserVerb>),
     /// Manage teams, which share policies among users
-    Team(team::TeamArgs),
+    Team(ResourceArgs<team::TeamConfig>),
     /// Manage the tokens and access keys of users
-    Key(key::KeyArgs),
+    Key(Group<key::KeyVerb>),
     /// Manage access policies
-    Policy(policy::PolicyArgs),
+    Policy(ResourceArgs<policy::PolicyConfig, policy::PolicyVerb>),
     /// Show the audit log, newest first
     Audit(audit::AuditArgs),
     /// Show and change the nodes of the cluster
-    Cluster(cluster::ClusterArgs),
+    Cluster(Group<cluster::ClusterVerb>),
     /// Diagnose problems in a cluster and its queues
     Doctor(doctor::DoctorArgs),
     /// Copy configuration, plugins and messages from another Millrace
@@ -139,13 +161,13 @@ impl Command {
 
     async fn dispatch(self) -> Result<()> {
         match self {
-            Self::Topic(args) => topic::run(args).await,
-            Self::Queue(args) => queue::run(args).await,
-            Self::Subscription(args) => subscription::run(args).await,
-            Self::Schedule(args) => schedule::run(args).await,
-            Self::Alarm(args) => alarm::run(args).await,
-            Self::Notifier(args) => notifier::run(args).await,
-            Self::Silence(args) => silence::run(args).await,
+            Self::Topic(args) => args.run().await,
+            Self::Queue(args) => args.run().await,
+            Self::Subscription(args) => args.run().await,
+            Self::Schedule(args) => args.run().await,
+            Self::Alarm(args) => args.run().await,
+            Self::Notifier(args) => args.run().await,
+            Self::Silence(args) => args.run().await,
             Self::Publish(args) => publish::publish(args).await,
             Self::Send(args) => publish::send(args).await,
             Self::Receive(args) => receive::run(args).await,
@@ -160,12 +182,12 @@ impl Command {
             Self::Login(args) => login::login(args).await,
             Self::Logout(args) => login::logout(&args),
             Self::Whoami(args) => login::whoami(args).await,
-            Self::Account(args) => account::run(args).await,
-            Self::Collaborator(args) => collaborator::run(args).await,
-            Self::User(args) => user::run(args).await,
-            Self::Team(args) => team::run(args).await,
+            Self::Account(args) => args.run().await,
+            Self::Collaborator(args) => args.run().await,
+            Self::User(args) => args.run().await,
+            Self::Team(args) => args.run().await,
             Self::Key(args) => key::run(args).await,
-            Self::Policy(args) => policy::run(args).await,
+            Self::Policy(args) => args.run().await,
             Self::Audit(args) => audit::run(args).await,
             Self::Cluster(args) => cluster::run(args).await,
             Self::Doctor(args) => doctor::run(args).await,

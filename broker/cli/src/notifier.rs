@@ -5,73 +5,22 @@ use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::ClientArgs;
 use crate::failure::Usage;
-use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::resource::{Collection, Fields, Kind, Resource, Verbs};
 use crate::response::decode;
 
 /// The places that a notifier can tell: it tells one.
 const PLACES: [&str; 5] = ["webhook", "slack", "email", "topic", "queue"];
 
-const NOTIFIERS: Kind = Kind {
-    noun: "notifier",
-    path: "notifiers",
-    fields: &[
-        "webhook",
-        "slack",
-        "email",
-        "topic",
-        "queue",
-        "emergency",
-        "heartbeat_seconds",
-    ],
-    columns: &["name", "webhook/url", "slack", "email/to", "topic", "queue"],
-    empty: "there are no notifiers; see `millrace notifier create --help`",
-    delete_advice: None,
-};
-
-#[derive(Debug, Args)]
-pub struct NotifierArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: NotifierVerb,
-}
-
-#[derive(Debug, Subcommand)]
-enum NotifierVerb {
-    /// Create a notifier
-    #[command(after_help = "\
+const EXAMPLES: &str = "\
 Examples:
   millrace notifier create ops --webhook https://example.com/alarms
   millrace notifier create chat --slack https://hooks.slack.com/services/T0/B0/x
   millrace notifier create people --email ann@example.org --email joe@example.org
-  millrace notifier create log --topic ops")]
-    Create {
-        /// Name of the notifier
-        name: String,
-        #[command(flatten)]
-        config: NotifierConfig,
-    },
-    /// List notifiers
-    List(ListArgs),
-    /// Show a notifier, without its secrets
-    Show {
-        /// Name of the notifier
-        name: String,
-    },
-    /// Update a notifier
-    Update {
-        /// Name of the notifier
-        name: String,
-        #[command(flatten)]
-        config: NotifierConfig,
-    },
-    /// Delete a notifier that no alarm uses
-    Delete {
-        /// Name of the notifier
-        name: String,
-    },
+  millrace notifier create log --topic ops";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NotifierVerb {
     /// Send a test notification
     Test {
         /// Name of the notifier
@@ -80,7 +29,7 @@ Examples:
 }
 
 #[derive(Debug, Args)]
-struct NotifierConfig {
+pub(crate) struct NotifierConfig {
     /// URL that receives each notification as a CloudEvent
     #[arg(long, value_name = "URL", group = "place")]
     webhook: Option<String>,
@@ -99,7 +48,7 @@ struct NotifierConfig {
     /// Queue to send each notification to
     #[arg(long, value_name = "QUEUE", group = "place")]
     queue: Option<String>,
-    /// Have each node notify it when the cluster loses its quorum [default: false]
+    /// Send a notification from each node when the cluster loses its quorum [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     emergency: Option<bool>,
     /// Interval between heartbeats that confirm alarms are being evaluated, in seconds [default:
@@ -108,11 +57,26 @@ struct NotifierConfig {
     heartbeat_seconds: Option<u64>,
 }
 
-impl NotifierConfig {
-    /// The fields that were given. `present` is the current configuration; `null` for a new one.
-    ///
-    /// # Errors
-    /// [`Usage`] when it is not said who is told.
+impl Resource for NotifierConfig {
+    const KIND: Kind = Kind {
+        fields: &[
+            "webhook",
+            "slack",
+            "email",
+            "topic",
+            "queue",
+            "emergency",
+            "heartbeat_seconds",
+        ],
+        columns: &["name", "webhook/url", "slack", "email/to", "topic", "queue"],
+        examples: Some(EXAMPLES),
+        help: &[
+            ("show", "Show a notifier, without its secrets"),
+            ("delete", "Delete a notifier that no alarm uses"),
+        ],
+        ..Kind::new("notifier", "notifiers")
+    };
+
     fn fields(&self, present: &Value) -> Result<Fields, Usage> {
         let url = self.webhook.as_deref();
         let url = url.or_else(|| {
@@ -144,6 +108,18 @@ impl NotifierConfig {
         Ok(fields)
     }
 
+    /// A notifier has one target, so a new target replaces the old one.
+    fn replaced(&self) -> &[&str] {
+        match (self.has_place(), self.is_secret()) {
+            (true, _) => &PLACES,
+            // A new secret goes with the present webhook URL.
+            (_, true) => &PLACES[1..],
+            _ => &[],
+        }
+    }
+}
+
+impl NotifierConfig {
     /// Whether only the secret of a webhook is given.
     fn is_secret(&self) -> bool {
         !self.secret.is_empty() && !self.has_place()
@@ -161,60 +137,28 @@ struct TestResult {
     reason: Option<String>,
 }
 
-/// Runs a `notifier` command.
-pub(crate) async fn run(args: NotifierArgs) -> Result<()> {
-    let mut notifiers = Collection::open(&args.client, &NOTIFIERS)?;
-    match args.verb {
-        NotifierVerb::Create { name, config } => {
-            notifiers.create(&name, config.fields(&Value::Null)?).await
-        }
-        NotifierVerb::List(list) => notifiers.list(&list).await,
-        NotifierVerb::Show { name } => notifiers.show(&name).await,
-        NotifierVerb::Delete { name } => notifiers.delete(&name, None).await,
-        NotifierVerb::Update { name, config } => {
-            // A notifier has one target, so a new target replaces the old one.
-            let mut others = match config.has_place() || !config.secret.is_empty() {
-                true => PLACES.map(str::to_owned).to_vec(),
-                false => Vec::new(),
-            };
-            if config.is_secret() {
-                // A new secret goes with the present URL.
-                others.retain(|place| place != "webhook");
-            }
-            let changes = |present: &Value| config.fields(present);
-            notifiers.update(&name, changes, &others).await
-        }
-        NotifierVerb::Test { name } => {
-            let endpoint = notifiers.item(&name).then("test");
-            let json = notifiers.client.post(endpoint, &json!({})).await?;
-            let TestResult { told, reason } = decode(&json)?;
-            let reason = reason.unwrap_or_default();
-            ensure!(told, "the test notification to {name} failed: {reason}");
-            notifiers
-                .out
-                .done(&format!("test notification sent to {name}"), &json)
-        }
+impl Verbs for NotifierVerb {
+    async fn run(self, notifiers: &mut Collection) -> Result<()> {
+        let Self::Test { name } = self;
+        let endpoint = notifiers.item(&name).then("test");
+        let json = notifiers.client.post(endpoint, &json!({})).await?;
+        let TestResult { told, reason } = decode(&json)?;
+        let reason = reason.unwrap_or_default();
+        ensure!(told, "the test notification to {name} failed: {reason}");
+        let sentence = format!("test notification sent to {name}");
+        notifiers.out.done(&sentence, &json)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        config: NotifierConfig,
-    }
+    use crate::testing::{parse, try_parse};
 
     #[test]
     fn a_notifier_tells_one_place_and_a_secret_changes_alone() {
-        let read = |line: &[&str]| {
-            let line = Line::try_parse_from([&["x"], line].concat());
-            line.expect("a right command line").config
-        };
+        let read = parse::<NotifierConfig>;
         let (url, secret) = (
             "https://example.com/a",
             "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
@@ -238,6 +182,6 @@ mod tests {
         assert!(urgent.fields(&Value::Null).is_err());
         let fields = urgent.fields(&present).expect("enough").0;
         assert_eq!(Value::Object(fields), json!({"emergency": true}));
-        assert!(Line::try_parse_from(["x", "--topic", "a", "--queue", "b"]).is_err());
+        assert!(try_parse::<NotifierConfig>(&["--topic", "a", "--queue", "b"]).is_err());
     }
 }

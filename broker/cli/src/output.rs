@@ -4,7 +4,7 @@
 mod escape;
 mod verbatim;
 
-use std::fmt;
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use clap::ValueEnum;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressStyle};
-use serde::de::{MapAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::Serialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 pub(crate) use escape::harmless;
 pub use escape::{one_line, safe_json};
@@ -61,8 +61,7 @@ impl Output {
 
     /// As [`Output::object`], with a sentence for people above the table.
     pub fn headed_object(self, sentence: &str, object: &impl Serialize) -> Result<()> {
-        let text = serde_json::to_string(object)?;
-        let Ordered(pairs) = serde_json::from_str(&text)?;
+        let pairs = ordered(&serde_json::to_string(object)?)?;
         let table = || format!("{sentence}\n{}", fields(&pairs));
         self.print(object, || table().trim_start().to_owned())
     }
@@ -71,6 +70,11 @@ impl Output {
     /// field's name, or a path to one (`counters/ready`).
     pub fn rows(self, answer: &Value, list: &str, columns: &[&str], empty: &str) -> Result<()> {
         self.print(answer, || page(answer, list, columns, empty))
+    }
+
+    /// As [`Output::rows`], for a page of a list.
+    pub(crate) fn items(self, page: &Value, columns: &[&str], empty: &str) -> Result<()> {
+        self.rows(page, "items", columns, empty)
     }
 
     /// As [`Output::rows`], for a response that contains event data.
@@ -265,35 +269,14 @@ fn parts<'a>(name: &str, value: &'a Value) -> Vec<(String, &'a Value)> {
     }
 }
 
-/// An object's fields in the order in which they stand; serde_json's own map sorts them.
-struct Ordered(Vec<(String, Value)>);
-
-impl<'de> Deserialize<'de> for Ordered {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(OrderedVisitor)
-    }
-}
-
-struct OrderedVisitor;
-
-impl<'de> Visitor<'de> for OrderedVisitor {
-    type Value = Ordered;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object, or nothing")
-    }
-
-    fn visit_unit<E>(self) -> Result<Ordered, E> {
-        Ok(Ordered(Vec::new()))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Ordered, A::Error> {
-        let mut pairs = Vec::new();
-        while let Some(pair) = map.next_entry()? {
-            pairs.push(pair);
-        }
-        Ok(Ordered(pairs))
-    }
+/// The fields of a JSON object in their order; a `Value` would sort them. `null` has none.
+fn ordered(json: &str) -> Result<Vec<(String, Value)>> {
+    let members: Option<BTreeMap<String, &RawValue>> = serde_json::from_str(json)?;
+    let mut members = Vec::from_iter(members.unwrap_or_default());
+    // The values are slices of `json`, so their addresses give the order.
+    members.sort_by_key(|(_, value)| value.get().as_ptr());
+    let parse = |(name, value): (String, &RawValue)| Ok((name, serde_json::from_str(value.get())?));
+    members.into_iter().map(parse).collect()
 }
 
 /// The objects of `response[list]` as rows, and how to get the next page.
@@ -440,7 +423,7 @@ mod tests {
 
     #[test]
     fn fields_keep_their_order() {
-        let Ordered(pairs) = serde_json::from_str(r#"{"z": 1, "a": null}"#).expect("an object");
+        let pairs = ordered(r#"{"z": 1, "a": null}"#).expect("an object");
         assert_eq!(
             pairs,
             [("z".to_owned(), json!(1)), ("a".to_owned(), Value::Null)]

@@ -3,18 +3,18 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
-use crate::ClientArgs;
 use crate::choice::Subscription;
 use crate::client::Client;
+use crate::client_args::Group;
 use crate::output::{self, Output};
 use crate::resource::Fields;
 use crate::response::decode;
 
 /// Which parked events are meant.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Default, Args, Serialize)]
 struct Reasons {
     /// Only events parked with this error code
     #[arg(long, value_name = "CODE")]
@@ -29,23 +29,14 @@ impl Reasons {
         self.code.is_some() || self.plugin.is_some()
     }
 
-    fn add_to(&self, fields: Fields) -> Fields {
-        fields
-            .with("code", self.code.as_ref())
-            .with("plugin", self.plugin.as_ref())
+    /// The request body that selects these events, among `sequences` if there are any.
+    fn body(&self, sequences: &[u64]) -> Fields {
+        Fields::of(self).with("sequences", Some(sequences).filter(|it| !it.is_empty()))
     }
 }
 
-#[derive(Debug, Args)]
-pub struct ParkedArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: ParkedVerb,
-}
-
 #[derive(Debug, Subcommand)]
-enum ParkedVerb {
+pub(crate) enum ParkedVerb {
     /// List parked events, oldest first
     List(ListArgs),
     /// Show a parked event and its plugin's log
@@ -63,7 +54,7 @@ enum ParkedVerb {
 }
 
 #[derive(Debug, Args)]
-struct ListArgs {
+pub(crate) struct ListArgs {
     /// Subscription, such as orders/route
     #[arg(value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
@@ -78,7 +69,7 @@ struct ListArgs {
 }
 
 #[derive(Debug, Args)]
-struct RedriveArgs {
+pub(crate) struct RedriveArgs {
     /// Subscription, such as orders/route
     #[arg(value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
@@ -95,7 +86,7 @@ struct RedriveArgs {
 }
 
 #[derive(Debug, Args)]
-struct DiscardArgs {
+pub(crate) struct DiscardArgs {
     /// Subscription, such as orders/route
     #[arg(value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
@@ -184,23 +175,18 @@ const COLUMNS: [&str; 6] = [
 ];
 
 /// Runs a `parked` command.
-pub(crate) async fn run(args: ParkedArgs) -> Result<()> {
+pub(crate) async fn run(args: Group<ParkedVerb>) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     let client = &mut client;
     match args.verb {
         ParkedVerb::List(list) => list.run(client, out).await,
-        ParkedVerb::Show { on, sequence } => show(client, out, &on, sequence).await,
+        ParkedVerb::Show { on, sequence } => {
+            let endpoint = on.endpoint("parked").then(&sequence.to_string());
+            out.event_object(&client.get_events(endpoint).await?)
+        }
         ParkedVerb::Redrive(redrive) => redrive.run(client, out).await,
         ParkedVerb::Discard(discard) => discard.run(client, out).await,
     }
-}
-
-async fn show(client: &mut Client, out: Output, on: &Subscription, sequence: u64) -> Result<()> {
-    out.event_object(
-        &client
-            .get_events(on.endpoint("parked").then(&sequence.to_string()))
-            .await?,
-    )
 }
 
 impl ListArgs {
@@ -236,12 +222,8 @@ struct Purged {
 
 impl RedriveArgs {
     async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
-        let named = Some(&self.sequences).filter(|named| !named.is_empty());
-        let fields = Fields::default()
-            .with("max", self.max)
-            .with("after", self.after)
-            .with("sequences", named);
-        let mut body = Value::Object(self.reasons.add_to(fields).0);
+        let body = self.reasons.body(&self.sequences);
+        let mut body = body.with("max", self.max).with("after", self.after);
         let endpoint = || self.on.endpoint("parked").then("redrive");
         let (mut redriven, mut stay) = (0, 0);
         loop {
@@ -258,22 +240,20 @@ impl RedriveArgs {
                 let done = json!({"redriven": redriven, "parked": stay, "next": next});
                 return out.done(&said, &done);
             }
-            body["after"] = next.into();
+            body = body.with("after", next);
         }
     }
 }
 
 impl DiscardArgs {
     async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
-        let named = Some(&self.sequences).filter(|named| !named.is_empty());
-        let fields = Fields::default().with("sequences", named);
-        let mut body = Value::Object(self.reasons.add_to(fields).0);
+        let mut body = self.reasons.body(&self.sequences);
         let endpoint = || self.on.endpoint("parked").then("purge");
         let mut purged = 0;
         loop {
             let step: Purged = decode(&client.post(endpoint(), &body).await?)?;
             purged += step.purged;
-            body["after"] = step.next.into();
+            body = body.with("after", step.next);
             if step.next.is_none() {
                 let done = json!({"purged": purged});
                 return out.done(&format!("{purged} parked events discarded"), &done);

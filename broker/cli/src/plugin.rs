@@ -20,25 +20,18 @@ mod trial;
 use std::path::PathBuf;
 
 use anyhow::Result;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 
 use crate::ClientArgs;
-use crate::choice::{PluginVersion, Subscription};
+use crate::choice::{PluginVersion, Target};
 use crate::client::Endpoint;
+use crate::client_args::Group;
 use crate::parked::DeprecatedVerb;
 use crate::publish::{self, PublishArgs};
 use crate::resource::ListArgs;
 
-#[derive(Debug, Args)]
-pub struct PluginArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: PluginVerb,
-}
-
 #[derive(Debug, Subcommand)]
-enum PluginVerb {
+pub(crate) enum PluginVerb {
     /// Create a plugin project with tests
     New(new::NewArgs),
     /// Compile a plugin to a component
@@ -58,16 +51,7 @@ enum PluginVerb {
     /// List plugins
     List(ListArgs),
     /// Show a plugin, or one version of it
-    Show {
-        /// NAME or NAME@VERSION
-        plugin: String,
-        /// Write the component of the version to this file
-        #[arg(long, value_name = "FILE")]
-        wasm: Option<PathBuf>,
-        /// Compare this version's permissions with those of a subscription's current version
-        #[arg(long, value_name = "TOPIC/SUBSCRIPTION", conflicts_with = "wasm")]
-        on: Option<Subscription>,
-    },
+    Show(remote::ShowArgs),
     /// Validate a component without storing it
     Check {
         /// Component file
@@ -78,19 +62,20 @@ enum PluginVerb {
     /// Compare a version with a subscription's current version on retained events
     Backtest(backtest::BacktestArgs),
     /// List a subscription's running and recent backtests
-    Backtests(backtest::BacktestsArgs),
+    #[command(after_help = backtest::LIST_EXAMPLE)]
+    Backtests(Target),
     /// Deploy a plugin version to a subscription
     Deploy(deployment::DeployArgs),
     /// Promote a canary or shadow to handle all events
-    Promote(deployment::PromoteArgs),
+    Promote(deployment::EndArgs),
     /// Roll a subscription back to its previous version
-    Rollback(deployment::RollbackArgs),
+    Rollback(deployment::EndArgs),
     /// Reprocess retained events with another plugin version
     Redo(redo::RedoArgs),
     /// Follow a deployment until it ends
     Progress(deployment::ProgressArgs),
     /// List a subscription's deployments
-    History(deployment::HistoryArgs),
+    History(Target),
     /// Inspect and edit the key-value state of a subscription's plugin
     #[command(subcommand)]
     State(state::StateVerb),
@@ -107,8 +92,10 @@ enum PluginVerb {
     Deprecated(DeprecatedVerb),
 }
 
+const NONE: &str = "there are no plugins; upload one with `millrace plugin push NAME@VERSION FILE`";
+
 /// Runs a `plugin` command.
-pub(crate) async fn run(args: PluginArgs) -> Result<()> {
+pub(crate) async fn run(args: Group<PluginVerb>) -> Result<()> {
     match args.verb {
         PluginVerb::New(args) => new::run(&args),
         PluginVerb::Build(build) => project::build(&build),
@@ -126,30 +113,22 @@ async fn run_remote(client: &ClientArgs, verb: PluginVerb) -> Result<()> {
             remote::push(client, out, &plugin, (file, sign)).await
         }
         PluginVerb::List(list) => {
-            list.run(
-                client,
-                out,
-                Endpoint::of(["v1", "plugins"]),
-                &remote::LIST_COLUMNS,
-                "there are no plugins; upload one with `millrace plugin push NAME@VERSION FILE`",
-            )
-            .await
+            let plugins = Endpoint::of(["v1", "plugins"]);
+            list.run(client, out, plugins, &["name", "versions"], NONE)
+                .await
         }
-        PluginVerb::Show { plugin, wasm, on } => {
-            let show = remote::Shown { plugin, wasm, on };
-            show.run(client, out).await
-        }
+        PluginVerb::Show(args) => args.run(client, out).await,
         PluginVerb::Check { file } => remote::check(client, out, &file).await,
         PluginVerb::Delete { plugin } => remote::delete(client, out, &plugin).await,
         PluginVerb::Try(args) => args.run(client, out).await,
         PluginVerb::Backtest(args) => args.run(client, out).await,
-        PluginVerb::Backtests(args) => args.run(client, out).await,
+        PluginVerb::Backtests(it) => backtest::list(client, out, &it.on).await,
         PluginVerb::Deploy(args) => args.run(client, out).await,
-        PluginVerb::Promote(args) => args.run(client, out).await,
-        PluginVerb::Rollback(args) => args.run(client, out).await,
+        PluginVerb::Promote(args) => args.run(client, out, "promote").await,
+        PluginVerb::Rollback(args) => args.run(client, out, "rollback").await,
         PluginVerb::Redo(args) => args.run(client, out).await,
         PluginVerb::Progress(args) => args.run(client, out).await,
-        PluginVerb::History(args) => args.run(client, out).await,
+        PluginVerb::History(it) => deployment::history(client, out, &it.on).await,
         PluginVerb::Logs(args) => args.run(client, out).await,
         PluginVerb::State(verb) => verb.run(client, out).await,
         PluginVerb::Deprecated(verb) => verb.run(client, out).await,

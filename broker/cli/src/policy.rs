@@ -7,62 +7,19 @@ use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::ClientArgs;
 use crate::choice::JsonArg;
 use crate::failure::Usage;
 use crate::output;
-use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::resource::{Collection, Fields, Kind, Resource, Verbs};
 use crate::response::decode;
 
-const POLICIES: Kind = Kind {
-    noun: "policy",
-    path: "policies",
-    fields: &["statements"],
-    columns: &["name", "statements"],
-    empty: "",
-    delete_advice: Some(("in_use", USERS)),
-};
+const UPDATE: &str = "\
+Replace the statements of a policy.
 
-#[derive(Debug, Args)]
-pub struct PolicyArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: PolicyVerb,
-}
+In a cluster this takes a few seconds, and returns once every node enforces the change.";
 
 #[derive(Debug, Subcommand)]
-enum PolicyVerb {
-    /// Create a policy
-    #[command(after_help = EXAMPLES)]
-    Create {
-        /// Name of the policy
-        name: String,
-        #[command(flatten)]
-        config: PolicyConfig,
-    },
-    /// List policies, including the built-in ones
-    List(ListArgs),
-    /// Show a policy
-    Show {
-        /// Name of the policy
-        name: String,
-    },
-    /// Replace the statements of a policy
-    ///
-    /// In a cluster this takes a few seconds, and returns once every node enforces the change.
-    #[command(after_help = EXAMPLES)]
-    Update {
-        /// Name of the policy
-        name: String,
-        #[command(flatten)]
-        config: PolicyConfig,
-    },
-    /// Delete a policy that is not in use
-    Delete {
-        /// Name of the policy
-        name: String,
-    },
+pub(crate) enum PolicyVerb {
     /// Convert an AWS IAM or Tencent Cloud CAM policy to statements for `policy create`
     ///
     /// Elements without an equivalent in Millrace are rejected, and named in the error.
@@ -73,8 +30,8 @@ enum PolicyVerb {
         document: JsonArg,
         /// Your account number in the policy; resources of other accounts keep their number
         ///
-        /// By default, this is the only number in the policy that is not another account of this
-        /// broker.
+        /// If omitted, it is taken to be the one number in the policy that does not belong to
+        /// another account of this broker.
         #[arg(long, value_name = "NUMBER")]
         own_account: Option<String>,
     },
@@ -94,7 +51,7 @@ Actions have the form KIND:ACTION, such as topic:publish. `queue:*` matches all 
 actions, and `*:get` matches get on every kind. Anything not allowed is denied.";
 
 #[derive(Debug, Args)]
-struct PolicyConfig {
+pub(crate) struct PolicyConfig {
     #[command(flatten)]
     statement: Statement,
     /// All statements, as a JSON array or a JSON file
@@ -131,23 +88,24 @@ impl Statement {
     /// # Errors
     /// [`Usage`] when the actions are missing.
     pub(crate) fn given(&self) -> Result<Option<Value>, Usage> {
-        let (effect, actions) = match (&*self.allow, &*self.deny) {
-            ([], []) if self.on.is_empty() => return Ok(None),
-            ([], []) => {
-                return Err(Usage::new(
-                    "--on requires actions, such as --allow queue:receive",
-                ));
-            }
-            (allow, []) => ("allow", allow),
-            (_, deny) => ("deny", deny),
+        let Some(mut statement) = statement(&self.allow, &self.deny, &self.from) else {
+            let missing = Usage::new("--on requires actions, such as --allow queue:receive");
+            return self.on.is_empty().then_some(None).ok_or(missing);
         };
-        Ok(Some(json!({
-            "effect": effect,
-            "actions": trimmed(actions),
-            "resources": trimmed(&self.on),
-            "from": self.from.iter().map(|it| network(it)).collect::<Vec<_>>(),
-        })))
+        statement["resources"] = json!(trimmed(&self.on));
+        Ok(Some(statement))
     }
+}
+
+/// The part of a statement that user and resource policies share; `None` without actions.
+pub(crate) fn statement(allow: &[String], deny: &[String], from: &[String]) -> Option<Value> {
+    let (effect, actions) = match (allow, deny) {
+        ([], []) => return None,
+        (allow, []) => ("allow", allow),
+        (_, deny) => ("deny", deny),
+    };
+    let from = Vec::from_iter(from.iter().map(|it| network(it)));
+    Some(json!({ "effect": effect, "actions": trimmed(actions), "from": from }))
 }
 
 pub(crate) fn trimmed(items: &[String]) -> Vec<&str> {
@@ -155,7 +113,7 @@ pub(crate) fn trimmed(items: &[String]) -> Vec<&str> {
 }
 
 /// A network; a single address is one of its own.
-pub(crate) fn network(text: &str) -> String {
+fn network(text: &str) -> String {
     match text.trim().parse::<IpAddr>() {
         Ok(address @ IpAddr::V4(_)) => format!("{address}/32"),
         Ok(address @ IpAddr::V6(_)) => format!("{address}/128"),
@@ -163,12 +121,22 @@ pub(crate) fn network(text: &str) -> String {
     }
 }
 
-impl PolicyConfig {
-    /// The fields of the policy.
-    ///
-    /// # Errors
-    /// [`Usage`] when there is no statement.
-    fn fields(&self) -> Result<Fields, Usage> {
+impl Resource for PolicyConfig {
+    const KIND: Kind = Kind {
+        fields: &["statements"],
+        columns: &["name", "statements"],
+        help: &[
+            ("list", "List policies, including the built-in ones"),
+            ("update", UPDATE),
+            ("delete", "Delete a policy that is not in use"),
+        ],
+        examples: Some(EXAMPLES),
+        update_examples: Some(EXAMPLES),
+        delete_advice: Some(("in_use", USERS)),
+        ..Kind::new("policy", "policies")
+    };
+
+    fn fields(&self, _: &Value) -> Result<Fields, Usage> {
         let one = self.statement.given()?.map(|it| json!([it]));
         let statements = self.statements.as_ref().map(|it| it.0.clone()).or(one);
         if statements.is_none() {
@@ -184,29 +152,18 @@ struct Converted {
     statements: Value,
 }
 
-/// Runs a `policy` command.
-pub(crate) async fn run(args: PolicyArgs) -> Result<()> {
-    let mut policies = Collection::open(&args.client, &POLICIES)?;
-    match args.verb {
-        PolicyVerb::Create { name, config } => policies.create(&name, config.fields()?).await,
-        PolicyVerb::List(list) => policies.list(&list).await,
-        PolicyVerb::Show { name } => policies.show(&name).await,
-        PolicyVerb::Update { name, config } => {
-            let changes = |_: &_| config.fields();
-            policies.update(&name, changes, &[]).await
-        }
-        PolicyVerb::Delete { name } => policies.delete(&name, None).await,
-        PolicyVerb::Convert {
+impl Verbs for PolicyVerb {
+    async fn run(self, policies: &mut Collection) -> Result<()> {
+        let Self::Convert {
             document,
             own_account,
-        } => {
-            let Fields(body) = Fields::default()
-                .with("document", Some(document))
-                .with("own_account", own_account);
-            let (endpoint, body) = (policies.item("convert"), body.into());
-            let policy: Converted = decode(&policies.client.post(endpoint, &body).await?)?;
-            output::write_json(&policy.statements)
-        }
+        } = self;
+        let body = Fields::default()
+            .with("document", Some(document))
+            .with("own_account", own_account);
+        let endpoint = policies.item("convert");
+        let policy: Converted = decode(&policies.client.post(endpoint, &body).await?)?;
+        output::write_json(&policy.statements)
     }
 }
 
@@ -215,26 +172,20 @@ const USERS: &str = "`millrace user update NAME --policy OTHER` assigns a differ
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        statement: Statement,
-    }
+    use crate::testing::parse;
 
     #[test]
     fn a_statement_has_all_that_was_said() {
-        let line = "x --allow queue:get,queue:ack --on queue/a* --from 10.0.0.0/8,::1";
-        let line = Line::try_parse_from(line.split(' ')).expect("a right command line");
+        let line = "--allow queue:get,queue:ack --on queue/a* --from 10.0.0.0/8,::1";
+        let statement: Statement = parse(&Vec::from_iter(line.split(' ')));
         let expected = json!({
             "effect": "allow",
             "actions": ["queue:get", "queue:ack"],
             "resources": ["queue/a*"],
             "from": ["10.0.0.0/8", "::1/128"],
         });
-        assert_eq!(line.statement.given().expect("whole"), Some(expected));
+        assert_eq!(statement.given().expect("whole"), Some(expected));
     }
 }

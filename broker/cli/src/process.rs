@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use hyper::Method;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
@@ -16,7 +15,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::client::{Client, Endpoint, Payload};
+use crate::client::Client;
 
 /// What a server prints before its URL when it is ready.
 const READY: &str = "listening on ";
@@ -141,9 +140,7 @@ impl Process {
 pub async fn wait_until_ready(client: &mut Client) -> Result<()> {
     let began = Instant::now();
     loop {
-        let endpoint = Endpoint::of(["readyz"]);
-        let answer = client.exchange(Method::GET, endpoint, &[], Payload::empty());
-        let answer = answer.await?;
+        let answer = client.probe("readyz").await?;
         if answer.status.is_success() {
             return Ok(());
         }

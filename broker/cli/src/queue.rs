@@ -11,66 +11,17 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::ClientArgs;
 use crate::choice::{Pair, SecondsOrUnlimited, labels};
 use crate::client::{Client, Endpoint};
 use crate::failure::Usage;
 use crate::output::{self, Output};
-use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
 use crate::resource_policy::ResourcePolicyVerb;
 use crate::response::{Counters, Queue, decode};
 use kind::QueueKind;
 
-const QUEUES: Kind = Kind {
-    noun: "queue",
-    path: "queues",
-    fields: &[
-        "visibility_seconds",
-        "retention_seconds",
-        "delay_seconds",
-        "wait_seconds",
-        "max_message_bytes",
-        "max_entries",
-        "max_bytes",
-        "overflow",
-        "max_sent_per_second",
-        "max_received_per_second",
-        "idle_seconds",
-        "ttl_seconds",
-        "kind",
-        "content_deduplication",
-        "deduplication_by_key",
-        "deduplication_seconds",
-        "retry_seconds",
-        "dead_letter",
-        "dead_letter_sources",
-        "rewind_seconds",
-        "transactions",
-        "push",
-        "labels",
-    ],
-    columns: &[
-        "name",
-        "counters/ready",
-        "counters/leased",
-        "counters/delayed",
-        "counters/oldest_ready_age_seconds",
-        "dead_letter/queue",
-    ],
-    empty: "there are no queues; create one with `millrace queue create NAME`",
-    delete_advice: Some(("in_use", USERS)),
-};
-
-#[derive(Debug, Args)]
-pub struct QueueArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: QueueVerb,
-}
-
 #[derive(Debug, Subcommand)]
-enum QueueVerb {
+pub(crate) enum QueueVerb {
     /// Create a queue
     Create {
         /// Name of the queue
@@ -92,24 +43,6 @@ enum QueueVerb {
     Diagnose {
         /// Name of the queue
         name: String,
-    },
-    /// Update a queue
-    Update {
-        /// Name of the queue
-        name: String,
-        #[command(flatten)]
-        config: QueueConfig,
-        /// Reset a setting to its default, such as dead_letter or push
-        #[arg(long, value_name = "FIELD")]
-        unset: Vec<String>,
-    },
-    /// Delete a queue and its events
-    Delete {
-        /// Name of the queue
-        name: String,
-        /// Delete the queue only if it is empty
-        #[arg(long)]
-        if_empty: bool,
     },
     /// Delete all events in a queue, or a single event
     Purge {
@@ -154,13 +87,14 @@ enum Overflow {
     DropOldest,
 }
 
-#[derive(Debug, Args)]
-struct QueueConfig {
+#[derive(Debug, Args, Serialize)]
+pub(crate) struct QueueConfig {
     /// Lease duration of a received event (visibility timeout), 0 to 43200 s [default: 30]
     #[arg(long, value_name = "S")]
     visibility_seconds: Option<u64>,
     /// Retention period, at least 60 s, or `unlimited` [default: 345600, four days]
     #[arg(long, value_name = "S")]
+    #[serde(skip)]
     retention_seconds: Option<SecondsOrUnlimited>,
     /// Delay before a new event can be received, in seconds [default: 0]
     #[arg(long, value_name = "S")]
@@ -206,12 +140,15 @@ struct QueueConfig {
     retry_seconds: Option<Vec<u64>>,
     /// Dead-letter queue (DLQ) for events that are rejected or received too often
     #[arg(long, value_name = "QUEUE")]
+    #[serde(skip)]
     dead_letter_queue: Option<String>,
     /// Number of receives before an event is dead-lettered, 1 to 1000
     #[arg(long, value_name = "N")]
+    #[serde(skip)]
     max_receives: Option<u32>,
     /// Also dead-letter expired events (`expirytime`, --ttl-seconds)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[serde(skip)]
     dead_letter_expired: Option<bool>,
     /// Queues that may use this one as their dead-letter queue [default: all]
     #[arg(long, value_name = "QUEUE,…", value_delimiter = ',')]
@@ -219,48 +156,77 @@ struct QueueConfig {
     /// Time to retain acknowledged events for `queue rewind`, in seconds [default: 0]
     #[arg(long, value_name = "S")]
     rewind_seconds: Option<u64>,
-    /// Enable transactions, and query the producer about an open one after this many seconds
+    /// Enable transactions; the producer is queried about any that stay open for this many seconds
     #[arg(long, value_name = "S")]
+    #[serde(skip)]
     transactions: Option<u32>,
     /// Label, such as team=billing; repeatable. Labels do not affect behavior
     #[arg(long, value_name = "KEY=TEXT")]
+    #[serde(skip)]
     label: Vec<Pair>,
     #[command(flatten)]
+    #[serde(skip)]
     push: push::PushConfig,
 }
 
-impl QueueConfig {
-    /// The fields that were given. `present` is the current configuration; `null` for a new queue.
-    ///
-    /// # Errors
-    /// [`Usage`] when one of the options for dead letters lacks the other.
+impl Resource for QueueConfig {
+    const KIND: Kind = Kind {
+        fields: &[
+            "visibility_seconds",
+            "retention_seconds",
+            "delay_seconds",
+            "wait_seconds",
+            "max_message_bytes",
+            "max_entries",
+            "max_bytes",
+            "overflow",
+            "max_sent_per_second",
+            "max_received_per_second",
+            "idle_seconds",
+            "ttl_seconds",
+            "kind",
+            "content_deduplication",
+            "deduplication_by_key",
+            "deduplication_seconds",
+            "retry_seconds",
+            "dead_letter",
+            "dead_letter_sources",
+            "rewind_seconds",
+            "transactions",
+            "push",
+            "labels",
+        ],
+        columns: &[
+            "name",
+            "counters/ready",
+            "counters/leased",
+            "counters/delayed",
+            "counters/oldest_ready_age_seconds",
+            "dead_letter/queue",
+        ],
+        empty: Some("there are no queues; create one with `millrace queue create NAME`"),
+        unset: Some((
+            "FIELD",
+            "Reset a setting to its default, such as dead_letter or push",
+        )),
+        help: &[("delete", "Delete a queue and its events")],
+        delete_flag: Some(("if-empty", "Delete the queue only if it is empty")),
+        delete_advice: Some(("in_use", USERS)),
+        ..Kind::new("queue", "queues")
+    };
+
     fn fields(&self, present: &Value) -> Result<Fields, Usage> {
         let dead_letter = self.dead_letter(&present["dead_letter"])?;
-        Ok(Fields::default()
-            .with("visibility_seconds", self.visibility_seconds)
+        Ok(Fields::of(self)
             .with("retention_seconds", self.retention_seconds)
-            .with("delay_seconds", self.delay_seconds)
-            .with("wait_seconds", self.wait_seconds)
-            .with("max_message_bytes", self.max_message_bytes)
-            .with("max_entries", self.max_entries)
-            .with("max_bytes", self.max_bytes)
-            .with("overflow", self.overflow)
-            .with("max_sent_per_second", self.max_sent_per_second)
-            .with("max_received_per_second", self.max_received_per_second)
-            .with("idle_seconds", self.idle_seconds)
-            .with("ttl_seconds", self.ttl_seconds)
-            .with("content_deduplication", self.content_deduplication)
-            .with("deduplication_by_key", self.deduplication_by_key)
-            .with("deduplication_seconds", self.deduplication_seconds)
-            .with("retry_seconds", self.retry_seconds.as_ref())
             .with("dead_letter", dead_letter)
-            .with("dead_letter_sources", self.dead_letter_sources.as_ref())
-            .with("rewind_seconds", self.rewind_seconds)
             .with("transactions", self.transactions(&present["transactions"]))
             .with("labels", labels(&self.label))
             .with("push", self.push.setting(&present["push"])?))
     }
+}
 
+impl QueueConfig {
     /// The setting for transactions; its other parts stay as they are `present`.
     fn transactions(&self, present: &Value) -> Option<Value> {
         let mut setting = present.as_object().cloned().unwrap_or_default();
@@ -303,7 +269,7 @@ impl QueueConfig {
 }
 
 #[derive(Debug, Args)]
-struct PeekArgs {
+pub(crate) struct PeekArgs {
     /// Name of the queue
     name: String,
     /// Only events in these states
@@ -317,45 +283,34 @@ struct PeekArgs {
     after: Option<String>,
 }
 
-/// Runs a `queue` command.
-pub(crate) async fn run(args: QueueArgs) -> Result<()> {
-    let mut queues = Collection::open(&args.client, &QUEUES)?;
-    let (client, out) = (&mut queues.client, queues.out);
-    match args.verb {
-        QueueVerb::Create { name, kind, config } => {
-            let fields = config.fields(&Value::Null)?;
-            kind::look_at_name(&name, kind);
-            queues.create(&name, fields.with("kind", kind)).await
+impl Verbs for QueueVerb {
+    async fn run(self, queues: &mut Collection) -> Result<()> {
+        let (client, out) = (&mut queues.client, queues.out);
+        match self {
+            Self::Create { name, kind, config } => {
+                let fields = config.fields(&Value::Null)?;
+                kind::look_at_name(&name, kind);
+                queues.create(&name, fields.with("kind", kind)).await
+            }
+            Self::List(list) => {
+                queues.endpoint = queues.endpoint.clone().query("usage", Some(true));
+                queues.list(&list).await
+            }
+            Self::Show { name } => {
+                let json = queues.get(&name).await?;
+                let counters = decode::<Queue>(&json)?.counters.unwrap_or_default();
+                out.headed_object(&counts(&name, &counters), &json)
+            }
+            Self::Diagnose { name } => diagnosis::run(client, out, &name).await,
+            Self::Purge { name, sequence } => purge(client, out, &name, sequence).await,
+            Self::Peek(peek) => peek.run(client, out).await,
+            Self::Rewind { name, to, sequence } => rewind(client, out, &name, to, sequence).await,
+            Self::Prepare(prepare) => prepare.run(client, out).await,
+            Self::Commit(end) => end.commit(client, out).await,
+            Self::Rollback(end) => end.roll_back(client, out).await,
+            Self::Redrive(redrive) => redrive.run(client, out).await,
+            Self::Policy(verb) => verb.run(client, out, "queues").await,
         }
-        QueueVerb::List(list) => {
-            queues.endpoint = queues.endpoint.query("usage", Some(true));
-            queues.list(&list).await
-        }
-        QueueVerb::Show { name } => {
-            let json = queues.get(&name).await?;
-            let counters = decode::<Queue>(&json)?.counters.unwrap_or_default();
-            out.headed_object(&counts(&name, &counters), &json)
-        }
-        QueueVerb::Diagnose { name } => diagnosis::run(client, out, &name).await,
-        QueueVerb::Update {
-            name,
-            config,
-            unset,
-        } => {
-            let changes = |present: &_| config.fields(present);
-            queues.update(&name, changes, &unset).await
-        }
-        QueueVerb::Delete { name, if_empty } => {
-            queues.delete(&name, if_empty.then_some("if_empty")).await
-        }
-        QueueVerb::Purge { name, sequence } => purge(client, out, &name, sequence).await,
-        QueueVerb::Peek(peek) => peek.run(client, out).await,
-        QueueVerb::Rewind { name, to, sequence } => rewind(client, out, &name, to, sequence).await,
-        QueueVerb::Prepare(prepare) => prepare.run(client, out).await,
-        QueueVerb::Commit(end) => end.commit(client, out).await,
-        QueueVerb::Rollback(end) => end.roll_back(client, out).await,
-        QueueVerb::Redrive(redrive) => redrive.run(client, out).await,
-        QueueVerb::Policy(verb) => verb.run(client, out, "queues").await,
     }
 }
 
@@ -404,7 +359,7 @@ async fn rewind(
     sequence: Option<u64>,
 ) -> Result<()> {
     let body = Fields::default().with("to", to).with("sequence", sequence);
-    let body = Value::Object(body.0);
+
     let answer = client.post(endpoint(name).then("rewind"), &body).await?;
     let back = output::count(decode::<Rewound>(&answer)?.rewound, "event");
     out.done(&format!("{back} restored to {name}"), &answer)
@@ -444,20 +399,13 @@ const PEEK_COLUMNS: [&str; 6] = [
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        config: QueueConfig,
-    }
+    use crate::testing::parse;
 
     /// The setting for dead letters after an update of a queue with this one.
     fn dead_letter(line: &[&str], present: &Value) -> Result<Value, Usage> {
-        let line = Line::try_parse_from([&["x"], line].concat()).expect("a right command line");
-        let fields = line.config.fields(&json!({ "dead_letter": present }))?;
+        let fields = parse::<QueueConfig>(line).fields(&json!({ "dead_letter": present }))?;
         Ok(fields.0["dead_letter"].clone())
     }
 

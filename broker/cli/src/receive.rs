@@ -69,9 +69,8 @@ pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
         .with("visibility_seconds", args.visibility)
         .with("attempt", args.attempt.as_ref());
     let endpoint = Endpoint::of(["v1", "queues", &args.queue]);
-    let answer = client
-        .post_for_events(endpoint.then("receive"), &Value::Object(body.0))
-        .await?;
+    let answer = client.post_json(endpoint.then("receive"), &body).await?;
+    let answer = answer.verbatim()?;
     let empty = format!(
         "no event is ready in {}; --wait 20 waits for one",
         args.queue
@@ -121,8 +120,8 @@ async fn print_next(client: &mut Client, out: Output, args: &ReceiveArgs) -> Res
         .with("max", Some(args.max.unwrap_or(100)))
         .with("wait_seconds", Some(20))
         .with("visibility_seconds", args.visibility);
-    let body = Value::Object(body.0);
-    let response = client.post_for_events(endpoint, &body).await?;
+
+    let response = client.post_json(endpoint, &body).await?.verbatim()?;
     let messages = response.into_items("messages");
     let mut receipts = Vec::new();
     for json in &messages {

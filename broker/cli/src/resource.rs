@@ -1,21 +1,30 @@
 //! List, show, create, update and delete for named resources, such as topics, queues and users.
 
+mod command;
+
 use anyhow::{Result, bail};
 use clap::Args;
-use hyper::Method;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::ClientArgs;
-use crate::client::{Client, Endpoint, Payload};
+use crate::client::{Client, Endpoint};
 use crate::failure::{self, Usage};
 use crate::output::Output;
+pub(crate) use command::{Resource, ResourceArgs, Verbs};
 
 /// The fields of a configuration, as far as they were given.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize)]
 pub(crate) struct Fields(pub(crate) Map<String, Value>);
 
 impl Fields {
+    /// The options that were given and that serialize as fields of the same name.
+    pub(crate) fn of(options: &impl Serialize) -> Self {
+        let mut fields = json!(options).as_object().cloned().unwrap_or_default();
+        fields.retain(|_, value| !value.is_null());
+        Self(fields)
+    }
+
     /// With this field, if it has a value.
     pub(crate) fn with(mut self, name: &str, value: Option<impl Serialize>) -> Self {
         if let Some(value) = value {
@@ -59,7 +68,7 @@ impl ListArgs {
             (None, Some(name)) => format!("no name comes after {name}"),
             (None, None) => empty.to_owned(),
         };
-        out.rows(&client.get(endpoint).await?, "items", columns, &empty)
+        out.items(&client.get(endpoint).await?, columns, &empty)
     }
 }
 
@@ -69,14 +78,48 @@ pub(crate) struct Kind {
     pub(crate) noun: &'static str,
     /// The path of the collection below `/v1`.
     pub(crate) path: &'static str,
+    /// Whether each resource belongs to a topic, whose name precedes its own.
+    pub(crate) is_per_topic: bool,
     /// The writable fields. An update does not send back the rest of a response, such as counters.
     pub(crate) fields: &'static [&'static str],
     /// The columns of `list`.
     pub(crate) columns: &'static [&'static str],
-    /// The message for an empty list.
-    pub(crate) empty: &'static str,
+    /// The message for an empty list, if it is not to refer to `create --help`.
+    pub(crate) empty: Option<&'static str>,
+    /// The value name and help of the argument that names a resource, if that is not `NAME`.
+    pub(crate) name: Option<(&'static str, &'static str)>,
+    /// The standard verbs whose help is not the usual one, such as "Create a team".
+    pub(crate) help: &'static [(&'static str, &'static str)],
+    /// The end of the help of `create`.
+    pub(crate) examples: Option<&'static str>,
+    pub(crate) update_examples: Option<&'static str>,
+    /// The value name and help of `update --unset`, if the kind has it.
+    pub(crate) unset: Option<(&'static str, &'static str)>,
+    /// A flag of `delete`, with its help. It sets the query parameter of the same name.
+    pub(crate) delete_flag: Option<(&'static str, &'static str)>,
     /// An error code of `delete`, and the advice to print with it.
     pub(crate) delete_advice: Option<(&'static str, &'static str)>,
+}
+
+impl Kind {
+    /// A kind with the usual help, and no fields yet.
+    pub(crate) const fn new(noun: &'static str, path: &'static str) -> Self {
+        Self {
+            noun,
+            path,
+            is_per_topic: false,
+            fields: &[],
+            columns: &[],
+            empty: None,
+            name: None,
+            help: &[],
+            examples: None,
+            update_examples: None,
+            unset: None,
+            delete_flag: None,
+            delete_advice: None,
+        }
+    }
 }
 
 /// The resources of one kind in a broker.
@@ -99,12 +142,18 @@ impl Collection {
         })
     }
 
+    pub(crate) fn of_topic(&self, topic: &str) -> Endpoint {
+        Endpoint::of(["v1", "topics", topic, self.kind.path])
+    }
+
     pub(crate) fn item(&self, name: &str) -> Endpoint {
         self.endpoint.clone().then(name)
     }
 
     pub(crate) async fn list(&mut self, list: &ListArgs) -> Result<()> {
-        let (endpoint, Kind { columns, empty, .. }) = (self.endpoint.clone(), self.kind);
+        let (endpoint, Kind { noun, path, .. }) = (self.endpoint.clone(), self.kind);
+        let usual = format!("there are no {path}; see `millrace {noun} create --help`");
+        let (columns, empty) = (self.kind.columns, self.kind.empty.unwrap_or(&usual));
         list.run(&mut self.client, self.out, endpoint, columns, empty)
             .await
     }
@@ -145,15 +194,14 @@ impl Collection {
         &mut self,
         name: &str,
         changes: impl FnOnce(&Value) -> Result<Fields, Usage>,
-        unset: &[String],
+        unset: &[&str],
     ) -> Result<()> {
         let (endpoint, Kind { noun, fields, .. }) = (self.item(name), self.kind);
         let client = &mut self.client;
-        let current = client.send(Method::GET, endpoint.clone(), &[], Payload::empty());
-        let current = current.await?;
+        let current = client.fetch(endpoint.clone()).await?;
         let mut config = configuration(&current.json()?, fields);
-        for field in unset {
-            if !fields.contains(&field.as_str()) {
+        for &field in unset {
+            if !fields.contains(&field) {
                 let known = fields.join(", ");
                 bail!(Usage::new(format!("--unset {field}: choose from {known}")));
             }
@@ -167,10 +215,10 @@ impl Collection {
         self.out.done(&sentence, &updated.await?.json()?)
     }
 
-    /// Deletes a resource. `flag` is a query parameter to set, such as `cascade`.
+    /// Deletes a resource. `flag` sets a query parameter, such as `if_empty` for `if-empty`.
     pub(crate) async fn delete(&mut self, name: &str, flag: Option<&str>) -> Result<()> {
-        let endpoint = self.item(name);
-        let endpoint = endpoint.query(flag.unwrap_or_default(), flag.map(|_| true));
+        let parameter = flag.unwrap_or_default().replace('-', "_");
+        let endpoint = self.item(name).query(&parameter, flag.map(|_| true));
         let deleted = self.client.delete(endpoint).await;
         deleted.map_err(|error| match self.kind.delete_advice {
             Some((code, advice)) => failure::advised(error, code, advice),
@@ -256,15 +304,11 @@ mod tests {
 
     const SHOWN: &str = r#"{"name":"q","visibility_seconds":30,"dead_letter":{"queue":"d","max_receives":3},"counters":{"ready":1}}"#;
     const QUEUES: Kind = Kind {
-        noun: "queue",
-        path: "queues",
         fields: &["visibility_seconds", "dead_letter"],
-        columns: &[],
-        empty: "",
-        delete_advice: None,
+        ..Kind::new("queue", "queues")
     };
 
-    async fn update_with(changes: Fields, unset: &[String]) -> (Result<()>, Scripted) {
+    async fn update_with(changes: Fields, unset: &[&str]) -> (Result<()>, Scripted) {
         let server = Scripted::start(vec![reply(200, SHOWN), reply(200, "{}")]).await;
         let mut queues = Collection {
             kind: &QUEUES,
@@ -291,13 +335,13 @@ mod tests {
 
     #[tokio::test]
     async fn an_unset_field_is_left_out_and_an_unknown_one_refused() {
-        let (result, server) = update_with(Fields::default(), &["dead_letter".to_owned()]).await;
+        let (result, server) = update_with(Fields::default(), &["dead_letter"]).await;
         result.expect("updated");
         assert_eq!(
             server.requests()[1].json(),
             json!({"visibility_seconds": 30})
         );
-        let (result, server) = update_with(Fields::default(), &["colour".to_owned()]).await;
+        let (result, server) = update_with(Fields::default(), &["colour"]).await;
         assert!(result.expect_err("unknown").is::<Usage>());
         assert_eq!(server.requests().len(), 1, "nothing is changed");
     }

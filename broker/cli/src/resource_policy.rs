@@ -8,7 +8,7 @@ use crate::choice::JsonArg;
 use crate::client::{Client, Endpoint};
 use crate::failure::Usage;
 use crate::output::Output;
-use crate::policy::{network, trimmed};
+use crate::policy::{statement, trimmed};
 use crate::resource;
 
 /// Who may do what with a queue or topic, beside what the policies of users say.
@@ -76,20 +76,11 @@ impl ResourcePolicyConfig {
         if let Some(JsonArg(statements)) = &self.statements {
             return Ok(statements.clone());
         }
-        let (effect, actions) = match (&*self.allow, &*self.deny) {
-            ([], []) => {
-                let what = "a statement is required, such as --allow queue:send --to user/ann";
-                return Err(Usage::new(what));
-            }
-            (allow, []) => ("allow", allow),
-            (_, deny) => ("deny", deny),
-        };
-        Ok(json!([{
-            "effect": effect,
-            "principals": trimmed(&self.to),
-            "actions": trimmed(actions),
-            "from": self.from.iter().map(|it| network(it)).collect::<Vec<_>>(),
-        }]))
+        let missing = "a statement is required, such as --allow queue:send --to user/ann";
+        let statement = statement(&self.allow, &self.deny, &self.from);
+        let mut statement = statement.ok_or_else(|| Usage::new(missing))?;
+        statement["principals"] = json!(trimmed(&self.to));
+        Ok(json!([statement]))
     }
 }
 

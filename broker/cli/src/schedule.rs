@@ -1,86 +1,24 @@
 //! `millrace schedule …`
 
 use anyhow::Result;
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, ValueEnum};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::ClientArgs;
 use crate::choice::Pair;
 use crate::failure::Usage;
 use crate::output;
-use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::resource::{Collection, Fields, Kind, Resource};
 use crate::subscription::Destination;
 
-const SCHEDULES: Kind = Kind {
-    noun: "schedule",
-    path: "schedules",
-    fields: &[
-        "cron",
-        "every_seconds",
-        "time_zone",
-        "to",
-        "event",
-        "enabled",
-        "missed",
-    ],
-    columns: &[
-        "name",
-        "cron",
-        "every_seconds",
-        "event/type",
-        "enabled",
-        "next_at",
-    ],
-    empty: "there are no schedules; see `millrace schedule create --help`",
-    delete_advice: None,
-};
-
-#[derive(Debug, Args)]
-pub struct ScheduleArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: ScheduleVerb,
-}
-
-#[derive(Debug, Subcommand)]
-enum ScheduleVerb {
-    /// Create a schedule
-    #[command(after_help = "\
+const EXAMPLES: &str = "\
 Examples:
   millrace schedule create nightly --cron \"0 3 * * *\" --to reports --type report.due
-  millrace schedule create pulse --every-seconds 30 --to topic:health --type pulse")]
-    Create {
-        /// Name of the schedule
-        name: String,
-        #[command(flatten)]
-        config: ScheduleConfig,
-    },
-    /// List schedules
-    List(ListArgs),
-    /// Show a schedule and the time of its next event
-    Show {
-        /// Name of the schedule
-        name: String,
-    },
-    /// Update a schedule
-    Update {
-        /// Name of the schedule
-        name: String,
-        #[command(flatten)]
-        config: ScheduleConfig,
-    },
-    /// Delete a schedule
-    Delete {
-        /// Name of the schedule
-        name: String,
-    },
-}
+  millrace schedule create pulse --every-seconds 30 --to topic:health --type pulse";
 
 #[derive(Debug, Args)]
-struct ScheduleConfig {
+pub(crate) struct ScheduleConfig {
     /// Cron expression (minute, hour, day of month, month, day of week), such as "0 9 * * MON-FRI"
     #[arg(long, value_name = "CRON", conflicts_with = "every_seconds")]
     cron: Option<String>,
@@ -133,19 +71,56 @@ fn exact_data(text: &str) -> Result<String, String> {
     }
 }
 
-impl ScheduleConfig {
-    /// The fields that were given. `present` is the current configuration; `null` for a new one.
-    fn fields(&self, present: &Value) -> Fields {
-        Fields::default()
+impl Resource for ScheduleConfig {
+    const KIND: Kind = Kind {
+        fields: &[
+            "cron",
+            "every_seconds",
+            "time_zone",
+            "to",
+            "event",
+            "enabled",
+            "missed",
+        ],
+        columns: &[
+            "name",
+            "cron",
+            "every_seconds",
+            "event/type",
+            "enabled",
+            "next_at",
+        ],
+        examples: Some(EXAMPLES),
+        help: &[("show", "Show a schedule and the time of its next event")],
+        ..Kind::new("schedule", "schedules")
+    };
+
+    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
+        Ok(Fields::default()
             .with("cron", self.cron.as_ref())
             .with("every_seconds", self.every_seconds)
             .with("time_zone", self.time_zone.as_ref())
             .with("to", self.to.as_ref())
             .with("event", self.event(&present["event"]))
             .with("missed", self.missed)
-            .with("enabled", self.enabled)
+            .with("enabled", self.enabled))
     }
 
+    /// A schedule has either `cron` or `every_seconds`.
+    fn replaced(&self) -> &[&str] {
+        match (&self.cron, self.every_seconds) {
+            (Some(_), _) => &["every_seconds"],
+            (_, Some(_)) => &["cron", "time_zone"],
+            _ => &[],
+        }
+    }
+
+    async fn create(&self, schedules: &mut Collection, name: &str) -> Result<()> {
+        schedules.create(name, self.whole()?).await
+    }
+}
+
+impl ScheduleConfig {
     /// The event; what is not given of it stays as it is `present`.
     fn event(&self, present: &Value) -> Option<Map<String, Value>> {
         let data = self.data.as_deref();
@@ -183,47 +158,19 @@ impl ScheduleConfig {
                 "an event type is required, such as --type report.due",
             ));
         }
-        Ok(self.fields(&Value::Null))
-    }
-}
-
-/// Runs a `schedule` command.
-pub(crate) async fn run(args: ScheduleArgs) -> Result<()> {
-    let mut schedules = Collection::open(&args.client, &SCHEDULES)?;
-    match args.verb {
-        ScheduleVerb::Create { name, config } => schedules.create(&name, config.whole()?).await,
-        ScheduleVerb::List(list) => schedules.list(&list).await,
-        ScheduleVerb::Show { name } => schedules.show(&name).await,
-        ScheduleVerb::Delete { name } => schedules.delete(&name, None).await,
-        ScheduleVerb::Update { name, config } => {
-            // A schedule has either `cron` or `every_seconds`: setting one removes the other.
-            let other = match (&config.cron, config.every_seconds) {
-                (Some(_), _) => vec!["every_seconds".to_owned()],
-                (_, Some(_)) => vec!["cron".to_owned(), "time_zone".to_owned()],
-                _ => Vec::new(),
-            };
-            let changes = |present: &_| Ok(config.fields(present));
-            schedules.update(&name, changes, &other).await
-        }
+        self.fields(&Value::Null)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use serde_json::json;
 
     use super::*;
+    use crate::testing::parse;
 
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        config: ScheduleConfig,
-    }
-
-    fn line(line: &[&str]) -> ScheduleConfig {
-        let line = Line::try_parse_from([&["x"], line].concat());
-        line.expect("a right command line").config
+    fn line(words: &[&str]) -> ScheduleConfig {
+        parse(words)
     }
 
     #[test]
@@ -240,7 +187,7 @@ mod tests {
     #[test]
     fn a_change_of_the_event_keeps_the_rest_of_it() {
         let present = json!({"event": {"type": "tick", "region": "eu"}});
-        let Fields(fields) = line(&["--type", "tock"]).fields(&present);
+        let Fields(fields) = line(&["--type", "tock"]).fields(&present).expect("valid");
         let expected = json!({"event": {"type": "tock", "region": "eu"}});
         assert_eq!(Value::Object(fields), expected);
     }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
@@ -17,10 +17,8 @@ const RECEIPTS_MAX: usize = 1000;
 #[derive(Debug, Args)]
 pub struct AckArgs {
     #[command(flatten)]
-    client: ClientArgs,
-    #[command(flatten)]
-    what: What,
-    /// Also acknowledge events whose leases have expired, unless already acknowledged
+    events: Receipts,
+    /// Also accept receipts whose leases have expired
     #[arg(long)]
     late: bool,
 }
@@ -28,9 +26,7 @@ pub struct AckArgs {
 #[derive(Debug, Args)]
 pub struct NackArgs {
     #[command(flatten)]
-    client: ClientArgs,
-    #[command(flatten)]
-    what: What,
+    events: Receipts,
     /// Delay before the events can be received again, in seconds [default: the queue's
     /// retry_seconds]
     #[arg(long, value_name = "S")]
@@ -40,9 +36,7 @@ pub struct NackArgs {
 #[derive(Debug, Args)]
 pub struct RejectArgs {
     #[command(flatten)]
-    client: ClientArgs,
-    #[command(flatten)]
-    what: What,
+    events: Receipts,
     /// Reason to record on the dead letters
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
@@ -51,19 +45,19 @@ pub struct RejectArgs {
 #[derive(Debug, Args)]
 pub struct ExtendArgs {
     #[command(flatten)]
-    client: ClientArgs,
-    #[command(flatten)]
-    what: What,
+    events: Receipts,
     /// New lease duration from now, in seconds
     #[arg(long, value_name = "S")]
     visibility_seconds: u64,
-    /// Also extend newer leases of the same events
+    /// If an event has been received again since, extend its new lease
     #[arg(long)]
     late: bool,
 }
 
 #[derive(Debug, Args)]
-struct What {
+struct Receipts {
+    #[command(flatten)]
+    client: ClientArgs,
     /// Name of the queue
     queue: String,
     /// Receipts from `receive`; `-` reads them from standard input, one per line
@@ -89,15 +83,9 @@ struct FailedReceipt {
     code: String,
 }
 
-impl What {
-    async fn settle(
-        &self,
-        args: &ClientArgs,
-        verb: &str,
-        done: &str,
-        fields: Fields,
-    ) -> Result<()> {
-        let (mut client, out) = args.open()?;
+impl Receipts {
+    async fn settle(&self, verb: &str, done: &str, fields: Fields) -> Result<()> {
+        let (mut client, out) = self.client.open()?;
         let answer = post(&mut client, &self.queue, verb, &self.receipts()?, fields).await?;
         let count = decode::<Settled>(&answer)?.count;
         out.done(&format!("{count} {done}"), &answer)?;
@@ -134,7 +122,7 @@ pub(crate) async fn post(
     receipts: &[String],
     fields: Fields,
 ) -> Result<Value> {
-    let body = Value::Object(fields.with("receipts", Some(receipts)).0);
+    let body = fields.with("receipts", Some(receipts));
     client
         .post(Endpoint::of(["v1", "queues", queue, verb]), &body)
         .await
@@ -165,31 +153,25 @@ pub(crate) fn check(answer: &Value) -> Result<()> {
 /// Runs `ack`.
 pub(crate) async fn ack(args: AckArgs) -> Result<()> {
     let fields = Fields::default().with("late", args.late.then_some(true));
-    args.what.settle(&args.client, "ack", "acked", fields).await
+    args.events.settle("ack", "acked", fields).await
 }
 
 /// Runs `nack`.
 pub(crate) async fn nack(args: NackArgs) -> Result<()> {
     let fields = Fields::default().with("delay_seconds", args.delay_seconds);
-    args.what
-        .settle(&args.client, "nack", "nacked", fields)
-        .await
+    args.events.settle("nack", "nacked", fields).await
 }
 
 /// Runs `reject`.
 pub(crate) async fn reject(args: RejectArgs) -> Result<()> {
     let fields = Fields::default().with("reason", args.reason);
-    args.what
-        .settle(&args.client, "reject", "rejected", fields)
-        .await
+    args.events.settle("reject", "rejected", fields).await
 }
 
 /// Runs `extend`.
 pub(crate) async fn extend(args: ExtendArgs) -> Result<()> {
     let fields = Fields::default()
-        .with("visibility_seconds", Some(json!(args.visibility_seconds)))
+        .with("visibility_seconds", Some(args.visibility_seconds))
         .with("late", args.late.then_some(true));
-    args.what
-        .settle(&args.client, "extend", "extended", fields)
-        .await
+    args.events.settle("extend", "extended", fields).await
 }

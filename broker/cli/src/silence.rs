@@ -1,67 +1,23 @@
 //! `millrace silence …`
 
 use anyhow::Result;
-use clap::{Args, Subcommand};
+use clap::Args;
 use jiff::{SignedDuration, Timestamp};
+use serde::Deserialize;
+use serde_json::Value;
 
-use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
 use crate::failure::Usage;
-use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::resource::{Collection, Fields, Kind, Resource};
+use crate::response::decode;
 
-const SILENCES: Kind = Kind {
-    noun: "silence",
-    path: "silences",
-    fields: &["alarm", "object", "from", "to", "reason"],
-    columns: &["name", "alarm", "object", "from", "to", "reason"],
-    empty: "there are no silences; see `millrace silence create --help`",
-    delete_advice: None,
-};
-
-#[derive(Debug, Args)]
-pub struct SilenceArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: SilenceVerb,
-}
-
-#[derive(Debug, Subcommand)]
-enum SilenceVerb {
-    /// Create a silence
-    #[command(after_help = "\
+const EXAMPLES: &str = "\
 Examples:
   millrace silence create deploy --minutes 30 --reason \"version 7 goes live\"
-  millrace silence create night --object \"orders-*\" --from 2026-12-31T22:00:00Z --to 2027-01-01T06:00:00Z")]
-    Create {
-        /// Name of the silence
-        name: String,
-        #[command(flatten)]
-        config: SilenceConfig,
-    },
-    /// List silences
-    List(ListArgs),
-    /// Show a silence
-    Show {
-        /// Name of the silence
-        name: String,
-    },
-    /// Update a silence
-    Update {
-        /// Name of the silence
-        name: String,
-        #[command(flatten)]
-        config: SilenceConfig,
-    },
-    /// Delete a silence
-    Delete {
-        /// Name of the silence
-        name: String,
-    },
-}
+  millrace silence create night --object \"orders-*\" --from 2026-12-31T22:00:00Z --to 2027-01-01T06:00:00Z";
 
 #[derive(Debug, Args)]
-struct SilenceConfig {
+pub(crate) struct SilenceConfig {
     /// Pattern for the alarm names to silence; * is a wildcard [default: *]
     #[arg(long, value_name = "NAMES")]
     alarm: Option<String>,
@@ -83,13 +39,16 @@ struct SilenceConfig {
     reason: Option<String>,
 }
 
-impl SilenceConfig {
-    /// The fields that were given.
-    ///
-    /// # Errors
-    /// [`Usage`] for an end that is over: most likely the year or the time zone is wrong, and
-    /// somebody would be told in the night.
-    fn fields(&self) -> Result<Fields, Usage> {
+impl Resource for SilenceConfig {
+    const KIND: Kind = Kind {
+        fields: &["alarm", "object", "from", "to", "reason"],
+        columns: &["name", "alarm", "object", "from", "to", "reason"],
+        examples: Some(EXAMPLES),
+        ..Kind::new("silence", "silences")
+    };
+
+    fn fields(&self, _: &Value) -> Result<Fields, Usage> {
+        // The year or time zone is probably wrong, and notifications would still be sent.
         if let Some(to) = self.to.filter(|to| *to <= Timestamp::now()) {
             return Err(Usage::new(format!("--to {to}: this time is in the past")));
         }
@@ -103,6 +62,16 @@ impl SilenceConfig {
             .with("to", self.to.or(to).map(text))
             .with("reason", self.reason.as_ref()))
     }
+
+    async fn create(&self, silences: &mut Collection, name: &str) -> Result<()> {
+        if self.minutes.is_none() && self.to.is_none() {
+            let when = "an end time is required, such as --minutes 30";
+            return Err(Usage::new(when).into());
+        }
+        let (fields, endpoint) = (self.fields(&Value::Null)?, silences.item(name));
+        delete_expired(&mut silences.client, endpoint).await;
+        silences.create(name, fields).await
+    }
 }
 
 /// A time as the broker shows it.
@@ -110,36 +79,16 @@ fn text(time: Timestamp) -> String {
     format!("{time:.3}")
 }
 
-/// Runs a `silence` command.
-pub(crate) async fn run(args: SilenceArgs) -> Result<()> {
-    let mut silences = Collection::open(&args.client, &SILENCES)?;
-    match args.verb {
-        SilenceVerb::Create { name, config } => {
-            if config.minutes.is_none() && config.to.is_none() {
-                let when = "an end time is required, such as --minutes 30";
-                return Err(Usage::new(when).into());
-            }
-            let fields = config.fields()?;
-            let endpoint = silences.item(&name);
-            delete_expired(&mut silences.client, endpoint).await;
-            silences.create(&name, fields).await
-        }
-        SilenceVerb::List(list) => silences.list(&list).await,
-        SilenceVerb::Show { name } => silences.show(&name).await,
-        SilenceVerb::Update { name, config } => {
-            let changes = |_: &_| config.fields();
-            silences.update(&name, changes, &[]).await
-        }
-        SilenceVerb::Delete { name } => silences.delete(&name, None).await,
-    }
+#[derive(Deserialize)]
+struct Silence {
+    to: String,
 }
 
 /// Deletes an expired silence of the same name, so that each deployment can use the name again.
 async fn delete_expired(client: &mut Client, endpoint: Endpoint) {
-    let Ok(present) = client.get(endpoint.clone()).await else {
-        return;
-    };
-    let to = present["to"].as_str().and_then(|to| to.parse().ok());
+    let present = client.get(endpoint.clone()).await;
+    let present = present.and_then(|json| decode::<Silence>(&json));
+    let to = present.ok().and_then(|it| it.to.parse().ok());
     if to.is_some_and(|to: Timestamp| to <= Timestamp::now()) {
         // If that fails, the next request tells why.
         let _ = client.delete(endpoint).await;
@@ -148,22 +97,16 @@ async fn delete_expired(client: &mut Client, endpoint: Endpoint) {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
     use crate::client::scripted::{Scripted, reply};
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        config: SilenceConfig,
-    }
+    use crate::testing::try_parse;
 
     #[test]
     fn a_silence_ends_later() {
         let is_right = |words: &[&str]| {
-            let line = Line::try_parse_from([&["x"], words].concat());
-            line.is_ok_and(|line| line.config.fields().is_ok())
+            let config = try_parse::<SilenceConfig>(words);
+            config.is_ok_and(|config| config.fields(&Value::Null).is_ok())
         };
         assert!(is_right(&["--minutes", "1"]) && is_right(&["--to", "2999-01-01T00:00:00Z"]));
         assert!(!is_right(&["--minutes", "0"]));

@@ -6,71 +6,28 @@ mod tests;
 
 use std::str::FromStr;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::ClientArgs;
-use crate::choice::{JsonArg, Pair, PluginVersion, binding, labels};
-use crate::client::Endpoint;
+use crate::choice::{JsonArg, Pair, PluginVersion, binding, labels, topic};
+
 use crate::failure::Usage;
-use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
 
-const SUBSCRIPTIONS: Kind = Kind {
-    noun: "subscription",
-    path: "subscriptions",
-    fields: &[
-        "filter",
-        "unmatched",
-        "plugin",
-        "canary",
-        "fuel_per_second",
-        "to",
-        "run",
-        "start",
-        "on_failure",
-        "paused",
-        "labels",
-        "notification",
-    ],
-    columns: &[
-        "topic",
-        "name",
-        "to",
-        "filter",
-        "plugin",
-        "on_failure",
-        "paused",
-    ],
-    empty: "there are no subscriptions; see `millrace subscription create --help`",
-    delete_advice: None,
-};
-
-#[derive(Debug, Args)]
-pub struct SubscriptionArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: SubscriptionVerb,
-}
-
-#[derive(Debug, Subcommand)]
-enum SubscriptionVerb {
-    /// Subscribe a queue, another topic or a router's destinations to a topic
-    #[command(after_help = "\
+const EXAMPLES: &str = "\
 Examples:
   millrace subscription create orders all --to archive
   millrace subscription create orders big --to big-orders \\
       --match '{\"total\": [{\"numeric\": [\">\", 100]}]}' --scope data
   millrace subscription create orders by-region --plugin content-router@1.0.0 \\
-      --plugin-config rules.json --destination eu=orders-eu --destination us=orders-us")]
-    Create {
-        #[command(flatten)]
-        name: Name,
-        #[command(flatten)]
-        config: SubscriptionConfig,
-    },
+      --plugin-config rules.json --destination eu=orders-eu --destination us=orders-us";
+
+const CREATE: &str = "Create a subscription that delivers a topic's events to queues or topics";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SubscriptionVerb {
     /// List the subscriptions of one topic or all topics
     List {
         /// Name of the topic [default: all topics]
@@ -78,37 +35,14 @@ Examples:
         #[command(flatten)]
         list: ListArgs,
     },
-    /// Show a subscription
-    Show {
-        #[command(flatten)]
-        name: Name,
-    },
-    /// Update a subscription
-    Update {
-        #[command(flatten)]
-        name: Name,
-        #[command(flatten)]
-        config: SubscriptionConfig,
-        /// Setting to remove, such as filter or plugin
-        #[arg(long, value_name = "FIELD")]
-        unset: Vec<String>,
-    },
-    /// Show the position and lag of a from-events subscription
-    Cursor {
-        #[command(flatten)]
-        name: Name,
-    },
-    /// Replay retained events through a from-events subscription
+    /// Show the position and lag of a subscription with --run from-events
+    Cursor(Name),
+    /// Replay retained events through a subscription with --run from-events
     Replay(cursor::ReplayArgs),
-    /// Delete a subscription
-    Delete {
-        #[command(flatten)]
-        name: Name,
-    },
 }
 
 #[derive(Debug, Args)]
-struct Name {
+pub(crate) struct Name {
     /// Name of the topic
     #[arg(value_parser = topic)]
     topic: String,
@@ -116,24 +50,8 @@ struct Name {
     name: String,
 }
 
-/// The name of a topic alone: other commands take `TOPIC/SUBSCRIPTION`.
-fn topic(text: &str) -> Result<String, String> {
-    match text.split_once('/') {
-        Some((topic, name)) => Err(format!(
-            "pass the topic and name as separate arguments: {topic} {name}"
-        )),
-        None => Ok(text.to_owned()),
-    }
-}
-
-/// Narrows the collection of all subscriptions to those of one topic.
-fn of_topic<'a>(all: &'a mut Collection, topic: &str) -> &'a mut Collection {
-    all.endpoint = Endpoint::of(["v1", "topics", topic, "subscriptions"]);
-    all
-}
-
 #[derive(Debug, Args)]
-struct SubscriptionConfig {
+pub(crate) struct SubscriptionConfig {
     /// Destination: QUEUE or topic:TOPIC
     #[arg(long, value_name = "QUEUE", group = "target")]
     to: Option<Destination>,
@@ -252,12 +170,38 @@ enum OnFailure {
     Stop,
 }
 
-impl SubscriptionConfig {
-    /// The fields that were given. `present` is the current configuration; `null` for a new one.
-    ///
-    /// # Errors
-    /// [`Usage`] when a destination's name is given twice, or an option lacks the one that it
-    /// belongs to.
+impl Resource for SubscriptionConfig {
+    const KIND: Kind = Kind {
+        fields: &[
+            "filter",
+            "unmatched",
+            "plugin",
+            "canary",
+            "fuel_per_second",
+            "to",
+            "run",
+            "start",
+            "on_failure",
+            "paused",
+            "labels",
+            "notification",
+        ],
+        columns: &[
+            "topic",
+            "name",
+            "to",
+            "filter",
+            "plugin",
+            "on_failure",
+            "paused",
+        ],
+        is_per_topic: true,
+        help: &[("create", CREATE)],
+        examples: Some(EXAMPLES),
+        unset: Some(("FIELD", "Setting to remove, such as filter or plugin")),
+        ..Kind::new("subscription", "subscriptions")
+    };
+
     fn fields(&self, present: &Value) -> Result<Fields, Usage> {
         Ok(self
             .run
@@ -273,6 +217,16 @@ impl SubscriptionConfig {
             .with("notification", self.notification(&present["notification"])))
     }
 
+    async fn create(&self, subscriptions: &mut Collection, name: &str) -> Result<()> {
+        let fields = self.fields(&Value::Null)?;
+        let missing = "a destination is required: --to QUEUE, or --destination NAME=QUEUE for a \
+                       router plugin";
+        ensure!(fields.0.contains_key("to"), Usage::new(missing));
+        subscriptions.create(name, fields).await
+    }
+}
+
+impl SubscriptionConfig {
     /// The `notification` setting. Fields that only the SNS API sets are kept from `present`.
     fn notification(&self, present: &Value) -> Option<Value> {
         let mut notification = match present {
@@ -332,51 +286,24 @@ impl SubscriptionConfig {
     }
 }
 
-/// Runs a `subscription` command.
-pub(crate) async fn run(args: SubscriptionArgs) -> Result<()> {
-    let mut all = Collection::open(&args.client, &SUBSCRIPTIONS)?;
-    match args.verb {
-        SubscriptionVerb::Create { name, config } => {
-            let fields = config.fields(&Value::Null)?;
-            if !fields.0.contains_key("to") {
-                return Err(Usage::new(
-                    "a destination is required: --to QUEUE, or --destination NAME=QUEUE for a \
-                     router plugin",
-                )
-                .into());
+impl Verbs for SubscriptionVerb {
+    async fn run(self, all: &mut Collection) -> Result<()> {
+        match self {
+            Self::List { topic, list } => {
+                let Some(topic) = topic else {
+                    return all.list(&list).await;
+                };
+                let empty = format!(
+                    "{topic} has no subscriptions; create one with `millrace subscription create \
+                     {topic} NAME --to QUEUE`"
+                );
+                let (endpoint, columns) =
+                    (all.of_topic(&topic), &SubscriptionConfig::KIND.columns[1..]);
+                list.run(&mut all.client, all.out, endpoint, columns, &empty)
+                    .await
             }
-            let subscriptions = of_topic(&mut all, &name.topic);
-            subscriptions.create(&name.name, fields).await
-        }
-        SubscriptionVerb::List { topic: None, list } => all.list(&list).await,
-        SubscriptionVerb::List {
-            topic: Some(topic),
-            list,
-        } => {
-            let endpoint = of_topic(&mut all, &topic).endpoint.clone();
-            let empty = format!(
-                "{topic} has no subscriptions; create one with `millrace subscription create \
-                 {topic} NAME --to QUEUE`"
-            );
-            let columns = &SUBSCRIPTIONS.columns[1..];
-            list.run(&mut all.client, all.out, endpoint, columns, &empty)
-                .await
-        }
-        SubscriptionVerb::Show { name } => of_topic(&mut all, &name.topic).show(&name.name).await,
-        SubscriptionVerb::Update {
-            name,
-            config,
-            unset,
-        } => {
-            let changes = |present: &_| config.fields(present);
-            let subscriptions = of_topic(&mut all, &name.topic);
-            subscriptions.update(&name.name, changes, &unset).await
-        }
-        SubscriptionVerb::Cursor { name } => cursor::show(&mut all.client, all.out, &name).await,
-        SubscriptionVerb::Replay(replay) => replay.run(&mut all.client, all.out).await,
-        SubscriptionVerb::Delete { name } => {
-            let subscriptions = of_topic(&mut all, &name.topic);
-            subscriptions.delete(&name.name, None).await
+            Self::Cursor(name) => cursor::show(&mut all.client, all.out, &name).await,
+            Self::Replay(replay) => replay.run(&mut all.client, all.out).await,
         }
     }
 }

@@ -1,89 +1,43 @@
 //! `millrace team …`
 
-use anyhow::Result;
-use clap::{Args, Subcommand};
+use clap::Args;
+use serde_json::Value;
 
-use crate::ClientArgs;
-use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::failure::Usage;
+use crate::resource::{Fields, Kind, Resource};
 
-const TEAMS: Kind = Kind {
-    noun: "team",
-    path: "teams",
-    fields: &["policies"],
-    columns: &["name", "policies"],
-    empty: "there are no teams; see `millrace team create --help`",
-    delete_advice: Some(("in_use", USERS)),
-};
-
-#[derive(Debug, Args)]
-pub struct TeamArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: TeamVerb,
-}
-
-#[derive(Debug, Subcommand)]
-enum TeamVerb {
-    /// Create a team
-    #[command(after_help = "\
+const EXAMPLES: &str = "\
 Examples:
   millrace team create shop --policy developer
-  millrace user update ann --team shop")]
-    Create {
-        /// Name of the team
-        name: String,
-        #[command(flatten)]
-        config: TeamConfig,
-    },
-    /// List teams
-    List(ListArgs),
-    /// Show a team
-    Show {
-        /// Name of the team
-        name: String,
-    },
-    /// Update the policies of a team
-    ///
-    /// In a cluster this takes a few seconds, and returns once every node enforces the change.
-    Update {
-        /// Name of the team
-        name: String,
-        #[command(flatten)]
-        config: TeamConfig,
-    },
-    /// Delete a team that has no users
-    Delete {
-        /// Name of the team
-        name: String,
-    },
-}
+  millrace user update ann --team shop";
+
+const UPDATE: &str = "\
+Update the policies of a team.
+
+In a cluster this takes a few seconds, and returns once every node enforces the change.";
 
 #[derive(Debug, Args)]
-struct TeamConfig {
+pub(crate) struct TeamConfig {
     /// Policy to attach, replacing the current ones; repeatable
     #[arg(long = "policy", value_name = "NAME")]
     policies: Option<Vec<String>>,
 }
 
-impl TeamConfig {
-    fn fields(&self) -> Fields {
-        Fields::default().with("policies", self.policies.as_ref())
-    }
-}
+impl Resource for TeamConfig {
+    const KIND: Kind = Kind {
+        fields: &["policies"],
+        columns: &["name", "policies"],
+        examples: Some(EXAMPLES),
+        help: &[
+            ("update", UPDATE),
+            ("delete", "Delete a team that has no users"),
+        ],
+        delete_advice: Some(("in_use", USERS)),
+        ..Kind::new("team", "teams")
+    };
 
-/// Runs a `team` command.
-pub(crate) async fn run(args: TeamArgs) -> Result<()> {
-    let mut teams = Collection::open(&args.client, &TEAMS)?;
-    match args.verb {
-        TeamVerb::Create { name, config } => teams.create(&name, config.fields()).await,
-        TeamVerb::List(list) => teams.list(&list).await,
-        TeamVerb::Show { name } => teams.show(&name).await,
-        TeamVerb::Update { name, config } => {
-            let changes = |_: &_| Ok(config.fields());
-            teams.update(&name, changes, &[]).await
-        }
-        TeamVerb::Delete { name } => teams.delete(&name, None).await,
+    fn fields(&self, _: &Value) -> Result<Fields, Usage> {
+        Ok(Fields::default().with("policies", self.policies.as_ref()))
     }
 }
 

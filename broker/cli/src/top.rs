@@ -295,16 +295,10 @@ fn tenths(number: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
     use crate::client::scripted::{Scripted, reply};
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        args: TopArgs,
-    }
+    use crate::testing::parse;
 
     /// The first queues are quiet, and the list has more than one page.
     #[tokio::test]
@@ -321,7 +315,7 @@ mod tests {
         let answers = pages.map(|page| reply(200, &page.to_string()));
         let server = Scripted::start(answers.into()).await;
         let mut client = Client::new(&server.url).expect("an address");
-        let args = Line::parse_from(["top"]).args;
+        let args: TopArgs = parse(&[]);
         let looked = args.look(&mut client, &mut None).await.expect("answers");
         let stats = stats_of(&looked, "queue:z").expect("a queue");
         assert_eq!(stats.ready, Some(9.into()));

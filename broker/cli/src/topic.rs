@@ -7,92 +7,25 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::ClientArgs;
 use crate::choice::{JsonArg, Pair, PluginVersion, SecondsOrUnlimited, binding, labels};
 use crate::failure::Usage;
-use crate::resource::{Collection, Fields, Kind, ListArgs};
+use crate::resource::{Collection, Fields, Kind, Resource, Verbs};
 use crate::resource_policy::ResourcePolicyVerb;
 
-const TOPICS: Kind = Kind {
-    noun: "topic",
-    path: "topics",
-    fields: &[
-        "retention_seconds",
-        "retention_bytes",
-        "max_message_bytes",
-        "content_deduplication",
-        "deduplication_by_key",
-        "deduplication_seconds",
-        "key_required",
-        "max_published_per_second",
-        "schema",
-        "schema_mode",
-        "admission",
-        "labels",
-    ],
-    columns: &[
-        "name",
-        "retention_seconds",
-        "retention_bytes",
-        "schema_mode",
-    ],
-    empty: "there are no topics; create one with `millrace topic create NAME`",
-    delete_advice: Some(("in_use", USERS)),
-};
-
-#[derive(Debug, Args)]
-pub struct TopicArgs {
-    #[command(flatten)]
-    client: ClientArgs,
-    #[command(subcommand)]
-    verb: TopicVerb,
-}
-
 #[derive(Debug, Subcommand)]
-enum TopicVerb {
-    /// Create a topic
-    Create {
-        /// Name of the topic
-        name: String,
-        #[command(flatten)]
-        config: TopicConfig,
-    },
-    /// List topics
-    List(ListArgs),
-    /// Show a topic
-    Show {
-        /// Name of the topic
-        name: String,
-    },
-    /// Update a topic
-    Update {
-        /// Name of the topic
-        name: String,
-        #[command(flatten)]
-        config: TopicConfig,
-        /// Reset a setting to its default, such as schema or admission
-        #[arg(long, value_name = "FIELD")]
-        unset: Vec<String>,
-    },
+pub(crate) enum TopicVerb {
     /// List a topic's retained events, oldest first
     Events(events::EventsArgs),
-    /// Delete a topic
-    Delete {
-        /// Name of the topic
-        name: String,
-        /// Also delete its subscriptions
-        #[arg(long)]
-        cascade: bool,
-    },
     /// Manage a topic's resource policy, which applies in addition to user policies
     #[command(subcommand)]
     Policy(ResourcePolicyVerb),
 }
 
-#[derive(Debug, Args)]
-struct TopicConfig {
+#[derive(Debug, Args, Serialize)]
+pub(crate) struct TopicConfig {
     /// Retention period, at least 60 s, or `unlimited` [default: 86400, one day]
     #[arg(long, value_name = "S")]
+    #[serde(skip)]
     retention_seconds: Option<SecondsOrUnlimited>,
     /// Maximum bytes of retained events; 0 disables retention [default: 1073741824, 1 GiB]
     #[arg(long, value_name = "N")]
@@ -117,18 +50,22 @@ struct TopicConfig {
     max_published_per_second: Option<u32>,
     /// JSON Schema for event data, as JSON or a JSON file
     #[arg(long, value_name = "JSON|FILE")]
+    #[serde(skip)]
     schema: Option<JsonArg>,
     /// Action for events that violate the schema [default: reject]
     #[arg(long, value_name = "MODE", value_enum)]
     schema_mode: Option<SchemaMode>,
     /// Admission plugin that validates, modifies or rejects each event before the topic accepts it
     #[arg(long, value_name = "NAME@VERSION")]
+    #[serde(skip)]
     admission: Option<PluginVersion>,
     /// Configuration of the admission plugin, as JSON or a JSON file
     #[arg(long, value_name = "JSON|FILE")]
+    #[serde(skip)]
     admission_config: Option<JsonArg>,
     /// Label, such as team=billing; repeatable. Labels do not affect behavior
     #[arg(long, value_name = "KEY=TEXT")]
+    #[serde(skip)]
     label: Vec<Pair>,
 }
 
@@ -141,26 +78,49 @@ enum SchemaMode {
     Warn,
 }
 
-impl TopicConfig {
-    /// The fields that were given. `present` is the current configuration; `null` for a new topic.
+impl Resource for TopicConfig {
+    const KIND: Kind = Kind {
+        fields: &[
+            "retention_seconds",
+            "retention_bytes",
+            "max_message_bytes",
+            "content_deduplication",
+            "deduplication_by_key",
+            "deduplication_seconds",
+            "key_required",
+            "max_published_per_second",
+            "schema",
+            "schema_mode",
+            "admission",
+            "labels",
+        ],
+        columns: &[
+            "name",
+            "retention_seconds",
+            "retention_bytes",
+            "schema_mode",
+        ],
+        empty: Some("there are no topics; create one with `millrace topic create NAME`"),
+        unset: Some((
+            "FIELD",
+            "Reset a setting to its default, such as schema or admission",
+        )),
+        delete_flag: Some(("cascade", "Also delete its subscriptions")),
+        delete_advice: Some(("in_use", USERS)),
+        ..Kind::new("topic", "topics")
+    };
+
     fn fields(&self, present: &Value) -> Result<Fields, Usage> {
         let admission = self.admission(&present["admission"]["plugin"])?;
-        let fields = Fields::default()
+        Ok(Fields::of(self)
             .with("retention_seconds", self.retention_seconds)
-            .with("retention_bytes", self.retention_bytes)
-            .with("max_message_bytes", self.max_message_bytes)
-            .with("content_deduplication", self.content_deduplication)
-            .with("deduplication_by_key", self.deduplication_by_key)
-            .with("deduplication_seconds", self.deduplication_seconds)
-            .with("key_required", self.key_required)
-            .with("max_published_per_second", self.max_published_per_second)
             .with("schema", self.schema.as_ref())
-            .with("schema_mode", self.schema_mode)
             .with("admission", admission)
-            .with("labels", labels(&self.label));
-        Ok(fields)
+            .with("labels", labels(&self.label)))
     }
+}
 
+impl TopicConfig {
     /// The plugin that admits events; the part that is not given stays as it is `present`.
     fn admission(&self, present: &Value) -> Result<Option<Value>, Usage> {
         let (plugin, config) = (self.admission.as_ref(), self.admission_config.as_ref());
@@ -173,28 +133,13 @@ impl TopicConfig {
     }
 }
 
-/// Runs a `topic` command.
-pub(crate) async fn run(args: TopicArgs) -> Result<()> {
-    let mut topics = Collection::open(&args.client, &TOPICS)?;
-    match args.verb {
-        TopicVerb::Create { name, config } => {
-            topics.create(&name, config.fields(&Value::Null)?).await
+impl Verbs for TopicVerb {
+    async fn run(self, topics: &mut Collection) -> Result<()> {
+        let (client, out) = (&mut topics.client, topics.out);
+        match self {
+            Self::Events(events) => events.run(client, out).await,
+            Self::Policy(verb) => verb.run(client, out, "topics").await,
         }
-        TopicVerb::List(list) => topics.list(&list).await,
-        TopicVerb::Show { name } => topics.show(&name).await,
-        TopicVerb::Update {
-            name,
-            config,
-            unset,
-        } => {
-            let changes = |present: &_| config.fields(present);
-            topics.update(&name, changes, &unset).await
-        }
-        TopicVerb::Delete { name, cascade } => {
-            topics.delete(&name, cascade.then_some("cascade")).await
-        }
-        TopicVerb::Events(events) => events.run(&mut topics.client, topics.out).await,
-        TopicVerb::Policy(verb) => verb.run(&mut topics.client, topics.out, "topics").await,
     }
 }
 

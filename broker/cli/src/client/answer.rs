@@ -50,7 +50,7 @@ impl Answer {
     }
 
     /// The body as JSON in which event data keeps its text.
-    pub(super) fn verbatim(&self) -> Result<Verbatim> {
+    pub(crate) fn verbatim(&self) -> Result<Verbatim> {
         Verbatim::parse(&self.body).context(NOT_JSON)
     }
 }

@@ -11,7 +11,7 @@ use clap::Args;
 use super::{join, take_in};
 use crate::address::member;
 use crate::client::{Client, Endpoint};
-use crate::failure::{self, Problem, Usage};
+use crate::failure::{self, Usage, code};
 
 /// The pause between two tries to remove or add the node.
 const TRY_EVERY: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ const ELECTION: Duration = Duration::from_secs(10);
 const OWN: [&str; 5] = ["log", "tables", "compiled", "history", "identity"];
 
 #[derive(Debug, Args)]
-pub(super) struct ReplaceArgs {
+pub(crate) struct ReplaceArgs {
     /// Number and peer address of the node
     #[arg(value_name = "N=HOST:PORT", value_parser = member)]
     member: (u64, String),
@@ -92,11 +92,6 @@ async fn add(client: &mut Client, member: &(u64, String), deadline: Instant) -> 
         }
         tokio::time::sleep(TRY_EVERY).await;
     }
-}
-
-fn code(error: &anyhow::Error) -> &str {
-    let problem = error.downcast_ref::<Problem>();
-    problem.map_or("", |problem| &problem.code)
 }
 
 /// Keeps a broker from starting on the directory; `None` when there is no log.

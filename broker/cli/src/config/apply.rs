@@ -38,8 +38,7 @@ impl Rounds {
     /// Ends a round in which these of the pending changes were refused.
     fn finish(&mut self, refusals: Refusals) {
         let waits = |(_, error): &(usize, anyhow::Error)| {
-            let problem = error.downcast_ref::<Problem>();
-            problem.is_some_and(|it| it.code.ends_with("_not_found") || it.code == "in_use")
+            failure::code(error).ends_with("_not_found") || failure::is(error, "in_use")
         };
         let (mut later, refused): (Refusals, Refusals) = refusals.into_iter().partition(waits);
         self.refused.extend(refused);
@@ -115,7 +114,7 @@ pub(super) async fn dry_run(client: &mut Client, changes: &[Change]) -> Result<D
         let requests: Vec<_> = sent.map(|at: &usize| request(&changes[*at])).collect();
         let body = json!({ "requests": requests });
         let response = match client.post(Endpoint::of(["v1", "dry-run"]), &body).await {
-            Err(error) if NO_DRY_RUN.iter().any(|code| failure::is(&error, code)) => {
+            Err(error) if NO_DRY_RUN.contains(&failure::code(&error)) => {
                 return Ok(DryRun::Unchecked(error));
             }
             response => response?,

@@ -6,23 +6,8 @@ use anyhow::Result;
 use serde_json::Value;
 
 use crate::client::{Client, Endpoint};
-use crate::failure;
 use crate::response::{Named, Pages, decode};
-
-/// The kinds of things in the document, each with its API path, in the order of their dependencies.
-const KINDS: [(&str, &str); 11] = [
-    ("accounts", "accounts"),
-    ("policies", "policies"),
-    ("teams", "teams"),
-    ("users", "users"),
-    ("collaborators", "collaborators"),
-    ("queues", "queues"),
-    ("topics", "topics"),
-    ("schedules", "schedules"),
-    ("notifiers", "notifiers"),
-    ("alarms", "alarms"),
-    ("silences", "silences"),
-];
+use crate::{KINDS, failure};
 
 /// The one kind that does not belong to an account.
 pub(super) const ACCOUNTS: &str = "accounts";
@@ -53,7 +38,7 @@ pub(crate) type Things = BTreeMap<String, BTreeMap<String, Value>>;
 
 /// All kinds in an order that mostly works: things before those that need them.
 pub(super) fn kinds() -> Vec<&'static str> {
-    let [first @ .., last] = KINDS.map(|(kind, _)| kind);
+    let [first @ .., last] = KINDS;
     let mut kinds = Vec::from(first);
     // A subscription may need what the policy of a queue allows.
     kinds.extend(RESOURCE_POLICIES.map(|(kind, _)| kind));
@@ -88,8 +73,8 @@ pub(crate) async fn shown(
     is_optional: &mut impl FnMut(&'static str, &anyhow::Error) -> bool,
 ) -> Result<Things> {
     let mut things = Things::new();
-    for (kind, path) in KINDS {
-        let own = match list(client, &Endpoint::of(["v1", path])).await {
+    for kind in KINDS {
+        let own = match list(client, &Endpoint::of(["v1", kind])).await {
             Err(error) if is_optional(kind, &error) => BTreeMap::new(),
             own => own?,
         };

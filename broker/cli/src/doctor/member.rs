@@ -5,7 +5,7 @@ use anyhow::Result;
 use serde::Deserialize;
 
 use super::finding::{Finding, Severity};
-use super::node::{CERTIFICATE_LEFT_MIN, CLOCK_OFFSET_MAX};
+use super::node::{CERTIFICATE_FIX, CERTIFICATE_LEFT_MIN, CLOCK_OFFSET_MAX};
 use crate::client::{Client, Endpoint};
 use crate::response::{Cluster, Live, decode};
 
@@ -67,8 +67,7 @@ fn judge(name: &str, stats: &Stats, is_asked: bool) -> Vec<Finding> {
             "a certificate of {name} expires in {:.0} days",
             left / 86_400.0
         );
-        let fix = "Replace it; the broker reloads the file without a restart.";
-        Finding::new(Severity::Warn, "certificate_ends", text, fix)
+        Finding::new(Severity::Warn, "certificate_ends", text, CERTIFICATE_FIX)
     });
     let others = [clock, certificate].into_iter().filter(|_| !is_asked);
     others.chain([disk]).flatten().collect()

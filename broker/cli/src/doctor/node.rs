@@ -1,12 +1,11 @@
 //! What is wrong with single nodes: clock, disk, certificates, and the program itself.
 
 use anyhow::{Context as _, Result};
-use hyper::Method;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::finding::{Finding, Severity};
-use crate::client::{Client, Endpoint, Payload};
+use crate::client::{Client, Endpoint};
 use crate::failure::Problem;
 use crate::response::decode;
 
@@ -28,6 +27,9 @@ const EPHEMERAL: [(&str, &str); 3] = [
 
 /// Certificates are to be replaced so long before their end, in seconds.
 pub(super) const CERTIFICATE_LEFT_MIN: f64 = 14.0 * 86_400.0;
+
+pub(super) const CERTIFICATE_FIX: &str =
+    "Replace it; the broker reloads the file without a restart.";
 
 /// What a node tells of itself.
 #[derive(Debug, Default, Serialize)]
@@ -55,14 +57,14 @@ struct Info {
 
 /// Asks a node for its readiness, clock, version and metrics.
 pub(super) async fn look(client: &mut Client) -> Result<View> {
-    let ready = ask(client, "readyz").await?;
+    let ready = client.probe("readyz").await?;
     let clock = ready.date.context("the response has no Date header")?;
     let offset = clock.duration_since(Timestamp::now()).as_secs();
     let reasons = match ready.status.is_success() {
         true => Vec::new(),
         false => reasons(decode(&ready.json()?)?),
     };
-    let description = ask(client, "openapi.json").await?.json()?;
+    let description = client.probe("openapi.json").await?.json()?;
     let metrics = client.get_text(Endpoint::of(["metrics"])).await?;
     Ok(View {
         name: client.authority().to_owned(),
@@ -71,13 +73,6 @@ pub(super) async fn look(client: &mut Client) -> Result<View> {
         reasons,
         metrics,
     })
-}
-
-async fn ask(client: &mut Client, path: &str) -> Result<crate::client::Answer> {
-    let endpoint = Endpoint::of([path]);
-    client
-        .exchange(Method::GET, endpoint, &[], Payload::empty())
-        .await
 }
 
 /// Why a node is not ready: one reason, or several.
@@ -169,62 +164,43 @@ fn measured(node: &View) -> Vec<Finding> {
     );
     let left = ends.fold(f64::MAX, f64::min) - Timestamp::now().as_second() as f64;
     let days = left / 86_400.0;
-    let certificate = match left > 0.0 {
-        true => format!("has a certificate that expires in {days:.0} days"),
-        false => "has an expired certificate, which clients reject".to_owned(),
+    let mut findings = Vec::new();
+    let mut add = |severity, code, text: &str, fix: &str| {
+        findings.push(Finding::new(severity, code, format!("{name} {text}"), fix));
     };
-    let found = |is_so: bool, severity, code, text: String, fix: &str| {
-        is_so.then(|| Finding::new(severity, code, format!("{name} {text}"), fix))
-    };
-    let findings = [
-        found(
-            metric("millrace_log_full") > 0.0,
-            Severity::Bad,
-            "disk_full",
-            "is rejecting events because its disk is full".to_owned(),
-            "Consume or purge queues, reduce topic retention, or add disk space.",
-        ),
-        found(
-            sync > SYNC_MAX,
-            Severity::Warn,
-            "disk_slow",
-            format!(
-                "waits {:.0} ms for its disk at each publish",
-                sync * 1_000.0
-            ),
-            "Check for other load on the disk. Network disks are often this slow.",
-        ),
-        found(
-            left < CERTIFICATE_LEFT_MIN,
-            if left > 0.0 {
-                Severity::Warn
-            } else {
-                Severity::Bad
-            },
-            "certificate_ends",
-            certificate,
-            "Replace it; the broker reloads the file without a restart.",
-        ),
-        found(
-            failing > 0.0,
-            Severity::Warn,
-            "push_fails",
-            if failing < 2.0 {
-                "cannot push the messages of a queue to its endpoint".to_owned()
-            } else {
-                format!("cannot push the messages of {failing} queues to their endpoints")
-            },
-            "Its log shows each queue and the endpoint's response.",
-        ),
-        found(
-            problems("internal") > 0.0,
-            Severity::Warn,
-            "bug",
-            "has had internal errors since it started".to_owned(),
-            "See its log. Please report them, and attach the file from `millrace doctor bundle`.",
-        ),
-    ];
-    findings.into_iter().flatten().collect()
+    if metric("millrace_log_full") > 0.0 {
+        let text = "is rejecting events because its disk is full";
+        let fix = "Consume or purge queues, reduce topic retention, or add disk space.";
+        add(Severity::Bad, "disk_full", text, fix);
+    }
+    if sync > SYNC_MAX {
+        let text = format!("waits {:.0} ms for its disk at each publish", sync * 1e3);
+        let fix = "Check for other load on the disk. Network disks are often this slow.";
+        add(Severity::Warn, "disk_slow", &text, fix);
+    }
+    if left <= 0.0 {
+        let text = "has an expired certificate, which clients reject";
+        add(Severity::Bad, "certificate_ends", text, CERTIFICATE_FIX);
+    } else if left < CERTIFICATE_LEFT_MIN {
+        let text = format!("has a certificate that expires in {days:.0} days");
+        add(Severity::Warn, "certificate_ends", &text, CERTIFICATE_FIX);
+    }
+    if failing > 0.0 {
+        let text = if failing < 2.0 {
+            "cannot push the messages of a queue to its endpoint".to_owned()
+        } else {
+            format!("cannot push the messages of {failing} queues to their endpoints")
+        };
+        let fix = "Its log shows each queue and the endpoint's response.";
+        add(Severity::Warn, "push_fails", &text, fix);
+    }
+    if problems("internal") > 0.0 {
+        let text = "has had internal errors since it started";
+        let fix =
+            "See its log. Please report them, and attach the file from `millrace doctor bundle`.";
+        add(Severity::Warn, "bug", text, fix);
+    }
+    findings
 }
 
 /// The values of a metric, or of the series that begins so.

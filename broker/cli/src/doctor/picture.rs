@@ -1,6 +1,5 @@
-//! Takes a picture of a broker, so that the console can show it elsewhere (`millrace console
-//! --bundle`): the answers that the pages of the console ask for. `broker/gateway/src/picture.rs`
-//! serves them.
+//! Records the responses that the console's pages request, so that `millrace console --bundle` can
+//! show a broker elsewhere. `broker/admin/src/web/bundle.rs` serves them.
 
 use std::cmp::Reverse;
 

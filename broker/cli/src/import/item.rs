@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::choice::Subscription;
+use crate::client::Endpoint;
 use crate::config::Things;
 
 /// The resources of one account of a broker.
@@ -49,7 +51,7 @@ pub(super) struct List {
 /// The name of a list, which is the same in both brokers.
 pub(super) enum Place {
     Queue(String),
-    Parked { topic: String, subscription: String },
+    Parked(Subscription),
 }
 
 impl List {
@@ -57,10 +59,15 @@ impl List {
     pub(super) fn resource(&self, prefix: &str) -> String {
         match &self.place {
             Place::Queue(name) => format!("queue {prefix}{name}"),
-            Place::Parked {
-                topic,
-                subscription,
-            } => format!("parked events of {prefix}{topic}/{subscription}"),
+            Place::Parked(it) => format!("parked events of {prefix}{}/{}", it.topic, it.name),
+        }
+    }
+
+    /// The queue or subscription that has the list.
+    pub(super) fn owner(&self) -> Endpoint {
+        match &self.place {
+            Place::Queue(name) => Endpoint::of(["v1", "queues", name]),
+            Place::Parked(subscription) => subscription.path(),
         }
     }
 }

@@ -6,11 +6,13 @@ use std::time::Duration;
 use anyhow::Result;
 use bytes::Bytes;
 use hyper::Method;
+use serde::Deserialize;
 
 use super::item::Inventory;
 use crate::client::{Answer, Client, Endpoint, Payload};
 use crate::config::{self, Things};
 use crate::failure::{self, Problem};
+use crate::response::decode;
 
 /// Attempts of one request while a broker is busy or elects a leader.
 const ATTEMPTS_MAX: u32 = 30;
@@ -30,12 +32,8 @@ pub(super) async fn retried(
         let body = Payload::bytes(body.clone());
         let sent = client.send(method.clone(), endpoint.clone(), &headers, body);
         let sent = sent.await;
-        let problem = sent
-            .as_ref()
-            .err()
-            .and_then(|it| it.downcast_ref::<Problem>());
-        let is_busy = |it: &Problem| matches!(it.status, 429 | 503 | 504);
-        if attempt == ATTEMPTS_MAX || !problem.is_some_and(is_busy) {
+        let is_busy = |error: &anyhow::Error| error.is::<Problem>() && failure::may_pass(error);
+        if attempt == ATTEMPTS_MAX || !sent.as_ref().is_err_and(is_busy) {
             return sent;
         }
         attempt += 1;
@@ -46,6 +44,24 @@ pub(super) async fn retried(
 /// `GET` with retries.
 pub(super) async fn get(client: &mut Client, endpoint: &Endpoint) -> Result<Answer> {
     retried(client, Method::GET, endpoint, (None, Bytes::new())).await
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Created {
+    pub(super) created_at: String,
+}
+
+#[derive(Deserialize)]
+struct Plugin {
+    versions: Vec<Version>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Version {
+    version: String,
+    digest: String,
 }
 
 /// The result of [`list_all`].
@@ -78,9 +94,10 @@ pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
     }
     for kind in ["queues", "topics"] {
         for (name, resource) in &shown[kind] {
-            let created = resource["created_at"].as_str().unwrap_or_default();
-            let key = (kind.to_owned(), name.clone());
-            inventory.created.insert(key, created.to_owned());
+            let Created { created_at } = decode(resource)?;
+            inventory
+                .created
+                .insert((kind.to_owned(), name.clone()), created_at);
         }
     }
     Ok(Listing {
@@ -94,9 +111,8 @@ async fn plugins(client: &mut Client) -> Result<BTreeMap<(String, String), Strin
     let (all, mut digests) = (Endpoint::of(["v1", "plugins"]), BTreeMap::new());
     for name in config::list(client, &all).await?.into_keys() {
         let plugin = get(client, &all.clone().then(&name)).await?.json()?;
-        for version in plugin["versions"].as_array().into_iter().flatten() {
-            let text = |field: &str| version[field].as_str().unwrap_or_default().to_owned();
-            digests.insert((name.clone(), text("version")), text("digest"));
+        for Version { version, digest } in decode::<Plugin>(&plugin)?.versions {
+            digests.insert((name.clone(), version), digest);
         }
     }
     Ok(digests)

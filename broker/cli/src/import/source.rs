@@ -5,17 +5,19 @@ use std::cmp::Reverse;
 use anyhow::{Context as _, Result, anyhow};
 use bytes::Bytes;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::item::{DeadLetter, Gap, Inventory, Item, List, Page, Place, State};
-use super::request::{self, Listing};
+use super::request::{self, Created, Listing};
+use crate::choice::Subscription;
 use crate::client::{Client, Endpoint};
 use crate::config::Things;
 use crate::failure::{Problem, Usage};
 use crate::output::count;
 use crate::profile::Profile;
+use crate::response::{Page as Listed, decode};
 
 /// Items that one request asks for.
 const PAGE_ITEMS: u32 = 1_000;
@@ -30,13 +32,35 @@ pub(super) struct Reader<'a> {
     client: &'a mut Client,
     list: &'a List,
     /// The queue or subscription when the reading began.
-    owner: Value,
+    owner: Status,
 }
 
-#[derive(Deserialize)]
-struct Listed<T> {
-    items: Vec<T>,
-    next: Option<String>,
+/// The state of a queue, topic or subscription. Each has only some of the fields.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Status {
+    created_at: String,
+    kind: Option<String>,
+    group: Option<u32>,
+    moving: Option<IgnoredAny>,
+    counters: Option<Counters>,
+}
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(default)]
+struct Counters {
+    ready: u64,
+    delayed: u64,
+    leased: u64,
+    rewindable: Option<u64>,
+    kept: Option<u64>,
+}
+
+/// The size of a subscription's backlog or plugin state.
+#[derive(Default, Deserialize)]
+struct Size {
+    lag: Option<u64>,
+    keys: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -94,7 +118,7 @@ impl Source {
                 config.retain(|field, value| field != "retention_seconds" || *value != 0);
             }
         }
-        inventory.lists = lists(&shown);
+        inventory.lists = lists(&shown)?;
         let gaps = self.gaps(&shown).await;
         inventory.gaps.extend(gaps.map_err(of_source)?);
         Ok(inventory)
@@ -108,12 +132,12 @@ impl Source {
             if !rewinds && queue["transactions"].is_null() {
                 continue;
             }
-            let queue = self.look(&Endpoint::of(["v1", "queues", name])).await?;
-            if let Some(acked @ 1..) = queue["counters"]["rewindable"].as_u64() {
+            let status: Status = self.look(&Endpoint::of(["v1", "queues", name])).await?;
+            if let Some(acked @ 1..) = status.counters.and_then(|it| it.rewindable) {
                 let acked = count(acked, "acked message");
                 gaps.push(Gap::new("queues", name, format!("{acked} to rewind to")));
             }
-            if let (open @ 1.., false) = (entries(&queue), queue["transactions"].is_null()) {
+            if let (open @ 1.., false) = (entries(&status), queue["transactions"].is_null()) {
                 let open = count(open, "open transaction");
                 let detail = format!("{open}: commit or roll back in the source");
                 gaps.push(Gap::new("queues", name, detail).failure());
@@ -121,7 +145,8 @@ impl Source {
         }
         for (name, _) in (shown["topics"].iter()).filter(|(_, it)| it["retention_seconds"] != 0) {
             let topic = Endpoint::of(["v1", "topics", name]).query("usage", Some(true));
-            if let Some(kept @ 1..) = self.look(&topic).await?["counters"]["kept"].as_u64() {
+            let status: Status = self.look(&topic).await?;
+            if let Some(kept @ 1..) = status.counters.and_then(|it| it.kept) {
                 let detail = format!("{} for replays", count(kept, "retained event"));
                 gaps.push(Gap::new("topics", name, detail));
             }
@@ -130,10 +155,9 @@ impl Source {
             gaps.extend(self.cursor_gaps(name).await?);
         }
         for name in shown["users"].keys() {
-            let keys = self
-                .look(&Endpoint::of(["v1", "users", name, "keys"]))
-                .await?;
-            if let Some(keys @ 1..) = keys["items"].as_array().map(Vec::len) {
+            let keys = Endpoint::of(["v1", "users", name, "keys"]);
+            let keys: Option<Listed<IgnoredAny>> = self.look(&keys).await?;
+            if let Some(keys @ 1..) = keys.map(|it| it.items.len()) {
                 let noun = if keys == 1 { "key" } else { "keys" };
                 let detail = format!("{keys} {noun}: create new ones with `millrace key create`");
                 gaps.push(Gap::new("users", name, detail));
@@ -143,29 +167,29 @@ impl Source {
     }
 
     async fn cursor_gaps(&mut self, name: &str) -> Result<Vec<Gap>> {
-        let (topic, own) = name.split_once('/').unwrap_or_default();
-        let mut gaps = Vec::new();
-        let cursor = self.look(&subscription(topic, own).then("cursor")).await?;
-        if let Some(lag @ 1..) = cursor["lag"].as_u64() {
+        let (subscription, mut gaps) = (subscription(name), Vec::new());
+        let cursor: Size = self.look(&subscription.endpoint("cursor")).await?;
+        if let Some(lag @ 1..) = cursor.lag {
             let lag = count(lag, "event");
             let detail = format!("{lag} not yet processed: let the source catch up");
             gaps.push(Gap::new("subscriptions", name, detail).failure());
         }
-        let state = subscription(topic, own).then("state");
-        let state = self.look(&state.query("limit", Some(1))).await?;
-        if let Some(keys @ 1..) = state["keys"].as_u64() {
+        let state = subscription.endpoint("state").query("limit", Some(1));
+        if let Some(keys @ 1..) = self.look::<Size>(&state).await?.keys {
             let detail = format!("the state of its plugin (keys: {keys})");
             gaps.push(Gap::new("subscriptions", name, detail));
         }
         Ok(gaps)
     }
 
-    /// A document that only serves the report; null if the source does not show it.
-    async fn look(&mut self, endpoint: &Endpoint) -> Result<Value> {
+    /// A document that only serves the report; empty if the source does not show it.
+    async fn look<T: DeserializeOwned + Default>(&mut self, endpoint: &Endpoint) -> Result<T> {
         let is_denied = |it: &Problem| (400..500).contains(&it.status);
         match request::get(&mut self.client, endpoint).await {
-            Err(error) if error.downcast_ref::<Problem>().is_some_and(is_denied) => Ok(Value::Null),
-            response => response?.json(),
+            Err(error) if error.downcast_ref::<Problem>().is_some_and(is_denied) => {
+                Ok(T::default())
+            }
+            response => decode(&response?.json()?),
         }
     }
 
@@ -180,7 +204,7 @@ impl Source {
     /// Begins to read a list.
     pub(super) async fn open<'a>(&'a mut self, list: &'a List) -> Result<Reader<'a>> {
         let client = &mut self.client;
-        let owner = read(client, &owner(list)).await?;
+        let owner = read(client, &list.owner()).await?;
         Ok(Reader {
             client,
             list,
@@ -198,12 +222,12 @@ impl Reader<'_> {
     /// The items after a sequence, whatever their state.
     pub(super) async fn page(&mut self, after: u64) -> Result<Page> {
         let below = |segment| {
-            let endpoint = owner(self.list).then(segment);
+            let endpoint = self.list.owner().then(segment);
             (endpoint.query("limit", Some(PAGE_ITEMS))).query("after", Some(after))
         };
         let (items, next) = if let Place::Queue(_) = self.list.place {
             let page: Listed<Peeked> = read(self.client, &below("messages")).await?;
-            let is_fifo = self.owner["kind"] == "fifo";
+            let is_fifo = self.owner.kind.as_deref() == Some("fifo");
             let items = page.items.into_iter().map(|it| it.into_item(is_fifo));
             (items.collect::<Vec<_>>(), page.next)
         } else {
@@ -211,7 +235,7 @@ impl Reader<'_> {
             let items = page.items.into_iter().map(Parked::into_item);
             (items.collect(), page.next)
         };
-        if !items.is_empty() || !self.owner["moving"].is_null() {
+        if !items.is_empty() || self.owner.moving.is_some() {
             self.check_unchanged().await?;
         }
         Ok(Page {
@@ -223,10 +247,10 @@ impl Reader<'_> {
     /// A queue that moves shows only some of its messages, and a new list of the same name counts
     /// from 1 again. In both cases the target's position would pass over items.
     async fn check_unchanged(&mut self) -> Result<()> {
-        let now: Value = read(self.client, &owner(self.list)).await?;
-        let is_still = now["moving"].is_null() && self.owner["moving"].is_null();
-        let is_same = self.list.origin == origin(&self.list.place, &now);
-        if is_still && is_same && now["group"] == self.owner["group"] {
+        let now: Status = read(self.client, &self.list.owner()).await?;
+        let is_still = now.moving.is_none() && self.owner.moving.is_none();
+        let is_same = self.list.origin == origin(&self.list.place, &now.created_at);
+        if is_still && is_same && now.group == self.owner.group {
             return Ok(());
         }
         let detail = "it is being moved or was replaced in the source";
@@ -276,7 +300,7 @@ impl Parked {
 
 /// The lists to copy. A queue comes before its dead-letter queue, so that a message that dies
 /// meanwhile is not missed. Transactions are left out: their ids would change.
-fn lists(shown: &Things) -> Vec<List> {
+fn lists(shown: &Things) -> Result<Vec<List>> {
     let queues = &shown["queues"];
     let depth = |queue: &Value| {
         let next = |queue: &&Value| queues.get(queue["dead_letter"]["queue"].as_str()?);
@@ -287,52 +311,34 @@ fn lists(shown: &Things) -> Vec<List> {
     ordered.sort_by_cached_key(|(_, queue)| Reverse(depth(queue)));
     let queues = ordered.into_iter();
     let queues = queues.map(|(name, queue)| (Place::Queue(name.clone()), queue));
-    let parked = shown["subscriptions"].iter().map(|(name, shown)| {
-        let (topic, subscription) = name.split_once('/').unwrap_or_default();
-        let place = Place::Parked {
-            topic: topic.to_owned(),
-            subscription: subscription.to_owned(),
-        };
-        (place, shown)
-    });
-    let list = |(place, shown)| List {
-        origin: origin(&place, shown),
-        place,
+    let parked = shown["subscriptions"].iter();
+    let parked = parked.map(|(name, shown)| (Place::Parked(subscription(name)), shown));
+    let list = |(place, shown)| {
+        let origin = origin(&place, &decode::<Created>(shown)?.created_at);
+        Ok(List { place, origin })
     };
     queues.chain(parked).map(list).collect()
 }
 
 /// The origin leaves out the URL, so that any node and any address of the source continues an
 /// import.
-fn origin(place: &Place, shown: &Value) -> String {
-    let created = shown["created_at"].as_str().unwrap_or_default();
+fn origin(place: &Place, created: &str) -> String {
     match place {
         Place::Queue(name) => format!("millrace {name} {created}"),
-        Place::Parked {
-            topic,
-            subscription,
-        } => format!("millrace {topic}/{subscription} {created}"),
+        Place::Parked(it) => format!("millrace {}/{} {created}", it.topic, it.name),
     }
 }
 
-/// The queue or subscription that has the list.
-fn owner(list: &List) -> Endpoint {
-    match &list.place {
-        Place::Queue(name) => Endpoint::of(["v1", "queues", name]),
-        Place::Parked {
-            topic,
-            subscription: name,
-        } => subscription(topic, name),
-    }
+/// The subscription that a listing names `TOPIC/NAME`.
+fn subscription(key: &str) -> Subscription {
+    let (topic, name) = key.split_once('/').unwrap_or_default();
+    Subscription::new(topic.to_owned(), name.to_owned())
 }
 
-fn subscription(topic: &str, name: &str) -> Endpoint {
-    Endpoint::of(["v1", "topics", topic, "subscriptions", name])
-}
-
-fn entries(queue: &Value) -> u64 {
-    let counters = ["ready", "delayed", "leased"].map(|state| queue["counters"][state].as_u64());
-    counters.into_iter().flatten().sum()
+fn entries(queue: &Status) -> u64 {
+    queue
+        .counters
+        .map_or(0, |it| it.ready + it.delayed + it.leased)
 }
 
 async fn read<T: DeserializeOwned>(client: &mut Client, endpoint: &Endpoint) -> Result<T> {

@@ -89,18 +89,12 @@ impl Target {
     /// Appends the items that the list does not have yet. Without items it changes nothing.
     pub(super) async fn append(&mut self, list: &List, items: &[Item]) -> Result<Appended> {
         let endpoint = match &list.place {
-            Place::Queue(name) => Endpoint::of(["v1", "queues", name]),
-            Place::Parked {
-                topic,
-                subscription: name,
-            } => Endpoint::of(["v1", "topics", topic, "subscriptions", name, "parked"]),
+            Place::Queue(_) => list.owner().then("import"),
+            Place::Parked(subscription) => subscription.endpoint("parked").then("import"),
         };
         let origin = &list.origin;
         let body = serde_json::to_vec(&Batch { origin, items })?;
-        let (endpoint, body) = (
-            endpoint.then("import"),
-            (Some("application/json"), body.into()),
-        );
+        let body = (Some("application/json"), body.into());
         let response = match request::retried(&mut self.client, Method::POST, &endpoint, body).await
         {
             Err(error) if lacks_import(&error) => {
@@ -114,5 +108,5 @@ impl Target {
 
 fn lacks_import(error: &anyhow::Error) -> bool {
     let codes = ["upgrade_first", "not_found", "method_not_allowed"];
-    codes.iter().any(|code| failure::is(error, code))
+    codes.contains(&failure::code(error))
 }

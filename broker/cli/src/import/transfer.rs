@@ -10,6 +10,7 @@ use super::report::{Copied, Report};
 use super::source::Source;
 use super::target::{Appended, Target};
 use crate::failure::Problem;
+use crate::json_file::batches;
 use crate::output::{self, count};
 
 /// A request ends before its events pass this size, in bytes. The broker takes 4 MiB.
@@ -73,7 +74,7 @@ impl Transfer<'_> {
                 let detail = "both brokers would push its messages: pause the push in the source";
                 return Err(Problem::found("conflicting_settings", detail).into());
             }
-            for batch in batches(&page.items) {
+            for batch in batches(&page.items, usize::MAX, BATCH_BYTES, |it| &it.event) {
                 let appended = self.target.append(self.list, batch).await?;
                 position = appended.position;
                 progress.add(batch, &appended);
@@ -144,17 +145,4 @@ impl Progress<'_> {
             self.report.add_copied(self.copied);
         }
     }
-}
-
-/// Splits a page into requests of at least one item.
-fn batches(mut items: &[Item]) -> impl Iterator<Item = &[Item]> {
-    std::iter::from_fn(move || {
-        let mut bytes = 0;
-        let fitting = items.iter().take_while(|item| {
-            bytes += item.event.get().len();
-            bytes <= BATCH_BYTES
-        });
-        let length = fitting.count().max(1);
-        items.split_off(..length)
-    })
 }

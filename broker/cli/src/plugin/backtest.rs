@@ -17,7 +17,7 @@ use crate::choice::{JsonArg, PluginVersion, Subscription};
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Judged};
 use crate::job::{Task, TaskState, Wait, wait_for_task};
-use crate::output::{self, Output, Verbatim};
+use crate::output::{self, Output};
 use crate::response::decode;
 
 /// How often `--follow` checks for new events.
@@ -44,7 +44,7 @@ Examples:
   millrace plugin backtest order-router@1.1.0 --on orders/route --follow 600
 
 {CONDITIONS}"))]
-pub(super) struct BacktestArgs {
+pub(crate) struct BacktestArgs {
     #[command(flatten)]
     candidate: Candidate,
     /// Keep comparing new events for this many seconds, or until a condition is met
@@ -63,17 +63,11 @@ pub(super) struct BacktestArgs {
     judgement: Judgement,
 }
 
-#[derive(Debug, Args)]
-#[command(after_help = "\
+pub(super) const LIST_EXAMPLE: &str = "\
 Example:
   millrace plugin backtests orders/route
 
-`millrace plugin backtest NAME@VERSION --on TOPIC/SUBSCRIPTION --cancel ID` cancels one.")]
-pub(super) struct BacktestsArgs {
-    /// Subscription, such as orders/route
-    #[arg(value_name = "TOPIC/SUBSCRIPTION")]
-    on: Subscription,
-}
+`millrace plugin backtest NAME@VERSION --on TOPIC/SUBSCRIPTION --cancel ID` cancels one.";
 
 /// A plugin version for a subscription.
 #[derive(Debug, Args)]
@@ -182,8 +176,8 @@ impl Candidate {
     /// Compares the plugin with that of its subscription on a range of events.
     async fn compare(&self, client: &mut Client, mut range: Value) -> Result<Value> {
         range["plugin"] = self.body();
-        let started = client.post_for_events(self.on.endpoint("backtests"), &range);
-        let started = started.await?.view();
+        let started = client.post_json(self.on.endpoint("backtests"), &range);
+        let started = started.await?.verbatim()?.view();
         let Task { id, .. } = decode(&started)?;
         let hint = format!(
             "backtest {id} continues if you interrupt this command; add `--cancel {id}` to stop it"
@@ -231,7 +225,7 @@ impl BacktestArgs {
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         if let Some(id) = self.cancel {
             let endpoint = self.candidate.endpoint_of(&id.to_string());
-            let task = Verbatim::parse(&client.delete(endpoint).await?.body)?;
+            let task = client.delete(endpoint).await?.verbatim()?;
             let Task {
                 processed, total, ..
             } = decode(&task.view())?;
@@ -272,22 +266,20 @@ impl BacktestArgs {
     }
 }
 
-impl BacktestsArgs {
-    /// Lists the backtests, the oldest first.
-    pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
-        let backtests = client.get_events(self.on.endpoint("backtests")).await?;
-        let columns = [
-            "id",
-            "report/to",
-            "state",
-            "processed",
-            "total",
-            "report/changed",
-            "started_at",
-        ];
-        let empty = "the subscription has no recent backtests";
-        out.event_rows(&backtests, "items", &columns, empty)
-    }
+/// Lists the backtests of a subscription, oldest first.
+pub(super) async fn list(client: &mut Client, out: Output, on: &Subscription) -> Result<()> {
+    let backtests = client.get_events(on.endpoint("backtests")).await?;
+    let columns = [
+        "id",
+        "report/to",
+        "state",
+        "processed",
+        "total",
+        "report/changed",
+        "started_at",
+    ];
+    let empty = "the subscription has no recent backtests";
+    out.event_rows(&backtests, "items", &columns, empty)
 }
 
 impl Judgement {
@@ -332,17 +324,11 @@ impl Judgement {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
     use crate::client::scripted::{Scripted, reply};
     use crate::output::OutputForm;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        backtest: BacktestArgs,
-    }
+    use crate::testing::parse;
 
     fn report() -> Value {
         let (none, both) = (
@@ -365,10 +351,10 @@ mod tests {
         let done = reply(200, &done.to_string());
         let broker = Scripted::start(vec![none, done]).await;
         let mut client = Client::new(&broker.url).expect("a client");
-        let line = "x p@2 --on t/s --from-sequence 41 --follow 600 --fail-if changed>0";
-        let line = Line::try_parse_from(line.split(' ')).expect("a right command line");
+        let line = "p@2 --on t/s --from-sequence 41 --follow 600 --fail-if changed>0";
+        let args: BacktestArgs = parse(&Vec::from_iter(line.split(' ')));
         let out = Output::new(OutputForm::Json);
-        let ended = line.backtest.run(&mut client, out).await;
+        let ended = args.run(&mut client, out).await;
         assert!(ended.expect_err("the condition holds").is::<Judged>());
         assert_eq!(broker.requests()[1].json()["from_sequence"], 41);
     }

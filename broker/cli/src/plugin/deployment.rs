@@ -32,7 +32,7 @@ A guard rolls the version back automatically. Its fields are failures (allowed i
 events), drift (allowed share of events handled differently), fuel (allowed ratio of instructions),
 events (number of events to compare before deciding; default 20), and seconds (time until automatic
 promotion).")]
-pub(super) struct DeployArgs {
+pub(crate) struct DeployArgs {
     #[command(flatten)]
     candidate: Candidate,
     /// Deployment strategy [default: switch]
@@ -120,16 +120,7 @@ impl FromStr for Guard {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct PromoteArgs {
-    #[command(flatten)]
-    which: Which,
-    /// Reason to record in the deployment history
-    #[arg(long, value_name = "TEXT")]
-    reason: Option<String>,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct RollbackArgs {
+pub(crate) struct EndArgs {
     #[command(flatten)]
     which: Which,
     /// Reason to record in the deployment history
@@ -140,7 +131,7 @@ pub(super) struct RollbackArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Prints a line on every change. The exit code is 3 if the deployment is rolled back.")]
-pub(super) struct ProgressArgs {
+pub(crate) struct ProgressArgs {
     #[command(flatten)]
     which: Which,
     /// Print the current state and exit
@@ -170,13 +161,6 @@ impl Which {
     fn endpoint_of(&self, id: &str) -> Endpoint {
         self.on.endpoint("deployments").then(id)
     }
-}
-
-#[derive(Debug, Args)]
-pub(super) struct HistoryArgs {
-    /// Subscription, such as orders/route
-    #[arg(value_name = "TOPIC/SUBSCRIPTION")]
-    on: Subscription,
 }
 
 impl DeployArgs {
@@ -226,45 +210,29 @@ impl ProgressArgs {
     }
 }
 
-impl PromoteArgs {
-    /// Promotes.
-    pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
+impl EndArgs {
+    /// Ends the deployment with `verb`: `promote` or `rollback`.
+    pub(super) async fn run(self, client: &mut Client, out: Output, verb: &str) -> Result<()> {
         let asked = json!({"reason": self.reason});
-        let endpoint = self.which.endpoint().then("promote");
+        let endpoint = self.which.endpoint().then(verb);
         deployed(out, &client.post(endpoint, &asked).await?)
     }
 }
 
-impl RollbackArgs {
-    /// Rolls back.
-    pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
-        let asked = json!({"reason": self.reason});
-        let endpoint = self.which.endpoint().then("rollback");
-        deployed(out, &client.post(endpoint, &asked).await?)
-    }
-}
-
-impl HistoryArgs {
-    /// Lists the deployments.
-    pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
-        let history = client.get(self.on.endpoint("deployments")).await?;
-        let columns = [
-            "id",
-            "at",
-            "by",
-            "to/name",
-            "to/version",
-            "share_percent",
-            "state",
-            "reason",
-        ];
-        out.rows(
-            &history,
-            "items",
-            &columns,
-            "the subscription has no deployments",
-        )
-    }
+/// Lists the deployments of a subscription.
+pub(super) async fn history(client: &mut Client, out: Output, on: &Subscription) -> Result<()> {
+    let history = client.get(on.endpoint("deployments")).await?;
+    let columns = [
+        "id",
+        "at",
+        "by",
+        "to/name",
+        "to/version",
+        "share_percent",
+        "state",
+        "reason",
+    ];
+    out.items(&history, &columns, "the subscription has no deployments")
 }
 
 #[derive(Deserialize)]

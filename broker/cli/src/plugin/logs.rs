@@ -22,7 +22,7 @@ const MISSING_PAUSE: Duration = Duration::from_secs(1);
 Examples:
   millrace plugin logs order-router@1.0.0 --follow
   millrace plugin logs order-router@1.0.0 --on orders/route --level warn --since 10m")]
-pub(super) struct LogsArgs {
+pub(crate) struct LogsArgs {
     /// Name and version
     plugin: PluginVersion,
     /// Only lines for this topic or subscription
@@ -69,14 +69,13 @@ impl LogsArgs {
     }
 
     fn endpoint(&self, follows: bool) -> Endpoint {
-        let (name, version) = (&self.plugin.name, &self.plugin.version);
         let on = self.on.as_deref();
         let (topic, subscription) = match on.and_then(|on| on.split_once('/')) {
             Some((topic, subscription)) => (Some(topic), Some(subscription)),
             None => (on, None),
         };
-        Endpoint::of(["v1", "plugins", name, "versions", version, "logs"])
-            .query("topic", topic)
+        let logs = self.plugin.endpoint().then("logs");
+        logs.query("topic", topic)
             .query("subscription", subscription)
             .query("level", self.level.as_ref())
             .query("since", self.since.as_ref())

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use clap::Args;
 
-use super::template::{Language, SDK, World};
+use super::template::{Language, SDK, World, name_of};
 use super::{author, sdk};
 use crate::failure::Usage;
 use crate::output;
 
 #[derive(Debug, Args)]
-pub(super) struct NewArgs {
+pub(crate) struct NewArgs {
     /// Name of the plugin and of its new directory
     name: String,
     /// Kind of plugin
@@ -144,7 +144,7 @@ fn fill_in(template: &str, name: &str, world: World) -> String {
         .replace("@name@", name)
         .replace("@crate@", &name.replace('-', "_"))
         .replace("@type@", &type_name)
-        .replace("@kind@", world.name())
+        .replace("@kind@", &name_of(&world))
         .replace("@sdk@", SDK)
 }
 
@@ -177,7 +177,7 @@ mod tests {
             }
             let source = fs::read_to_string(root.join(language.source())).expect("readable");
             assert!(source.contains("order-router2"), "{source}");
-            let guide = root.join(SDK).join(language.folder()).join("README.md");
+            let guide = root.join(SDK).join(name_of(language)).join("README.md");
             assert!(guide.is_file(), "{}", guide.display());
             assert!(write(dir.path(), &args).is_err(), "nothing is overwritten");
         }

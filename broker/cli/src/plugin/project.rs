@@ -31,7 +31,7 @@ const MARKS: [(&str, Tools); 4] = [
 ];
 
 #[derive(Debug, Args)]
-pub(super) struct BuildArgs {
+pub(crate) struct BuildArgs {
     /// Directory of the plugin
     #[arg(default_value = ".")]
     dir: PathBuf,

@@ -21,7 +21,7 @@ alone, so repeating a redo changes nothing.
 Examples:
   millrace plugin redo order-router@1.2.0 --on orders/route --from 8001 --dry-run
   millrace plugin redo order-router@1.2.0 --on orders/route --from 8001 --to 8420")]
-pub(super) struct RedoArgs {
+pub(crate) struct RedoArgs {
     /// Plugin version to run [default: the subscription's]
     plugin: Option<PluginVersion>,
     /// Subscription, such as orders/route
@@ -89,17 +89,16 @@ impl RedoArgs {
         show(out, &wait_for_task(client, endpoint, started, wait).await?)
     }
 
-    fn body(&self) -> Value {
+    fn body(&self) -> Fields {
         let plugin = self.plugin.as_ref();
         let with = plugin.map(|PluginVersion { name, version }| {
             json!({"name": name, "version": version, "config": self.config})
         });
-        let fields = Fields::default()
+        Fields::default()
             .with("from", self.from.as_ref())
             .with("to", self.to)
             .with("with", with)
-            .with("dry_run", self.dry_run.then_some(true));
-        Value::Object(fields.0)
+            .with("dry_run", self.dry_run.then_some(true))
     }
 }
 

@@ -3,29 +3,25 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use clap::Args;
 use hyper::Method;
-use millrace_trust::sign_plugin;
+use millrace_trust::{sign_plugin, text};
 use serde_json::json;
 
 use super::{project, sheet};
 use crate::choice::{PluginVersion, Subscription};
 use crate::client::{Answer, Client, Endpoint, Payload};
-use crate::event;
+
 use crate::failure::{self, Usage};
 use crate::output::{self, Output};
 use crate::resource;
 
-pub(super) const LIST_COLUMNS: [&str; 2] = ["name", "versions"];
 const VERSION_COLUMNS: [&str; 5] = ["version", "world", "uploaded_at", "bytes", "description"];
 
 /// What can be done about the users of a version.
 const USERS: &str = "\
 `millrace subscription update TOPIC NAME --plugin NAME@VERSION` switches to another version;
   `millrace subscription update TOPIC NAME --unset plugin` removes the plugin.";
-
-pub(super) fn endpoint(plugin: &PluginVersion) -> Endpoint {
-    Endpoint::of(["v1", "plugins", &plugin.name, "versions", &plugin.version])
-}
 
 /// Stores a component under a name and version, signed if there is a key, and says what it may do.
 pub(super) async fn push(
@@ -40,29 +36,22 @@ pub(super) async fn push(
     };
     let name = format!("{}@{}", plugin.name, plugin.version);
     let signature = key.map(|key| signature(&key, &name, &file)).transpose()?;
-    let headers = signature.iter().map(|it| ("plugin-signature", it.as_str()));
-    let headers: Vec<_> = headers.collect();
-    let answer = send(client, (Method::PUT, endpoint(plugin)), &file, &headers).await?;
+    let answer = upload(client, Method::PUT, plugin.endpoint(), &file, signature).await?;
     let stored = format!("{name} is stored");
     sheet::show(out, &stored, &answer.json()?)
 }
 
 /// The signature of a component as a version of a plugin.
 fn signature(key: &Path, plugin: &str, component: &Path) -> Result<String> {
-    let text = millrace_trust::pem::read_key(key).map_err(Usage::new)?;
-    let signed = sign_plugin(text.as_bytes(), plugin, &event::read(component)?);
+    let pem = millrace_trust::pem::read_key(key).map_err(Usage::new)?;
+    let signed = sign_plugin(pem.as_bytes(), plugin, &text::read_bytes(component)?);
     signed.map_err(|why| Usage::new(format!("{}: {why}", key.display())).into())
 }
 
 /// Asks the broker what it thinks of a component.
 pub(super) async fn check(client: &mut Client, out: Output, file: &Path) -> Result<()> {
-    let answer = upload(
-        client,
-        Method::POST,
-        Endpoint::of(["v1", "plugins", "check"]),
-        file,
-    )
-    .await?;
+    let endpoint = Endpoint::of(["v1", "plugins", "check"]);
+    let answer = upload(client, Method::POST, endpoint, file, None).await?;
     out.object(&answer.json()?)
 }
 
@@ -72,35 +61,30 @@ pub(super) async fn upload(
     method: Method,
     endpoint: Endpoint,
     file: &Path,
+    signature: Option<String>,
 ) -> Result<Answer> {
-    send(client, (method, endpoint), file, &[]).await
-}
-
-async fn send(
-    client: &mut Client,
-    (method, endpoint): (Method, Endpoint),
-    file: &Path,
-    more: &[(&str, &str)],
-) -> Result<Answer> {
-    let bytes = event::read(file)?;
+    let bytes = text::read_bytes(file)?;
     let bar = output::progress(bytes.len() as u64, "bytes", "uploading");
     let body = Payload::bytes(bytes).with_progress(bar.clone());
-    let headers = [&[("content-type", "application/wasm")][..], more].concat();
+    let mut headers = vec![("content-type", "application/wasm")];
+    headers.extend(signature.as_deref().map(|it| ("plugin-signature", it)));
     let answer = client.send(method, endpoint, &headers, body);
     output::answered(&bar, "compiling on the nodes", answer).await
 }
 
-/// What `plugin show` shows.
-pub(super) struct Shown {
-    /// `NAME` or `NAME@VERSION`.
-    pub(super) plugin: String,
-    /// Where the component of the version goes.
-    pub(super) wasm: Option<PathBuf>,
-    /// For which subscription the version is judged.
-    pub(super) on: Option<Subscription>,
+#[derive(Debug, Args)]
+pub(crate) struct ShowArgs {
+    /// NAME or NAME@VERSION
+    plugin: String,
+    /// Write the component of the version to this file
+    #[arg(long, value_name = "FILE")]
+    wasm: Option<PathBuf>,
+    /// Compare this version's permissions with those of a subscription's current version
+    #[arg(long, value_name = "TOPIC/SUBSCRIPTION", conflicts_with = "wasm")]
+    on: Option<Subscription>,
 }
 
-impl Shown {
+impl ShowArgs {
     /// Shows a plugin, one version of it, or what that version may do; or writes its component to a
     /// file.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
@@ -123,7 +107,7 @@ impl Shown {
                 let asked = json!({"name": version.name, "version": version.version});
                 out.object(&client.post(on.endpoint("permissions"), &asked).await?)
             }
-            (None, None) => out.object(&client.get(endpoint(&version)).await?),
+            (None, None) => out.object(&client.get(version.endpoint()).await?),
         }
     }
 }
@@ -134,10 +118,8 @@ async fn download(
     plugin: &PluginVersion,
     file: &Path,
 ) -> Result<()> {
-    let endpoint = endpoint(plugin).query("format", Some("wasm"));
-    let answer = client
-        .send(Method::GET, endpoint, &[], Payload::empty())
-        .await?;
+    let endpoint = plugin.endpoint().query("format", Some("wasm"));
+    let answer = client.fetch(endpoint).await?;
     std::fs::write(file, &answer.body)
         .with_context(|| format!("cannot write {}", file.display()))?;
     let json = json!({ "file": file, "bytes": answer.body.len() });
@@ -150,6 +132,6 @@ async fn download(
 /// Deletes a version.
 pub(super) async fn delete(client: &mut Client, out: Output, plugin: &PluginVersion) -> Result<()> {
     let name = format!("{}@{}", plugin.name, plugin.version);
-    let deleted = resource::delete(client, out, endpoint(plugin), &name).await;
+    let deleted = resource::delete(client, out, plugin.endpoint(), &name).await;
     deleted.map_err(|error| failure::advised(error, "in_use", USERS))
 }

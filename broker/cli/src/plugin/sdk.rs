@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use clap::ValueEnum as _;
 
-use super::template::Language;
+use super::template::{Language, name_of};
 
 /// A file of `sdk-wit`: its path there, and its content.
 macro_rules! packed {
@@ -108,7 +108,7 @@ pub(super) fn write(dir: &Path, language: Language) -> Result<()> {
     let others: Vec<_> = languages.filter(|other| **other != language).collect();
     for (path, content) in FILES {
         let path = Path::new(path);
-        if !others.iter().any(|other| path.starts_with(other.folder())) {
+        if !others.iter().any(|other| path.starts_with(name_of(*other))) {
             write_file(&dir.join(path), content)?;
         }
     }

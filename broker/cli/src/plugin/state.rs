@@ -8,7 +8,7 @@ use millrace_trust::text;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::choice::Subscription;
+use crate::choice::Target;
 use crate::client::{Client, Endpoint};
 use crate::json_file;
 use crate::output::{self, Output};
@@ -24,38 +24,31 @@ const REQUEST_BYTES_MAX: usize = 384 * 1024;
 
 /// What can be done with the state of a subscription.
 #[derive(Debug, Subcommand)]
-pub(super) enum StateVerb {
+pub(crate) enum StateVerb {
     /// List keys and their values
     List {
-        /// Subscription, such as orders/count
-        #[arg(value_name = "TOPIC/SUBSCRIPTION")]
-        on: Subscription,
+        #[command(flatten)]
+        on: Target,
         #[command(flatten)]
         list: ListArgs,
     },
     /// Show the value of a key
     Get {
-        /// Subscription, such as orders/count
-        #[arg(value_name = "TOPIC/SUBSCRIPTION")]
-        on: Subscription,
+        #[command(flatten)]
+        on: Target,
         /// Key to look up
         key: String,
     },
     /// Print all keys as JSON Lines, in the format that `import` reads
     ///
     /// Pause the subscription first to get a consistent snapshot.
-    Export {
-        /// Subscription, such as orders/count
-        #[arg(value_name = "TOPIC/SUBSCRIPTION")]
-        on: Subscription,
-    },
+    Export(Target),
     /// Set keys from a file
     ///
     /// Pause the subscription first, or the plugin may see a partial import.
     Import {
-        /// Subscription, such as orders/count
-        #[arg(value_name = "TOPIC/SUBSCRIPTION")]
-        on: Subscription,
+        #[command(flatten)]
+        on: Target,
         /// File in the format of `export`
         file: PathBuf,
         /// Delete all other keys
@@ -63,11 +56,7 @@ pub(super) enum StateVerb {
         reset: bool,
     },
     /// Delete all keys
-    Reset {
-        /// Subscription, such as orders/count
-        #[arg(value_name = "TOPIC/SUBSCRIPTION")]
-        on: Subscription,
-    },
+    Reset(Target),
 }
 
 const COLUMNS: [&str; 4] = ["key", "value", "value_base64", "expires_at"];
@@ -86,11 +75,11 @@ impl StateVerb {
                     None => bail!("the plugin's state has no key {key}"),
                 }
             }
-            Self::Export { on } => export(client, &endpoint(&on)).await,
+            Self::Export(on) => export(client, &endpoint(&on)).await,
             Self::Import { on, file, reset } => {
                 import(client, out, &endpoint(&on), (&file, reset)).await
             }
-            Self::Reset { on } => {
+            Self::Reset(on) => {
                 let answer = client.post(endpoint(&on), &json!({"reset": true})).await?;
                 out.done("the plugin's state was reset", &answer)
             }
@@ -98,8 +87,8 @@ impl StateVerb {
     }
 }
 
-fn endpoint(on: &Subscription) -> Endpoint {
-    on.endpoint("state")
+fn endpoint(target: &Target) -> Endpoint {
+    target.on.endpoint("state")
 }
 
 async fn export(client: &mut Client, endpoint: &Endpoint) -> Result<()> {
@@ -123,31 +112,24 @@ async fn import(
     (file, mut resets): (&Path, bool),
 ) -> Result<()> {
     let (name, text) = (file.display().to_string(), text::read(file)?);
-    let mut keys = json_file::values(&name, &text)?.into_iter().peekable();
-    let mut count = 0;
-    loop {
-        let (mut items, mut bytes) = (Vec::new(), 0_usize);
-        while let Some(key) = keys.next_if(|key| {
-            let fits =
-                items.len() < REQUEST_KEYS_MAX && bytes + key.get().len() < REQUEST_BYTES_MAX;
-            fits || items.is_empty()
-        }) {
-            bytes += key.get().len() + 1;
-            let number = count + items.len() + 1;
+    let keys = json_file::values(&name, &text)?;
+    let batches = json_file::batches(&keys, REQUEST_KEYS_MAX, REQUEST_BYTES_MAX, |it| it);
+    let (mut count, mut answer) = (0, Value::Null);
+    // An empty file still resets the state.
+    for batch in batches.chain(keys.is_empty().then_some(&keys[..])) {
+        let mut items: Vec<Value> = Vec::new();
+        for key in batch {
+            count += 1;
             let item = serde_json::from_str(key.get());
-            let item: Value = item.with_context(|| format!("{name}: key {number} is not valid"))?;
-            items.push(item);
+            items.push(item.with_context(|| format!("{name}: key {count} is not valid"))?);
         }
-        count += items.len();
         let body = json!({"items": items, "reset": resets});
-        let answer = client.post(endpoint.clone(), &body).await?;
+        answer = client.post(endpoint.clone(), &body).await?;
         resets = false;
-        if keys.peek().is_none() {
-            let Size { keys } = decode(&answer)?;
-            let sentence = format!("keys imported: {count}; keys in total: {keys}");
-            return out.done(&sentence, &answer);
-        }
     }
+    let Size { keys } = decode(&answer)?;
+    let sentence = format!("keys imported: {count}; keys in total: {keys}");
+    out.done(&sentence, &answer)
 }
 
 #[cfg(test)]

@@ -58,17 +58,10 @@ macro_rules! text_of {
     };
 }
 
-impl World {
-    /// The name of the world in the contract.
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Filter => "filter",
-            Self::Router => "router",
-            Self::Transform => "transform",
-            Self::Stateful => "stateful",
-            Self::Admission => "admission",
-        }
-    }
+/// The name of a world in the contract, or of a language's folder below [`SDK`].
+pub(super) fn name_of(choice: &impl ValueEnum) -> String {
+    let value = choice.to_possible_value().expect("no choice is skipped");
+    value.get_name().to_owned()
 }
 
 impl Language {
@@ -111,16 +104,6 @@ impl Language {
             Self::C => "plugin.c",
             Self::Javascript => "index.js",
             Self::Python => "plugin.py",
-        }
-    }
-
-    /// Where the SDK of the language is below [`SDK`].
-    pub(super) fn folder(self) -> &'static str {
-        match self {
-            Self::Rust => "rust",
-            Self::C => "c",
-            Self::Javascript => "javascript",
-            Self::Python => "python",
         }
     }
 }

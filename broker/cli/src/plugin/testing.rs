@@ -33,7 +33,7 @@ as one batch and then one at a time. No running broker is needed.
 Examples:
   millrace plugin test
   millrace plugin test country.wasm --cases tests/country.json")]
-pub(super) struct TestArgs {
+pub(crate) struct TestArgs {
     /// Plugin directory or component file
     #[arg(default_value = ".")]
     plugin: PathBuf,
@@ -117,13 +117,7 @@ async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Ve
     let mut client = Client::new(broker.url())?;
     process::wait_until_ready(&mut client).await?;
     let plugin: PluginVersion = "test@0.0.0".parse().map_err(Usage::new)?;
-    remote::upload(
-        &mut client,
-        Method::PUT,
-        remote::endpoint(&plugin),
-        component,
-    )
-    .await?;
+    remote::upload(&mut client, Method::PUT, plugin.endpoint(), component, None).await?;
     let mut decided = Vec::new();
     for (file, cases) in files.iter().zip(trials) {
         let answer = trial::run(&mut client, &plugin, &cases).await;

@@ -14,7 +14,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use crate::choice::{JsonArg, PluginVersion};
-use crate::client::{Client, Endpoint, Payload};
+use crate::client::{Client, Payload};
 use crate::failure::Usage;
 use crate::output::{self, Output, Verbatim};
 use crate::response::decode;
@@ -28,7 +28,7 @@ Examples:
 Format of a test file:
   {\"config\": {}, \"destinations\": [\"eu\", \"us\"], \"cases\": [
     {\"name\": \"France\", \"event\": {\"data\": {\"country\": \"fr\"}}, \"expect\": {\"to\": [\"eu\"]}}]}")]
-pub(super) struct TryArgs {
+pub(crate) struct TryArgs {
     /// Name and version
     plugin: PluginVersion,
     /// File of events and expected results
@@ -100,10 +100,9 @@ pub(super) async fn run(
     plugin: &PluginVersion,
     trial: &str,
 ) -> Result<Verbatim> {
-    let versions = Endpoint::of(["v1", "plugins", &plugin.name, "versions", &plugin.version]);
     let headers = [("content-type", "application/json")];
     let body = Payload::bytes(output::compact(trial));
-    let response = client.send(Method::POST, versions.then("try"), &headers, body);
+    let response = client.send(Method::POST, plugin.endpoint().then("try"), &headers, body);
     Ok(Verbatim::parse(&response.await?.body)?)
 }
 

@@ -5,8 +5,8 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use hyper::Method;
 use millrace_trust::text;
-use serde_json::json;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint, Payload};
 use crate::failure::Problem;
@@ -55,29 +55,19 @@ pub(super) async fn post(
     let bar = output::progress(events.len() as u64, "events", "sending");
     let mut tally = Tally::default();
     let mut first = 0;
-    while first < events.len() {
-        let end = first + take(&events[first..]);
+    for batch in batches(&events) {
         tally
-            .request(client, endpoint, &events[first..end], first, headers)
+            .request(client, endpoint, batch, first, headers)
             .await?;
-        bar.inc((end - first) as u64);
-        first = end;
+        bar.inc(batch.len() as u64);
+        first += batch.len();
     }
     bar.finish_and_clear();
     tally.report(out)
 }
 
-/// How many of these events go into the next request; one too large for any goes alone, for the
-/// broker to refuse.
-fn take(events: &[&RawValue]) -> usize {
-    let mut bytes = 0;
-    for (count, event) in events.iter().take(REQUEST_EVENTS_MAX).enumerate() {
-        bytes += event.get().len() + 1;
-        if bytes > REQUEST_BYTES_MAX && count > 0 {
-            return count;
-        }
-    }
-    events.len().min(REQUEST_EVENTS_MAX)
+fn batches<'a, 't>(events: &'a [&'t RawValue]) -> impl Iterator<Item = &'a [&'t RawValue]> {
+    json_file::batches(events, REQUEST_EVENTS_MAX, REQUEST_BYTES_MAX, |it| it)
 }
 
 impl Tally {
@@ -107,17 +97,19 @@ impl Tally {
         let answer = client
             .exchange(Method::POST, endpoint.clone(), &all, Payload::bytes(body))
             .await?;
-        match decode::<Published>(&answer.json()?) {
+        let json = answer.json()?;
+        match decode::<Published>(&json) {
             Ok(published) => {
                 for (at, result) in published.messages.into_iter().enumerate() {
                     self.count(first + at, result);
                 }
             }
             Err(error) if answer.status.is_success() => return Err(error),
-            Err(_) => {
-                let problem = Problem::read(answer.status.as_u16(), &answer.body);
-                self.refused(first, events.len() as u64, problem);
-            }
+            Err(_) => self.refused(
+                first,
+                events.len() as u64,
+                decode(&json).unwrap_or_default(),
+            ),
         }
         Ok(())
     }
@@ -138,13 +130,7 @@ impl Tally {
     }
 
     fn report(self, out: Output) -> Result<()> {
-        let errors = Vec::from_iter(self.errors.iter().map(|(index, error)| {
-            let mut shown = json!({ "event": index, "code": error.code, "detail": error.detail });
-            if let Some(pointer) = &error.pointer {
-                shown["pointer"] = json!(pointer);
-            }
-            shown
-        }));
+        let errors = Vec::from_iter(self.errors.iter().map(|(at, error)| shown(*at, error)));
         let json = json!({
             "accepted": self.accepted, "deliveries": self.deliveries, "failed": self.failed,
             "errors": errors,
@@ -174,6 +160,16 @@ impl Tally {
         }
         bail!(text)
     }
+}
+
+/// An error for JSON output. The response of a proxy may have neither code nor detail.
+fn shown(index: usize, error: &Problem) -> Value {
+    let [code, detail] = [&error.code, &error.detail].map(|it| (!it.is_empty()).then_some(it));
+    let mut shown = json!({ "event": index, "code": code, "detail": detail });
+    if let Some(pointer) = &error.pointer {
+        shown["pointer"] = json!(pointer);
+    }
+    shown
 }
 
 #[cfg(test)]
@@ -242,17 +238,14 @@ mod tests {
 
     #[test]
     fn requests_keep_both_limits() {
-        let small = "{}\n".repeat(2500);
-        let events = split(&small).expect("events");
-        assert_eq!(
-            (take(&events), take(&events[1000..]), take(&events[2000..])),
-            (1000, 1000, 500)
-        );
-        let large = format!("\"{}\"\n", "x".repeat(REQUEST_BYTES_MAX / 2)).repeat(3);
-        let events = split(&large).expect("events");
-        assert_eq!(take(&events), 1);
-        let too_large = format!("\"{}\"\n", "x".repeat(REQUEST_BYTES_MAX * 2)).repeat(2);
-        assert_eq!(take(&split(&too_large).expect("events")), 1);
+        let sizes = |text: String| {
+            let events = split(&text).expect("events");
+            Vec::from_iter(batches(&events).map(<[_]>::len))
+        };
+        let event = |bytes: usize| format!("\"{}\"\n", "x".repeat(bytes));
+        assert_eq!(sizes("{}\n".repeat(2500)), [1000, 1000, 500]);
+        assert_eq!(sizes(event(REQUEST_BYTES_MAX / 2).repeat(3)), [1, 1, 1]);
+        assert_eq!(sizes(event(REQUEST_BYTES_MAX * 2).repeat(2)), [1, 1]);
     }
 
     #[test]
@@ -264,5 +257,7 @@ mod tests {
         tally.count(1, decode(&rejected).expect("a result"));
         assert_eq!((tally.accepted, tally.deliveries, tally.failed), (1, 2, 1));
         assert_eq!(tally.errors[0].0, 1);
+        let expected = json!({"event": 1, "code": null, "detail": null});
+        assert_eq!(shown(1, &Problem::default()), expected);
     }
 }

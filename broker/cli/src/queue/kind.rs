@@ -7,7 +7,7 @@ use crate::failure;
 
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum QueueKind {
+pub(crate) enum QueueKind {
     /// Approximately in arrival order
     Standard,
     /// In order per `partitionkey`: each event waits until the previous one is acknowledged

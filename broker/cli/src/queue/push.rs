@@ -1,6 +1,6 @@
 //! The options of a queue that posts its messages to an endpoint.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use millrace_trust::ClientTls;
@@ -91,8 +91,7 @@ impl PushConfig {
         let Some(file) = &self.push_secret_file else {
             return Ok(None);
         };
-        let text = millrace_trust::text::read(file);
-        let text = text.map_err(|error| Usage::new(format!("--push-secret-file: {error}")))?;
+        let text = read("--push-secret-file", file)?;
         Ok(Some(text.split_whitespace().map(str::to_owned).collect()))
     }
 
@@ -100,8 +99,7 @@ impl PushConfig {
         let Some(file) = &self.push_header_file else {
             return Ok(None);
         };
-        let text = millrace_trust::text::read(file);
-        let text = text.map_err(|error| Usage::new(format!("--push-header-file: {error}")))?;
+        let text = read("--push-header-file", file)?;
         let mut headers = Map::new();
         for (at, line) in text.lines().map(str::trim).enumerate() {
             if line.is_empty() || line.starts_with('#') {
@@ -127,8 +125,7 @@ impl PushConfig {
         let Some(file) = &self.push_ca else {
             return Ok(None);
         };
-        let text = millrace_trust::text::read(file);
-        let text = text.map_err(|error| Usage::new(format!("--push-ca: {error}")))?;
+        let text = read("--push-ca", file)?;
         if text.trim().is_empty() {
             return Ok(Some(String::new()));
         }
@@ -139,22 +136,19 @@ impl PushConfig {
     }
 }
 
+fn read(flag: &str, file: &Path) -> Result<String, Usage> {
+    millrace_trust::text::read(file).map_err(|error| Usage::new(format!("{flag}: {error}")))
+}
+
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use serde_json::json;
 
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        push: PushConfig,
-    }
+    use crate::testing::parse;
 
     fn setting(line: &[&str], present: &Value) -> Result<Option<Value>, Usage> {
-        let line = Line::try_parse_from([&["x"], line].concat()).expect("a right command line");
-        line.push.setting(present)
+        parse::<PushConfig>(line).setting(present)
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::response::{Queue, decode};
 const STEP_MAX: u64 = 1_000;
 
 #[derive(Debug, Args)]
-pub(super) struct RedriveArgs {
+pub(crate) struct RedriveArgs {
     /// Name of the dead-letter queue
     name: String,
     /// Move the events to this queue instead of their source queues
@@ -64,9 +64,7 @@ impl RedriveArgs {
             let body = Fields::default()
                 .with("to", self.to.as_ref())
                 .with("max", Some(step));
-            let answer = client
-                .post(endpoint.clone(), &Value::Object(body.0))
-                .await?;
+            let answer = client.post(endpoint.clone(), &body).await?;
             let now = decode::<Moved>(&answer)?.moved;
             moved += now;
             if now < step {
@@ -88,7 +86,7 @@ impl RedriveArgs {
             .with("to", self.to.as_ref())
             .with("max", self.max)
             .with("per_second", self.per_second);
-        let body = Value::Object(body.0);
+
         let started = client.post(self.redrives(), &body).await?;
         let Task { id, .. } = decode(&started)?;
         let cancel = format!("queue redrive --cancel {id}");

@@ -17,7 +17,7 @@ use crate::response::decode;
 use crate::subscription::Destination;
 
 #[derive(Debug, Args)]
-pub(super) struct PrepareArgs {
+pub(crate) struct PrepareArgs {
     /// Name of the queue that holds the transaction
     name: String,
     /// Event data, as JSON or text
@@ -34,7 +34,7 @@ pub(super) struct PrepareArgs {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct EndArgs {
+pub(crate) struct EndArgs {
     /// Name of the queue that holds the transaction
     name: String,
     /// Transaction ID, from `queue prepare`

@@ -3,7 +3,6 @@
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::Name;
 use crate::choice::Start;
@@ -41,7 +40,7 @@ impl RunArgs {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct ReplayArgs {
+pub(crate) struct ReplayArgs {
     #[command(flatten)]
     name: Name,
     /// Sequence number or time to resume from; a position ahead of the cursor skips events
@@ -67,7 +66,7 @@ impl ReplayArgs {
             .with("from", Some(&self.from))
             .with("to", self.to)
             .with("ids", self.new_ids.then_some("new"));
-        let body = Value::Object(body.0);
+
         let answer = client.post(endpoint(&self.name, "replay"), &body).await?;
         let Name { topic, name } = &self.name;
         let Cursor { next, lag } = decode(&answer)?;

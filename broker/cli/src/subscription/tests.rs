@@ -1,8 +1,7 @@
 //! The options of subscriptions become the fields of the API.
 
-use clap::Parser;
-
 use super::*;
+use crate::testing::{parse, try_parse};
 
 #[test]
 fn a_topic_and_a_subscription_stand_apart() {
@@ -11,15 +10,8 @@ fn a_topic_and_a_subscription_stand_apart() {
     assert!(told.ends_with("orders all"), "{told}");
 }
 
-#[derive(Debug, Parser)]
-struct Line {
-    #[command(flatten)]
-    config: SubscriptionConfig,
-}
-
 fn fields(line: &[&str], present: &Value) -> Result<Value, Usage> {
-    let line = Line::try_parse_from([&["x"], line].concat()).expect("a right command line");
-    line.config
+    parse::<SubscriptionConfig>(line)
         .fields(present)
         .map(|fields| Value::Object(fields.0))
 }
@@ -70,9 +62,10 @@ fn options_become_the_contracts_fields() {
 
 #[test]
 fn two_targets_or_two_filters_are_refused() {
-    assert!(Line::try_parse_from(["x", "--to", "q", "--destination", "a=t"]).is_err());
-    assert!(Line::try_parse_from(["x", "--to", "q", "--to", "r"]).is_err());
-    assert!(Line::try_parse_from(["x", "--tags", "a", "--keys", "b"]).is_err());
+    let try_parse = try_parse::<SubscriptionConfig>;
+    assert!(try_parse(&["--to", "q", "--destination", "a=t"]).is_err());
+    assert!(try_parse(&["--to", "q", "--to", "r"]).is_err());
+    assert!(try_parse(&["--tags", "a", "--keys", "b"]).is_err());
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::output::Output;
 use crate::response::{Page, decode};
 
 #[derive(Debug, Args)]
-pub(super) struct EventsArgs {
+pub(crate) struct EventsArgs {
     /// Name of the topic
     name: String,
     /// Start at this sequence number

@@ -6,12 +6,13 @@ use clap::Command;
 use clap::builder::StyledStr;
 
 /// The commands in the order in which a newcomer needs them: the title of a group, the commands
-/// that are explained, and the rarer ones, which are only named.
+/// that are explained, and the rarer ones, which are only named. The first group also names every
+/// command that is not listed here, such as that of a new resource.
 const GROUPS: [(&str, &str, &str); 4] = [
     (
         "Run and configure a broker",
         "serve cluster queue topic subscription plugin schedule alarm",
-        "notifier silence",
+        "",
     ),
     (
         "Events",
@@ -44,13 +45,22 @@ pub(super) fn grouped(command: Command) -> Command {
     let mut template = "{about-with-newline}{usage-heading} {usage}; for details, run \
                         `millrace help COMMAND`\n"
         .to_owned();
+    let listed = GROUPS
+        .map(|(_, explained, named)| format!("{explained} {named}"))
+        .join(" ");
+    let shown = command.get_subcommands().filter(|it| !it.is_hide_set());
+    let mut unlisted = Vec::from_iter(shown.map(Command::get_name));
+    unlisted.retain(|name| !listed.split(' ').any(|it| it == *name));
     for (group, explained, named) in GROUPS {
         let _ = write!(template, "\n{header}{group}:{header:#}\n");
         for name in explained.split(' ') {
             let about = about(&command, name);
             let _ = writeln!(template, "  {literal}{name:13}{literal:#} {about}");
         }
-        let named = named.replace(' ', ", ");
+        let named = named
+            .split_whitespace()
+            .chain(std::mem::take(&mut unlisted));
+        let named = Vec::from_iter(named).join(", ");
         let _ = writeln!(template, "  also: {literal}{named}{literal:#}");
     }
     let _ = write!(template, "\n{FIRST_STEPS}");

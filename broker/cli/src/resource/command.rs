@@ -1,0 +1,166 @@
+//! The command of a named resource: `create`, `list`, `show`, `update` and `delete`, and the verbs
+//! that only this kind has.
+
+use std::marker::PhantomData;
+
+use anyhow::{Context as _, Result};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
+use serde_json::Value;
+
+use super::{Collection, Fields, Kind, ListArgs};
+use crate::failure::Usage;
+use crate::{ClientArgs, choice};
+
+/// The options of `create` and `update` for one kind of resource.
+pub(crate) trait Resource: Args {
+    const KIND: Kind;
+
+    /// The fields that were given. `present` is the current configuration, or `null` in `create`.
+    fn fields(&self, present: &Value) -> Result<Fields, Usage>;
+
+    /// The fields that an update removes, because the given ones exclude them.
+    fn replaced(&self) -> &[&str] {
+        &[]
+    }
+
+    async fn create(&self, all: &mut Collection, name: &str) -> Result<()> {
+        all.create(name, self.fields(&Value::Null)?).await
+    }
+}
+
+/// Additional verbs of a kind. One with the name of a standard verb replaces it.
+pub(crate) trait Verbs: Subcommand {
+    async fn run(self, all: &mut Collection) -> Result<()>;
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NoVerbs {}
+
+impl Verbs for NoVerbs {
+    async fn run(self, _: &mut Collection) -> Result<()> {
+        match self {}
+    }
+}
+
+/// A parsed command. It is not derived, since its flags depend on the [`Kind`].
+#[derive(Debug)]
+pub(crate) struct ResourceArgs<R, V = NoVerbs>(ArgMatches, PhantomData<(R, V)>);
+
+impl<R: Resource, V: Verbs> ResourceArgs<R, V> {
+    pub(crate) async fn run(self) -> Result<()> {
+        let mut all = Collection::open(&ClientArgs::from_arg_matches(&self.0)?, &R::KIND)?;
+        let (verb, given) = self.0.subcommand().context("a subcommand is required")?;
+        if V::has_subcommand(verb) {
+            return V::from_arg_matches(&self.0)?.run(&mut all).await;
+        }
+        if verb == "list" {
+            return all.list(&ListArgs::from_arg_matches(given)?).await;
+        }
+        let name = given.get_one::<String>(name(&R::KIND).get_id().as_str());
+        let name = name.context("a name is required")?;
+        if R::KIND.is_per_topic
+            && let Some(topic) = given.get_one::<String>(TOPIC)
+        {
+            all.endpoint = all.of_topic(topic);
+        }
+        match verb {
+            "create" => R::from_arg_matches(given)?.create(&mut all, name).await,
+            "show" => all.show(name).await,
+            "update" => {
+                let config = R::from_arg_matches(given)?;
+                let unset = R::KIND.unset.and_then(|_| given.get_many::<String>(UNSET));
+                let mut unset = Vec::from_iter(unset.into_iter().flatten().map(String::as_str));
+                unset.extend(config.replaced());
+                all.update(name, |it| config.fields(it), &unset).await
+            }
+            _ => {
+                let flag = R::KIND.delete_flag.map(|(flag, _)| flag);
+                all.delete(name, flag.filter(|it| given.get_flag(it))).await
+            }
+        }
+    }
+}
+
+impl<R, V> FromArgMatches for ResourceArgs<R, V> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self(matches.clone(), PhantomData))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.clone_from(matches);
+        Ok(())
+    }
+}
+
+impl<R: Resource, V: Verbs> Args for ResourceArgs<R, V> {
+    fn augment_args(parent: Command) -> Command {
+        let own = V::augment_subcommands(Command::new("own"));
+        with_verbs(parent, standard_verbs(&R::KIND, R::augment_args), &own)
+    }
+
+    fn augment_args_for_update(parent: Command) -> Command {
+        Self::augment_args(parent)
+    }
+}
+
+const TOPIC: &str = "topic";
+const UNSET: &str = "unset";
+
+fn with_verbs(parent: Command, mut verbs: Vec<Command>, own: &Command) -> Command {
+    for verb in own.get_subcommands().cloned() {
+        match verbs.iter().position(|it| it.get_name() == verb.get_name()) {
+            Some(at) => verbs[at] = verb,
+            None => verbs.push(verb),
+        }
+    }
+    let verbs = verbs.into_iter().enumerate();
+    ClientArgs::augment_args(parent)
+        .subcommands(verbs.map(|(at, verb)| verb.display_order(at)))
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+}
+
+fn standard_verbs(kind: &Kind, options: fn(Command) -> Command) -> Vec<Command> {
+    let topic = kind.is_per_topic.then(|| {
+        let topic = Arg::new(TOPIC).required(true).value_parser(choice::topic);
+        topic.value_name("TOPIC").help("Name of the topic")
+    });
+    let named = |verb: &'static str| Command::new(verb).args(topic.clone()).arg(name(kind));
+    let unset = kind.unset.map(|(value_name, help)| {
+        let unset = Arg::new(UNSET).long(UNSET).action(ArgAction::Append);
+        unset.value_name(value_name).help(help).help_heading(None)
+    });
+    let flag = kind.delete_flag.map(|(flag, help)| {
+        let flag = Arg::new(flag).long(flag).action(ArgAction::SetTrue);
+        flag.help(help)
+    });
+    let create = options(named("create")).after_help(kind.examples);
+    let update = options(named("update")).after_help(kind.update_examples);
+    let list = ListArgs::augment_args(Command::new("list"));
+    let is_vowel = kind.noun.starts_with(['a', 'e', 'i', 'o']);
+    let one = format!("{} {}", if is_vowel { "an" } else { "a" }, kind.noun);
+    let verbs = [
+        (create, format!("Create {one}")),
+        (list, format!("List {}", kind.path)),
+        (named("show"), format!("Show {one}")),
+        (update.args(unset), format!("Update {one}")),
+        (named("delete").args(flag), format!("Delete {one}")),
+    ];
+    Vec::from(verbs.map(|(verb, default)| {
+        let own = kind.help.iter().find(|(name, _)| *name == verb.get_name());
+        let own = own.map(|(_, text)| *text);
+        let summary = own.and_then(|text| text.split(".\n\n").next());
+        verb.about(summary.map_or(default, str::to_owned))
+            .long_about(own.filter(|_| own != summary))
+    }))
+}
+
+/// The argument that names a resource.
+fn name(kind: &Kind) -> Arg {
+    let (id, value_name, help) = match kind.name {
+        Some((value_name, help)) => (value_name, value_name, help.to_owned()),
+        None => ("name", "NAME", format!("Name of the {}", kind.noun)),
+    };
+    let name = Arg::new(id).required(true);
+    name.value_name(value_name).help(help)
+}
