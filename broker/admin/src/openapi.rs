@@ -21,8 +21,7 @@ use utoipa::openapi::{
 };
 
 /// `GET /openapi.json`.
-pub(crate) async fn show(call: Call, routes: &[Route]) -> Result<Response, Failure> {
-    call.query()?;
+pub(crate) async fn show(_: Call, routes: &[Route]) -> Result<Response, Failure> {
     Ok(json::raw(StatusCode::OK, text(routes)))
 }
 

@@ -77,7 +77,7 @@ fn table() -> Vec<Route> {
         get("/v1/topics/{topic}/events/{sequence}", "get_event", events::show).query(events::SHOW).gives::<EventView<'_>>(200).refuses(ASK),
 
         get("/v1/topics/{topic}/subscriptions", "list_subscriptions", subscription::list).query(COUNTED_PAGE).gives::<Page<SubscriptionView<'_>>>(200).refuses(READ),
-        get("/v1/subscriptions", "list_all_subscriptions", subscription::list_all).query(COUNTED_PAGE).gives::<Page<SubscriptionView<'_>>>(200).refuses(READ),
+        get("/v1/subscriptions", "list_all_subscriptions", subscription::list).query(COUNTED_PAGE).gives::<Page<SubscriptionView<'_>>>(200).refuses(READ),
         get("/v1/topics/{topic}/subscriptions/{subscription}", "get_subscription", subscription::show).versioned().gives::<SubscriptionView<'_>>(200).refuses(READ),
         put("/v1/topics/{topic}/subscriptions/{subscription}", "put_subscription", subscription::put).versioned().takes::<SubscriptionConfig>(true).gives::<SubscriptionView<'_>>(200).gives::<SubscriptionView<'_>>(201).refuses(CHANGE),
         delete("/v1/topics/{topic}/subscriptions/{subscription}", "delete_subscription", subscription::delete).versioned().gives_nothing(204).refuses(DELETE),

@@ -212,7 +212,7 @@ async fn a_long_poll_that_waits_holds_little() {
         exchange: Arc::default(),
         permit: Permit::default(),
     };
-    let bytes = size_of_val(&*(route.handler)(call));
+    let bytes = size_of_val(&*route.handle(call));
     // Two KiB, who asks from where by which protocol and in which account, and a place among the
     // consumers of the queue.
     assert!(bytes <= 2 * 1024 + 384, "{bytes} bytes");

@@ -25,7 +25,6 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 
 /// Leads to the console.
 pub(crate) async fn lead(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     check(&call)?;
     Ok(redirect())
 }
@@ -46,7 +45,6 @@ pub(crate) async fn file(call: Call) -> Result<Response, Failure> {
 }
 
 async fn serve(call: &Call, name: &str) -> Result<Response, Failure> {
-    call.query()?;
     check(call)?;
     give(&call.head.headers, name).await
 }

@@ -35,7 +35,6 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 
 /// Leads to the documentation.
 pub(crate) async fn lead(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     find(&call, INDEX)?;
     Ok(files::redirect(PATH))
 }
@@ -51,7 +50,6 @@ pub(crate) async fn file(call: Call) -> Result<Response, Failure> {
 }
 
 async fn serve(call: &Call, name: &str) -> Result<Response, Failure> {
-    call.query()?;
     let file = find(call, name)?;
     let ending = file.name.rsplit('.').next();
     let media_type = ENDINGS.iter().position(|it| Some(*it) == ending);

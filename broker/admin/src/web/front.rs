@@ -50,7 +50,6 @@ const COMMANDS: [&str; 5] = [
 /// Shows the page in the form that the client likes best. A browser gets the console in its place,
 /// where there is one.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let headers = &call.head.headers;
     let scheme = match call.gateway.config().tls {
         Some(_) => "https",

@@ -96,6 +96,11 @@ impl Call {
         self.name(name)
     }
 
+    /// The topic and subscription that the path names.
+    pub fn subscription(&self) -> (&str, &str) {
+        (self.param("topic"), self.param("subscription"))
+    }
+
     /// The `sequence` of the path.
     ///
     /// # Errors

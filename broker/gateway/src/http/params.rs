@@ -32,7 +32,7 @@ impl Params {
     }
 
     /// The part that the route names `name`, of the path that this was read from.
-    pub(crate) fn get<'a>(&'a self, path: &'a str, name: &str) -> Option<&'a str> {
+    pub fn get<'a>(&'a self, path: &'a str, name: &str) -> Option<&'a str> {
         let mut named = self.iter(path).filter(|(key, _)| *key == name);
         named.next().map(|(_, text)| text)
     }

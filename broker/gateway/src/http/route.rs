@@ -1,7 +1,7 @@
 //! One route: its path, its handler, and what the served document says of both.
 
 use std::fmt;
-use std::future::Future;
+use std::future::{Future, ready};
 
 use futures::future::BoxFuture;
 use http::Method;
@@ -21,7 +21,7 @@ pub const VERB: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503, 504
 pub type Handled = BoxFuture<'static, Result<Response, Failure>>;
 
 /// What handles a request.
-pub type Handler = Box<dyn Fn(Call) -> Handled + Send + Sync>;
+type Handler = Box<dyn Fn(Call) -> Handled + Send + Sync>;
 
 /// One route.
 pub struct Route {
@@ -31,8 +31,7 @@ pub struct Route {
     pub path: &'static str,
     /// Its `operationId`.
     pub id: &'static str,
-    /// Produces the response.
-    pub handler: Handler,
+    handler: Handler,
     /// Its place in the table.
     pub index: usize,
     /// The query parameters that it accepts.
@@ -103,6 +102,17 @@ impl Route {
             gives: Vec::new(),
             refuses: &[],
         }
+    }
+
+    /// Runs the handler. A route without query parameters refuses any here; the handlers of other
+    /// routes parse the query themselves.
+    pub fn handle(&self, call: Call) -> Handled {
+        if self.query.is_empty()
+            && let Err(failure) = call.query()
+        {
+            return Box::pin(ready(Err(failure)));
+        }
+        (self.handler)(call)
     }
 
     /// Accepts these query parameters.

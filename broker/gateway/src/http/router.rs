@@ -127,7 +127,7 @@ impl Router {
             permit: Permit::default(),
         };
         call.enter()?;
-        (route.handler)(call).await
+        route.handle(call).await
     }
 }
 

@@ -205,7 +205,7 @@ fn handle(
     };
     match caller {
         Caller::Known(_) => match call.enter() {
-            Ok(()) => (route.handler)(call),
+            Ok(()) => route.handle(call),
             Err(failure) => Box::pin(ready(Err(failure))),
         },
         Caller::Unsure(proof) => Box::pin(enter_unsure(route, call, proof)),
@@ -232,7 +232,7 @@ async fn enter_unsure(
         call.permit = admit(&call.gateway, route)?;
     }
     call.enter()?;
-    (route.handler)(call).await
+    route.handle(call).await
 }
 
 /// What an answer takes from its request, whatever it says.

@@ -27,7 +27,6 @@ fn owner(call: &Call) -> Result<PolicyOwner, Failure> {
 
 /// Shows the policy.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let owner = owner(&call)?;
     let policy = call
         .service()
@@ -39,7 +38,6 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 
 /// Sets the policy.
 pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let owner = owner(&call)?;
     let config = read_config(&mut call, owner.name()).await?;
     let precondition = etag::precondition(&call.head.headers)?;
@@ -54,7 +52,6 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
 
 /// Takes the policy away.
 pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let precondition = etag::precondition(&call.head.headers)?;
     let owner = owner(&call)?;
     let deleted =

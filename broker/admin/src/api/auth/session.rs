@@ -25,7 +25,6 @@ pub(crate) struct SessionView {
 
 /// Begins a session with the token of the request.
 pub(crate) async fn begin(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let token = token::sent_by(&call.head).ok_or_else(|| {
         let detail = "creating a session requires a token: send `Authorization: Bearer TOKEN`";
         token::challenged(Failure::new("unauthenticated", detail).at("authorization"))
@@ -56,7 +55,6 @@ pub(crate) async fn begin(call: Call) -> Result<Response, Failure> {
 
 /// Ends a session: the browser forgets the cookie.
 pub(crate) async fn end(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let mut response = json::empty(StatusCode::NO_CONTENT);
     let cookie = cookie::forgotten(&call.head);
     response.headers_mut().insert(SET_COOKIE, cookie);

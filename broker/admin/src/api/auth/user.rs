@@ -158,7 +158,6 @@ impl<'a> KeyView<'a> {
 
 /// Tells who asks.
 pub(crate) async fn me(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let me = call.service().auth().me(call.principal);
     let user = me.user.as_deref();
     let view = MeView {
@@ -195,7 +194,6 @@ pub(crate) async fn access(call: Call) -> Result<Response, Failure> {
 
 /// Lists the keys of a user.
 pub(crate) async fn keys(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let keys = call
         .service()
         .auth()
@@ -207,7 +205,6 @@ pub(crate) async fn keys(call: Call) -> Result<Response, Failure> {
 
 /// Makes a key, and shows its token for the only time.
 pub(crate) async fn add_key(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let user = call.name("user")?;
     let body: KeyBody = json::body(&mut call).await?;
     let config = key_config(&call, body)?;
@@ -231,7 +228,6 @@ pub(crate) async fn add_key(mut call: Call) -> Result<Response, Failure> {
 
 /// Deletes a key.
 pub(crate) async fn delete_key(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let key = call.param("key").parse().map(KeyId);
     let key = key.map_err(|_| bad_name("key", "the key id must be a number from the list of keys"));
     let (user, key): (Name, KeyId) = (call.name("user")?, key?);

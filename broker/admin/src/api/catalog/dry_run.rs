@@ -82,7 +82,6 @@ pub(crate) struct DryRunResult {
 
 /// Checks configuration requests with the caller's rights, and changes nothing.
 pub(crate) async fn run(mut call: Call, router: &'static Router) -> Result<Response, Failure> {
-    call.query()?;
     let text = json::read_up_to(&mut call, limit::DRY_RUN_BYTES_MAX).await?;
     let tree = Census::of(&text).tree_bytes().min(TREE_CHARGE_BYTES_MAX);
     call.permit.grow_to(text.len() + tree)?;

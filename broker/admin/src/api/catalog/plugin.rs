@@ -197,7 +197,6 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 
 /// Shows a plugin with its versions.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let plugin = call
         .service()
         .catalog()
@@ -234,7 +233,6 @@ pub(crate) async fn show_version(call: Call) -> Result<Response, Failure> {
 
 /// Stores a version. The path names it; what the component calls itself is for people.
 pub(crate) async fn put_version(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let name = call.name_other_than("plugin", "check")?;
     // Before a component is read, and before the broker tells which ones it takes.
     let plugin = Resource::Plugin(name.as_str());
@@ -278,7 +276,6 @@ async fn check_signature(call: &Call, component: &Bytes) -> Result<(), Failure> 
 
 /// Says what a component is, and stores nothing.
 pub(crate) async fn check(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let any = Resource::Plugin("");
     call.service()
         .auth()
@@ -300,7 +297,6 @@ pub(crate) async fn check(mut call: Call) -> Result<Response, Failure> {
 
 /// Deletes a version that no subscription uses.
 pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let name = call.name("plugin")?;
     let deleted =
         call.service()

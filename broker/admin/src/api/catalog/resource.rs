@@ -155,7 +155,6 @@ async fn show<R: Endpoint>(resource: &R, call: &Call) -> Result<Response, Failur
 }
 
 async fn put<R: Endpoint>(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let name = match R::RESERVED {
         Some(reserved) => call.name_other_than(R::KIND, reserved)?,
         None => call.name(R::KIND)?,

@@ -4,16 +4,14 @@ use std::borrow::Cow;
 
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::query::Query;
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::http::{etag, json, page};
 use millrace_gateway::problem::Failure;
 use millrace_gateway::response::Response;
 use millrace_model::SubscriptionConfig;
-use millrace_service::Subscribed;
 
 use crate::api::catalog::resource::read_config;
-use crate::api::catalog::usage::{ParkedCount, SubscriptionCounters};
+use crate::api::catalog::usage::{Counters, SubscriptionCounters};
 use crate::api::catalog::view::{Kind, View};
 
 /// A subscription as answers show it.
@@ -39,68 +37,47 @@ impl Kind for SubscriptionConfig {
     }
 }
 
-/// Lists the subscriptions of a topic, with `?usage=true` each with its counters.
+/// Lists the subscriptions of the topic in the path, or of all topics if the path has none.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let (service, topic) = (call.service(), call.param("topic"));
-    let found = service
-        .catalog()
-        .subscriptions(call.principal, topic, query.span());
-    let page = page::by_name(
-        &counted(&call, &query, Some(topic), found.await?).await?,
-        query.limit(),
-        |((_, subscription), _)| &subscription.name,
-        |((_, subscription), parked)| {
-            View::new(&subscription.name, &subscription.settings).counted(*parked)
-        },
-    );
-    Ok(json::answer(StatusCode::OK, &page))
-}
-
-/// Lists the subscriptions of all topics.
-pub(crate) async fn list_all(call: Call) -> Result<Response, Failure> {
-    let query = call.query()?;
-    let found = call
-        .service()
-        .catalog()
-        .all_subscriptions(call.principal, query.span());
-    let page = page::by_name(
-        &counted(&call, &query, None, found.await?).await?,
-        query.limit(),
-        |((route, subscription), _)| format!("{}/{}", route.topic.name, subscription.name),
-        |((route, subscription), parked)| {
-            let view = View::new(&subscription.name, &subscription.settings);
-            view.of(&route.topic.name).counted(*parked)
-        },
-    );
-    Ok(json::answer(StatusCode::OK, &page))
-}
-
-/// The subscriptions, each with the number of its parked events if the query asks for usage.
-async fn counted(
-    call: &Call,
-    query: &Query,
-    topic: Option<&str>,
-    found: Vec<Subscribed>,
-) -> Result<Vec<(Subscribed, Option<ParkedCount>)>, Failure> {
+    let (catalog, principal, span) = (call.service().catalog(), call.principal, query.span());
+    let topic = call.params.get(call.head.uri.path(), "topic");
+    let found = match topic {
+        Some(topic) => catalog.subscriptions(principal, topic, span).await?,
+        None => catalog.all_subscriptions(principal, span).await?,
+    };
     let mut parked = Vec::new();
     if query.flag("usage") {
-        let shown = &found[..found.len().min(query.limit() as usize)];
-        let (service, prefix) = (call.service(), query.span().prefix);
-        let counts = service
-            .catalog()
-            .parked_usage(call.principal, topic, prefix, shown);
-        parked = counts.await?;
+        let listed = &found[..found.len().min(span.limit as usize)];
+        parked = catalog
+            .parked_usage(principal, topic, span.prefix, listed)
+            .await?;
     }
     parked.resize(found.len(), None);
-    let parked = parked.into_iter().map(|count| count.map(ParkedCount));
-    Ok(found.into_iter().zip(parked).collect())
+    let counters = |parked| Counters::Subscription(SubscriptionCounters { parked });
+    let found: Vec<_> = found.into_iter().zip(parked).collect();
+    let page = page::by_name(
+        &found,
+        span.limit,
+        |((route, subscription), _)| match topic {
+            Some(_) => subscription.name.to_string(),
+            None => format!("{}/{}", route.topic.name, subscription.name),
+        },
+        |((route, subscription), parked)| {
+            let view = View::new(&subscription.name, &subscription.settings);
+            let view = view.counted(parked.map(counters));
+            match topic {
+                Some(_) => view,
+                None => view.of(&route.topic.name),
+            }
+        },
+    );
+    Ok(json::answer(StatusCode::OK, &page))
 }
 
 /// Shows a subscription.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let (topic, name) = (call.param("topic"), call.param("subscription"));
+    let (topic, name) = call.subscription();
     let found = call
         .service()
         .catalog()
@@ -112,7 +89,6 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 /// Creates or changes a subscription, once its plugin has accepted the configuration. A repeated
 /// request changes nothing.
 pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (topic, name) = (call.name("topic")?, call.name("subscription")?);
     let config = read_config(&mut call, &name).await?;
     let precondition = etag::precondition(&call.head.headers)?;
@@ -128,7 +104,6 @@ pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
 
 /// Deletes a subscription with its parked events.
 pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let precondition = etag::precondition(&call.head.headers)?;
     let (topic, name) = (call.name("topic")?, call.name("subscription")?);
     let deleted =

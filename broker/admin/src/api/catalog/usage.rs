@@ -27,7 +27,7 @@ pub(crate) struct TopicCounters {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SubscriptionCounters {
     /// Number of parked events, counted up to 1,000.
-    parked: u64,
+    pub(super) parked: u64,
 }
 
 impl From<QueueCounters> for Counters {
@@ -42,15 +42,5 @@ impl From<TopicUsage> for Counters {
             published: usage.published,
             kept: usage.kept,
         })
-    }
-}
-
-/// How many events a subscription has parked.
-#[derive(Clone, Copy)]
-pub(crate) struct ParkedCount(pub(crate) u64);
-
-impl From<ParkedCount> for Counters {
-    fn from(ParkedCount(parked): ParkedCount) -> Self {
-        Self::Subscription(SubscriptionCounters { parked })
     }
 }

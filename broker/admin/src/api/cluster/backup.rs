@@ -14,7 +14,6 @@ use millrace_service::Backup;
 
 /// Sends a backup. `millrace backup` writes it down, and sees whether it is whole.
 pub(crate) async fn take(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let sending = Sending {
         backup: call.service().admin().backup(call.principal).await?,
         exchange: Arc::clone(&call.exchange),

@@ -91,7 +91,6 @@ pub(crate) struct TransferBody {
 
 /// Shows the node and the groups, each as its leader sees it.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let status = call.service().admin().cluster(call.principal).await?;
     let member = |member: MemberStatus| Member {
         node: member.node,
@@ -122,7 +121,6 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 
 /// Adds a node: 202, since it catches up before it has a vote.
 pub(crate) async fn add(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let AddBody { node, address } = json::body(&mut call).await?;
     change(&call, MemberChange::Add { node, address }).await?;
     Ok(json::empty(StatusCode::ACCEPTED))
@@ -130,7 +128,6 @@ pub(crate) async fn add(mut call: Call) -> Result<Response, Failure> {
 
 /// Removes a node.
 pub(crate) async fn remove(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let node = call.param("node").parse().ok();
     let node = node.filter(|node| (1..=NODE_MAX).contains(node));
     let node = node.ok_or_else(|| {
@@ -146,7 +143,6 @@ pub(crate) async fn remove(call: Call) -> Result<Response, Failure> {
 
 /// Hands the leadership over.
 pub(crate) async fn transfer(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let TransferBody { node, group } = json::body(&mut call).await?;
     let group = group.map(GroupId);
     change(&call, MemberChange::Transfer { node, group }).await?;

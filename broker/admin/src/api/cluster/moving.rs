@@ -76,7 +76,6 @@ impl MoveView {
 
 /// Moves a queue: 202 while it is on the way, 200 when it is there.
 pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let MoveBody { queue, group } = json::body(&mut call).await?;
     let placed = call
         .service()

@@ -98,22 +98,20 @@ pub(crate) struct ReplayBody {
 
 /// Shows how far a subscription is.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let place = (call.param("topic"), call.param("subscription"));
+    let place = call.subscription();
     let found = call.service().jobs().cursor(call.principal, place).await?;
     Ok(answer(&found))
 }
 
 /// Has a subscription go through a part of the past again, or pass over events.
 pub(crate) async fn replay(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (body, key) = json::keyed_body::<ReplayBody>(&mut call).await?;
     let order = ReplayOrder {
         from: body.from,
         to: body.to,
         has_new_ids: matches!(body.ids, Ids::New),
     };
-    let place = (call.param("topic"), call.param("subscription"));
+    let place = call.subscription();
     let found = call
         .service()
         .jobs()

@@ -140,7 +140,6 @@ pub(crate) struct ParkedRedriveAnswer {
 
 /// Drops parked events for good: all, or those that the body names.
 pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (body, key) = json::keyed_body::<ParkedPurgeBody>(&mut call).await?;
     let (service, principal) = (call.service(), call.principal);
     ServiceError::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
@@ -185,7 +184,6 @@ fn sequences(named: Option<Vec<u64>>) -> Result<Option<BTreeSet<u64>>, ServiceEr
 
 /// Drops one parked event for good.
 pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let sequence = call.sequence()?;
     let dropped = call.service().messaging().discard_parked(
         call.principal,
@@ -223,7 +221,6 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 
 /// Shows one parked event, with what its plugin wrote.
 pub(crate) async fn show_one(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let sequence = call.sequence()?;
     let found = call
         .service()
@@ -243,7 +240,6 @@ pub(crate) async fn show_one(call: Call) -> Result<Response, Failure> {
 
 /// Plans parked events anew and delivers them, oldest first.
 pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (body, key) = json::keyed_body::<ParkedRedriveBody>(&mut call).await?;
     ServiceError::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
     let service = call.service();

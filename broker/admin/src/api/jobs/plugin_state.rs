@@ -107,7 +107,7 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
             limit: query.limit(),
         },
     };
-    let place = (call.param("topic"), call.param("subscription"));
+    let place = call.subscription();
     let page = call
         .service()
         .jobs()
@@ -126,11 +126,10 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 
 /// Sets keys, or has the plugin forget everything.
 pub(crate) async fn set(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let body: PluginStateBody = json::body(&mut call).await?;
     let items = body.items.into_iter().enumerate();
     let writes: Result<Vec<_>, ServiceError> = items.map(|(at, item)| write(at, item)).collect();
-    let place = (call.param("topic"), call.param("subscription"));
+    let place = call.subscription();
     let change = (body.reset, writes?);
     let set = call
         .service()

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream;
+use http::{Method, StatusCode};
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::exchange::{Exchange, Serving};
 use millrace_gateway::http::sse::{event, headed};
+use millrace_gateway::http::{accept, json};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::{Body, Response};
+use millrace_gateway::response::{Body, EVENTS, JSON, Response};
 use millrace_service::{LiveStreamPermit, Principal, Service, ServiceError};
 
 /// Something of a subscription that changes until it is over.
@@ -42,11 +44,16 @@ struct Progress<T> {
     _place: LiveStreamPermit,
 }
 
-/// Streams a thing as it is, and then each time that it has changed, until it is over.
+/// Responds with `found` as JSON. If the client prefers an event stream, it gets the current state
+/// and then every change until the job ends.
 ///
 /// # Errors
 /// `too_many_streams`.
-pub(crate) fn stream<T: Followed>(call: &Call, found: T) -> Result<Response, Failure> {
+pub(crate) fn respond<T: Followed>(call: &Call, found: T) -> Result<Response, Failure> {
+    let is_followed = accept::choose(&call.head.headers, &[JSON, EVENTS]) == 1;
+    if !is_followed || call.head.method == Method::HEAD {
+        return Ok(json::raw(StatusCode::OK, found.text()));
+    }
     let progress = Progress {
         _place: call.service().observe().open_live_stream(call.principal)?,
         service: call.service().clone(),

@@ -84,7 +84,6 @@ impl From<RedriveTask> for RedriveView {
 
 /// Begins a redrive.
 pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (body, key) = json::keyed_body::<StartRedriveBody>(&mut call).await?;
     let order = RedriveOrder {
         to: body.to,
@@ -101,7 +100,6 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
 
 /// Lists the last redrives of a queue.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let redrives = call
         .service()
         .jobs()
@@ -116,7 +114,6 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 
 /// Shows a redrive.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (id, queue) = (call.sequence()?, call.param("queue"));
     let task = call
         .service()
@@ -128,7 +125,6 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 
 /// Cancels a redrive.
 pub(crate) async fn stop(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (id, queue) = (call.sequence()?, call.param("queue"));
     let task = call
         .service()

@@ -19,14 +19,12 @@ pub(crate) struct Health {
 }
 
 /// Says that the process lives.
-pub(crate) async fn live(call: Call) -> Result<Response, Failure> {
-    call.query()?;
+pub(crate) async fn live(_: Call) -> Result<Response, Failure> {
     Ok(json::answer(StatusCode::OK, &Health { status: "ok" }))
 }
 
 /// Says whether the node can serve, and if not, why.
 pub(crate) async fn ready(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let reasons = call.service().admin().unready();
     if reasons.is_empty() {
         return Ok(json::answer(StatusCode::OK, &Health { status: "ok" }));
@@ -37,7 +35,6 @@ pub(crate) async fn ready(call: Call) -> Result<Response, Failure> {
 
 /// Gives the metrics of the process, in the format that the client likes best.
 pub(crate) async fn metrics(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     call.service().auth().may_measure(call.principal).await?;
     let format = accept::choose(&call.head.headers, FORMATS);
     let text = call.gateway.metrics().text(format)?;

@@ -117,8 +117,7 @@ pub(crate) struct Diagnosis {
 }
 
 /// Lists all series.
-pub(crate) async fn series(call: Call) -> Result<Response, Failure> {
-    call.query()?;
+pub(crate) async fn series(_: Call) -> Result<Response, Failure> {
     let of = |object| with_figures!(object, F => of::<F>().collect::<Vec<_>>());
     let items = Object::ALL.into_iter().flat_map(of).collect();
     Ok(json::answer(StatusCode::OK, &SeriesList { items }))
@@ -168,7 +167,6 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 
 /// Says why a queue is as it is.
 pub(crate) async fn diagnose(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let findings = call
         .service()
         .observe()

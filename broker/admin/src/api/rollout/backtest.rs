@@ -1,12 +1,12 @@
 //! `/v1/topics/{topic}/subscriptions/{subscription}/backtests`: plugin versions are compared with
 //! that of the subscription, and nothing is delivered.
 
-use http::{Method, StatusCode};
+use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::Page;
-use millrace_gateway::http::{accept, json, rfc3339};
+use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::{EVENTS, JSON, Response};
+use millrace_gateway::response::Response;
 use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask};
 use millrace_model::job::JobState;
 use millrace_service::{Principal, Service, ServiceError};
@@ -82,9 +82,8 @@ impl Followed for BacktestTask {
 
 /// Begins a backtest.
 pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let wanted: Backtest = json::exact_body(&mut call).await?;
-    let names = (call.param("topic"), call.param("subscription"));
+    let names = call.subscription();
     let task = call
         .service()
         .rollout()
@@ -98,8 +97,7 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
 
 /// Lists the last backtests of a subscription.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let names = (call.param("topic"), call.param("subscription"));
+    let names = call.subscription();
     let tasks = call
         .service()
         .rollout()
@@ -121,30 +119,18 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 
 /// Shows a backtest, or streams what becomes of it.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let (id, names) = (
-        call.sequence()?,
-        (call.param("topic"), call.param("subscription")),
-    );
+    let (id, names) = (call.sequence()?, call.subscription());
     let task = call
         .service()
         .rollout()
         .backtest(call.principal, names, id)
         .await?;
-    let is_followed = accept::choose(&call.head.headers, &[JSON, EVENTS]) == 1;
-    if is_followed && call.head.method != Method::HEAD {
-        return progress::stream(&call, task);
-    }
-    Ok(json::answer(StatusCode::OK, &BacktestView::from(&task)))
+    progress::respond(&call, task)
 }
 
 /// Cancels a backtest.
 pub(crate) async fn stop(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let (id, names) = (
-        call.sequence()?,
-        (call.param("topic"), call.param("subscription")),
-    );
+    let (id, names) = (call.sequence()?, call.subscription());
     let task = call
         .service()
         .rollout()

@@ -1,12 +1,12 @@
 //! `/v1/topics/{topic}/subscriptions/{subscription}/deployments`: which plugin versions a
 //! subscription had, another one, and the way back.
 
-use http::{Method, StatusCode};
+use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::Page;
-use millrace_gateway::http::{accept, etag, json, rfc3339};
+use millrace_gateway::http::{etag, json, rfc3339};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::{EVENTS, JSON, Response};
+use millrace_gateway::response::Response;
 use millrace_model::Name;
 use millrace_model::catalog::Subscription;
 use millrace_model::deployment::{Candidate, Deploy, Mode, OldState, Permissions, State};
@@ -178,8 +178,7 @@ impl Followed for DeploymentStatus {
 
 /// Lists the deployments that are remembered, newest first.
 pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let names = (call.param("topic"), call.param("subscription"));
+    let names = call.subscription();
     let found = call
         .service()
         .rollout()
@@ -194,24 +193,18 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 
 /// Shows a deployment, or streams what becomes of it.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let names = (call.param("topic"), call.param("subscription"));
+    let names = call.subscription();
     let which = which(&call)?;
     let found = call
         .service()
         .rollout()
         .deployment(call.principal, names, which);
     let found = found.await?;
-    let is_followed = accept::choose(&call.head.headers, &[JSON, EVENTS]) == 1;
-    if is_followed && call.head.method != Method::HEAD {
-        return progress::stream(&call, found);
-    }
-    Ok(json::answer(StatusCode::OK, &DeploymentView::from(&found)))
+    progress::respond(&call, found)
 }
 
 /// Gives a subscription another plugin, or a canary.
 pub(crate) async fn deploy(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let names = (call.name("topic")?, call.name("subscription")?);
     let wanted: Deploy = json::exact_body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
@@ -230,9 +223,8 @@ pub(crate) async fn deploy(mut call: Call) -> Result<Response, Failure> {
 
 /// What a plugin version may do for a subscription.
 pub(crate) async fn permissions(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let wanted: Candidate = json::body(&mut call).await?;
-    let names = (call.param("topic"), call.param("subscription"));
+    let names = call.subscription();
     let permissions = call
         .service()
         .catalog()
@@ -242,7 +234,6 @@ pub(crate) async fn permissions(mut call: Call) -> Result<Response, Failure> {
 
 /// Lets the canary or shadow handle all events.
 pub(crate) async fn promote(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let names = (call.name("topic")?, call.name("subscription")?);
     let body: ReasonBody = json::body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
@@ -257,7 +248,6 @@ pub(crate) async fn promote(mut call: Call) -> Result<Response, Failure> {
 
 /// Brings back the plugin from before a deployment.
 pub(crate) async fn roll_back(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let names = (call.name("topic")?, call.name("subscription")?);
     let body: ReasonBody = json::body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
@@ -291,7 +281,7 @@ async fn newest(
     let which = newest.map_or(DeploymentRef::Latest, |newest| {
         DeploymentRef::Number(newest.number)
     });
-    let names = (call.param("topic"), call.param("subscription"));
+    let names = call.subscription();
     let found = call
         .service()
         .rollout()

@@ -151,7 +151,6 @@ impl<'a> From<&'a RedoStatus> for RedoView<'a> {
 
 /// Begins a redo.
 pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (body, key) = json::keyed_exact_body::<RedoBody>(&mut call).await?;
     let order = RedoOrder {
         from: body.from,
@@ -159,7 +158,7 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
         with: body.with,
         is_dry: body.dry_run,
     };
-    let place = (call.param("topic"), call.param("subscription"));
+    let place = call.subscription();
     let redo = call
         .service()
         .rollout()
@@ -170,8 +169,7 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
 
 /// Shows the last redo of a subscription.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let place = (call.param("topic"), call.param("subscription"));
+    let place = call.subscription();
     let redo = call
         .service()
         .rollout()
@@ -182,8 +180,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 
 /// Cancels it.
 pub(crate) async fn stop(call: Call) -> Result<Response, Failure> {
-    call.query()?;
-    let place = (call.param("topic"), call.param("subscription"));
+    let place = call.subscription();
     let redo = call
         .service()
         .rollout()

@@ -60,7 +60,6 @@ impl<'a> From<&'a TrialResult> for TrialResultView<'a> {
 
 /// Tries a plugin version.
 pub(crate) async fn run(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let trial: Trial = json::body(&mut call).await?;
     let plugin = (&call.name("plugin")?, call.param("version"));
     let service = call.service();

@@ -140,7 +140,6 @@ pub(crate) struct ImportRefusal {
 
 /// Imports messages into a queue.
 pub(crate) async fn messages(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (service, principal) = (call.service().clone(), call.principal);
     let allowed = service
         .messaging()
@@ -167,7 +166,6 @@ pub(crate) async fn messages(mut call: Call) -> Result<Response, Failure> {
 
 /// Imports events into a parked list.
 pub(crate) async fn parked(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (service, principal) = (call.service().clone(), call.principal);
     service
         .messaging()

@@ -53,7 +53,6 @@ pub(crate) struct PurgedAnswer {
 
 /// Moves dead letters back.
 pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (RedriveBody { to, max }, key) = json::keyed_body(&mut call).await?;
     let request = RedriveRequest { to, max };
     let moved =
@@ -66,7 +65,6 @@ pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
 
 /// Drops everything in a queue.
 pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (NoFields {}, key) = json::keyed_body(&mut call).await?;
     let purged = call
         .service()
@@ -78,7 +76,6 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
 
 /// Deletes one message that no consumer has.
 pub(crate) async fn cancel(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let sequence = call.sequence()?;
     let cancelled =
         call.service()

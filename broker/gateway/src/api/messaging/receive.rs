@@ -89,7 +89,6 @@ pub(crate) struct ReceivedMessage {
 
 /// Leases messages.
 pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let body = json::read(&mut call).await?;
     call.keep_path_only();
     let begun = Instant::now();

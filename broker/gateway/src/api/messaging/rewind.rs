@@ -34,7 +34,6 @@ pub(crate) struct RewindAnswer {
 
 /// Brings acked messages back.
 pub(crate) async fn rewind(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (body, key) = json::keyed_body::<RewindBody>(&mut call).await?;
     let time = |text: &String| {
         let wrong = || Failure::new("out_of_range", "must be a time as in 2030-01-31T08:00:00Z");

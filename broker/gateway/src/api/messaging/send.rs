@@ -8,7 +8,6 @@ use crate::response::Response;
 
 /// Sends events to a queue.
 pub(crate) async fn send(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let service = call.service().clone();
     let queue = service
         .messaging()

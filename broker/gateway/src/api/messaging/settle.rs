@@ -172,7 +172,6 @@ async fn settle<'a>(
     texts: &'a [ReceiptText<'a>],
     settling: SettleAction,
 ) -> Result<(u32, Vec<FailedReceipt<'a>>), Failure> {
-    call.query()?;
     let receipts = texts.iter().map(|text| text.0.parse().ok()).collect();
     let queue = call.param("queue");
     let settled = call

@@ -65,7 +65,6 @@ pub(crate) struct CommittedEvent {
 
 /// Takes a transaction in.
 pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let most = call.gateway.config().request_bytes_max;
     let text = json::read_up_to(&mut call, most).await?;
     let body: PrepareBody<'_> = json::parse(&text)?;
@@ -93,7 +92,6 @@ pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
 
 /// Accepts the events of a transaction.
 pub(crate) async fn commit(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (service, sequence) = (call.service(), call.sequence()?);
     let accepted =
         service
@@ -109,7 +107,6 @@ pub(crate) async fn commit(call: Call) -> Result<Response, Failure> {
 
 /// Drops the events of a transaction.
 pub(crate) async fn roll_back(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let (service, sequence) = (call.service(), call.sequence()?);
     let ended =
         service

@@ -70,7 +70,6 @@ fn sealed(service: &Service, mut config: NotifierConfig) -> Result<NotifierConfi
 
 /// Tells a notifier that somebody tries it.
 pub(crate) async fn test(call: Call) -> Result<Response, Failure> {
-    call.query()?;
     let name = call.param("notifier");
     let reason = call
         .service()
