@@ -12,7 +12,7 @@ fn node() -> Door {
         .state
         .service()
         .auth()
-        .share_secrets(["that of all nodes"]);
+        .share_secrets(["that of all nodes"], &[]);
     door
 }
 
@@ -87,7 +87,7 @@ async fn a_session_counts_at_all_nodes_for_half_a_day() {
         .state
         .service()
         .auth()
-        .share_secrets(["another one"]);
+        .share_secrets(["another one"], &[]);
     assert_eq!(browser.status(&stranger).await, 401);
 }
 
@@ -148,7 +148,7 @@ async fn what_cannot_become_a_session_is_refused() {
         .state
         .service()
         .auth()
-        .share_secrets(["that of all nodes"]);
+        .share_secrets(["that of all nodes"], &[]);
     assert_eq!(begin(&open, &"x".repeat(2_900)).await.status, 201);
     let long = begin(&open, &"x".repeat(2_901)).await;
     assert_eq!(long.code(), "invalid_header");

@@ -26,7 +26,7 @@ impl AccessKey {
             .state
             .service()
             .auth()
-            .share_secrets(["that of all nodes"]);
+            .share_secrets(["that of all nodes"], &[]);
         let ann = json!({ "policies": policies });
         let put = door.put("/v1/users/ann", &ann).await;
         assert!(put.status < 300, "{put:?}");
@@ -91,7 +91,7 @@ async fn what_was_signed_cannot_be_changed_nor_used_with_another_secret() {
         .state
         .service()
         .auth()
-        .share_secrets(["another one"]);
+        .share_secrets(["another one"], &[]);
     key.ask(&door, "POST", send, EVENT).await.expect(401);
     assert_eq!(door.receive().await.len(), 3);
 }

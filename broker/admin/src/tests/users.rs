@@ -90,7 +90,7 @@ pub(super) async fn door() -> Door {
         .state
         .service()
         .auth()
-        .share_secrets(["that of all nodes"]);
+        .share_secrets(["that of all nodes"], &[]);
     let things = [
         ("/v1/topics/orders", json!({})),
         ("/v1/queues/work", json!({})),

@@ -76,7 +76,7 @@ pub(super) fn share(file: &Path, service: &Service) -> anyhow::Result<()> {
     let fallbacks: Vec<_> = fallbacks.collect();
     service
         .auth()
-        .share_secrets_and_fallbacks(spellings.iter().map(String::as_str), &fallbacks);
+        .share_secrets(spellings.iter().map(String::as_str), &fallbacks);
     Ok(())
 }
 

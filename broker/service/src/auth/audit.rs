@@ -87,8 +87,7 @@ impl Auth<'_> {
             Resource::Queue(name) => self.context.queue(name).await.map(drop),
             Resource::Subscription(topic, name) => {
                 let catalog = self.context.fresh().await?;
-                let route = lookup::topic(&catalog, topic)?;
-                lookup::subscription(route, name).map(|_| ())
+                lookup::subscription(&catalog, topic, name).map(drop)
             }
             _ => Ok(()),
         }

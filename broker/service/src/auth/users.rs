@@ -84,7 +84,8 @@ impl Auth<'_> {
     /// `queue:receive`, `thing` as in `queue/orders`, asked for `from` an address.
     ///
     /// # Errors
-    /// `forbidden`, `user_not_found`, `invalid_name`, `invalid_parameter`, or an availability error.
+    /// `forbidden`, `user_not_found`, `invalid_name`, `invalid_parameter`, or an availability
+    /// error.
     pub async fn may_user(
         self,
         principal: Principal,

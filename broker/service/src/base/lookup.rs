@@ -58,13 +58,15 @@ pub(crate) fn queue<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Arc<Queu
     found.ok_or_else(|| missing("queue", name, |name| Refusal::QueueNotFound(name.into())))
 }
 
-/// The subscription of this name.
+/// The subscription of this name, with its topic.
 pub(crate) fn subscription<'a>(
-    route: &'a TopicRoute,
+    catalog: &'a Catalog,
+    topic: &str,
     name: &str,
-) -> Result<&'a Arc<Subscription>, ServiceError> {
-    let found = route.subscriptions.get(name);
-    found.ok_or_else(|| missing("subscription", name, Refusal::SubscriptionNotFound))
+) -> Result<(&'a Arc<TopicRoute>, &'a Arc<Subscription>), ServiceError> {
+    let route = self::topic(catalog, topic)?;
+    let unknown = || missing("subscription", name, Refusal::SubscriptionNotFound);
+    Ok((route, route.subscriptions.get(name).ok_or_else(unknown)?))
 }
 
 /// Why nothing of that name was found: it may be no name at all.

@@ -51,8 +51,7 @@ impl CatalogApi<'_> {
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let catalog = self.context.fresh().await?;
-        let route = lookup::topic(&catalog, topic)?;
-        Ok(Arc::clone(lookup::subscription(route, name)?))
+        Ok(Arc::clone(lookup::subscription(&catalog, topic, name)?.1))
     }
 
     /// The queue that a subscription leads to, for whoever consumes by the name of the

@@ -54,8 +54,9 @@ impl Context {
         topic: &str,
         name: &str,
     ) -> Result<Arc<Subscription>, ServiceError> {
-        let find = |it: &Catalog| lookup::subscription(lookup::topic(it, topic)?, name).cloned();
-        find(&*self.catalog_with(|it| find(it).is_ok()).await?)
+        let is_there = |it: &Catalog| lookup::subscription(it, topic, name).is_ok();
+        let catalog = self.catalog_with(is_there).await?;
+        Ok(Arc::clone(lookup::subscription(&catalog, topic, name)?.1))
     }
 
     /// The data groups that a new topic or queue may be placed in: none to name when there is one.

@@ -71,8 +71,8 @@ impl MemoryBudget {
         &self.shares
     }
 
-    /// Like [`MemoryBudget::take`], within the part of the budget that one queue may hold. Responses that
-    /// a socket buffer can take whole are not counted against that part.
+    /// Like [`MemoryBudget::take`], within the part of the budget that one queue may hold.
+    /// Responses that a socket buffer can take whole are not counted against that part.
     pub(crate) async fn take_for(
         &self,
         holder: Holder,

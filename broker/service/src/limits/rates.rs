@@ -46,19 +46,26 @@ impl Rates {
         let Some(per_second) = per_second else {
             return Ok(());
         };
-        self.with(limited, per_second, |pace| {
-            let wait = pace.next().saturating_duration_since(Instant::now());
-            if !wait.is_zero() {
-                let detail =
-                    format!("this node accepts {per_second} events per second: reduce the rate");
-                return Err(ServiceError::Later(
-                    Problem::new("", "rate_limited", detail),
-                    wait,
-                ));
-            }
-            pace.spend(u32::try_from(events).unwrap_or(u32::MAX));
-            Ok(())
-        })
+        let mut paces = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+        if paces.len() >= PACES_MAX {
+            let now = Instant::now();
+            paces.retain(|_, (_, pace)| pace.next() > now);
+        }
+        let fresh = || (per_second, Pace::of_seconds(per_second));
+        let known = paces.entry(limited).or_insert_with(fresh);
+        if known.0 != per_second {
+            *known = fresh();
+        }
+        let pace = &mut known.1;
+        let wait = pace.next().saturating_duration_since(Instant::now());
+        if !wait.is_zero() {
+            let detail =
+                format!("this node accepts {per_second} events per second: reduce the rate");
+            let problem = Problem::new("", "rate_limited", detail);
+            return Err(ServiceError::Later(problem, wait));
+        }
+        pace.spend(u32::try_from(events).unwrap_or(u32::MAX));
+        Ok(())
     }
 
     /// Reserves up to `max` messages of a queue for a receive. Waits for the first one, but not
@@ -81,20 +88,6 @@ impl Rates {
             *known = fresh();
         }
         Arc::clone(known)
-    }
-
-    fn with<T>(&self, limited: Limited, per_second: u32, work: impl FnOnce(&mut Pace) -> T) -> T {
-        let mut paces = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
-        if paces.len() >= PACES_MAX {
-            let now = Instant::now();
-            paces.retain(|_, (_, pace)| pace.next() > now);
-        }
-        let fresh = || (per_second, Pace::of_seconds(per_second));
-        let known = paces.entry(limited).or_insert_with(fresh);
-        if known.0 != per_second {
-            *known = fresh();
-        }
-        work(&mut known.1)
     }
 }
 

@@ -206,8 +206,8 @@ impl Messaging<'_> {
     ) -> Result<ImportResult, ServiceError> {
         self.may_import_parked(principal, list).await?;
         let catalog = self.check_import(origin, events).await?;
-        let route = lookup::topic(&catalog, list.topic)?;
-        let id = lookup::subscription(route, list.subscription)?.id;
+        let (route, subscription) = lookup::subscription(&catalog, list.topic, list.subscription)?;
+        let id = subscription.id;
         let draft = Draft::new(events, |_, state, payload| {
             let (code, reason) = (state.code.clone(), state.reason.clone());
             let plugin = state.plugin.as_deref();

@@ -130,8 +130,7 @@ impl ParkedList<'_> {
         self,
         catalog: &Catalog,
     ) -> Result<(&Arc<TopicRoute>, &Arc<Subscription>), ServiceError> {
-        let route = lookup::topic(catalog, self.topic)?;
-        Ok((route, lookup::subscription(route, self.subscription)?))
+        lookup::subscription(catalog, self.topic, self.subscription)
     }
 }
 

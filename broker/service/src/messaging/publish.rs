@@ -74,10 +74,6 @@ impl Published {
         });
         ids.zip(&self.results)
     }
-
-    pub(crate) fn results_mut(&mut self) -> &mut [EventResult] {
-        &mut self.results
-    }
 }
 
 /// Where each event of a request stands.

@@ -183,7 +183,7 @@ impl Observe<'_> {
                     || self.auth().may_get(principal, Resource::Cluster))
         };
         if !matches!(thing, Thing::Queues | Thing::Topics) || sees_all() {
-            return Ok(Subject::one(thing));
+            return Ok(Subject { thing, parts: None });
         }
         let catalog = self.context.log().catalog();
         let queues = catalog.queues.values().map(|it| Thing::Queue(it.id));
@@ -197,7 +197,8 @@ impl Observe<'_> {
             let detail = format!("the account has more than {most} {object}: select some by name");
             return Err(invalid_object(detail));
         }
-        Ok(Subject::together(thing, parts))
+        let parts = Some(parts);
+        Ok(Subject { thing, parts })
     }
 
     /// The thing of a name like `queue:orders`, for whoever may see it.

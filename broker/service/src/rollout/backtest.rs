@@ -54,8 +54,7 @@ impl Rollout<'_> {
             .authorize(principal, Action::Use, plugin)
             .await?;
         let catalog = self.context.fresh().await?;
-        let route = lookup::topic(&catalog, names.0)?;
-        let present = lookup::subscription(route, names.1)?;
+        let (route, present) = lookup::subscription(&catalog, names.0, names.1)?;
         let own = present.settings.config.plugin.as_ref();
         let binding = wanted.plugin.clone().binding(own);
         let to = &present.settings.config.to;
@@ -181,9 +180,9 @@ impl Rollout<'_> {
     ) -> Result<BTreeMap<u64, Option<Vec<BacktestTask>>>, ServiceError> {
         self.authorize_backtest(principal, names).await?;
         let catalog = self.context.fresh().await?;
-        let route = lookup::topic(&catalog, names.0)?;
+        let (_, subscription) = lookup::subscription(&catalog, names.0, names.1)?;
         let wanted = BacktestsWanted {
-            subscription: lookup::subscription(route, names.1)?.id,
+            subscription: subscription.id,
             id,
             cancelled_at,
         };

@@ -123,7 +123,7 @@ impl Schema {
             .map_err(|error| {
                 let detail = format!(
                     "`[^]`, `[]`, `[\\b]`, `\\0` and escaped surrogate pairs in a pattern require \
-                 format {}, but the cluster is at format {format}: finish its upgrade",
+                     format {}, but the cluster is at format {format}: finish its upgrade",
                     Feature::EcmaPatterns.since()
                 );
                 Problem::new(error.instance_path().as_str(), INVALID, detail)

@@ -22,7 +22,7 @@ pub(crate) struct SharedSecrets(RwLock<Secrets>);
 #[derive(Default)]
 struct Secrets {
     current: Arc<[[u8; 32]]>,
-    /// See [`crate::Auth::share_secrets_and_fallbacks`].
+    /// See [`crate::Auth::share_secrets`].
     fallbacks: Vec<[u8; 32]>,
 }
 
@@ -82,15 +82,10 @@ impl Auth<'_> {
             .any(|shared| digest::of(stamped(shared, &text).as_bytes()) == given)
     }
 
-    /// Takes the secrets that all nodes share, in place of those before. New access keys follow
-    /// from the first one.
-    pub fn share_secrets<'a>(self, secrets: impl IntoIterator<Item = &'a str>) {
-        self.share_secrets_and_fallbacks(secrets, &[]);
-    }
-
-    /// As [`Self::share_secrets`]. The `fallbacks` only open existing access keys and sealed
-    /// values. They may be guessable, so no stamp is checked with them.
-    pub fn share_secrets_and_fallbacks<'a>(
+    /// Replaces the secrets that all nodes share. New access keys are derived from the first one.
+    /// The `fallbacks` only open existing access keys and sealed values. They may be guessable, so
+    /// no stamp is checked with them.
+    pub fn share_secrets<'a>(
         self,
         secrets: impl IntoIterator<Item = &'a str>,
         fallbacks: &[String],

@@ -17,8 +17,8 @@ const LATE_MS: u64 = 60_000;
 /// How far back missed events are looked for, in milliseconds: a day.
 pub(crate) const MISSED_MS: u64 = 86_400_000;
 
-/// How long the last event of a schedule that ends is made up for, in milliseconds: a year. No later
-/// event replaces it, so its key must be remembered as long.
+/// How long the last event of a schedule that ends is made up for, in milliseconds: a year. No
+/// later event replaces it, so its key must be remembered as long.
 pub(crate) const LAST_MISSED_MS: u64 = 366 * MISSED_MS;
 
 /// A `cron` without a year and of at most so many bytes is parsed on a serving thread.

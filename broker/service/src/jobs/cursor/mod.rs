@@ -46,8 +46,7 @@ impl Jobs<'_> {
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let catalog = self.context.fresh().await?;
-        let route = lookup::topic(&catalog, topic)?;
-        let found = lookup::subscription(route, name)?;
+        let (route, found) = lookup::subscription(&catalog, topic, name)?;
         check_run(found)?;
         Ok(self
             .messaging()
@@ -74,8 +73,7 @@ impl Jobs<'_> {
             .await?;
         ServiceError::check(order.from.problem("/from").into_iter().collect())?;
         let catalog = self.context.fresh().await?;
-        let route = lookup::topic(&catalog, topic)?;
-        let found = lookup::subscription(route, name)?;
+        let (route, found) = lookup::subscription(&catalog, topic, name)?;
         check_run(found)?;
         self.catalog()
             .authorize_start(principal, route, order.from)

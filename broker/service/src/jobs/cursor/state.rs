@@ -44,8 +44,7 @@ impl Jobs<'_> {
             .authorize(principal, Action::Peek, resource)
             .await?;
         let catalog = self.context.fresh().await?;
-        let route = lookup::topic(&catalog, topic)?;
-        let found = lookup::subscription(route, name)?;
+        let (route, found) = lookup::subscription(&catalog, topic, name)?;
         super::check_run(found)?;
         let (cursor, _) = self
             .messaging()
@@ -104,8 +103,7 @@ impl Jobs<'_> {
             ServiceError::check_range(&place, bytes as u64, 0, most as u64)?;
         }
         let catalog = self.context.fresh().await?;
-        let route = lookup::topic(&catalog, topic)?;
-        let found = lookup::subscription(route, name)?;
+        let (route, found) = lookup::subscription(&catalog, topic, name)?;
         super::check_run(found)?;
         check_not_migrating(&found.settings.config)?;
         self.auth().audit(principal, Action::Put, resource).await?;

@@ -21,7 +21,7 @@ impl Messaging<'_> {
         if !principal.who.is_user() {
             return published;
         }
-        for event in published.results_mut() {
+        for event in &mut published.results {
             event.explained.retain(|it| {
                 let topic = it.topic.as_deref().unwrap_or(topic.name.as_str());
                 self.auth()

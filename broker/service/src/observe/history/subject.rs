@@ -7,22 +7,12 @@ use millrace_model::{Watch, with_figures};
 
 /// What is asked about.
 pub(super) struct Subject {
-    thing: Thing,
+    pub(super) thing: Thing,
     /// The queues or topics of one account, to be summed: `thing` alone would cover all accounts.
-    parts: Option<Vec<Thing>>,
+    pub(super) parts: Option<Vec<Thing>>,
 }
 
 impl Subject {
-    pub(super) fn one(thing: Thing) -> Self {
-        let parts = None;
-        Self { thing, parts }
-    }
-
-    pub(super) fn together(thing: Thing, parts: Vec<Thing>) -> Self {
-        let parts = Some(parts);
-        Self { thing, parts }
-    }
-
     pub(super) fn object(&self) -> Object {
         self.thing.object()
     }

@@ -120,8 +120,7 @@ impl Rollout<'_> {
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let catalog = self.context.fresh().await?;
-        let route = lookup::topic(&catalog, topic)?;
-        let subscription = lookup::subscription(route, name)?;
+        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
         Ok((Arc::clone(&route.topic), Arc::clone(subscription)))
     }
 

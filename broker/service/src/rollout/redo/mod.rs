@@ -73,8 +73,7 @@ impl Rollout<'_> {
         }
         ServiceError::check(order.from.problem("/from").into_iter().collect())?;
         let catalog = self.context.fresh().await?;
-        let route = lookup::topic(&catalog, topic)?;
-        let found = lookup::subscription(route, name)?;
+        let (route, found) = lookup::subscription(&catalog, topic, name)?;
         if order.with.is_some() {
             self.catalog()
                 .authorize_destinations(principal, topic, &found.settings.config)
@@ -125,8 +124,7 @@ impl Rollout<'_> {
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let catalog = self.context.fresh().await?;
-        let route = lookup::topic(&catalog, topic)?;
-        let found = lookup::subscription(route, name)?;
+        let (route, found) = lookup::subscription(&catalog, topic, name)?;
         let question = Query::Redos(Some(found.id));
         let redos = self
             .context
@@ -152,9 +150,9 @@ impl Rollout<'_> {
             .audit(principal, Action::Redrive, resource)
             .await?;
         let catalog = self.context.fresh().await?;
-        let route = lookup::topic(&catalog, topic)?;
+        let (route, found) = lookup::subscription(&catalog, topic, name)?;
         let stop = StopRedo {
-            subscription: lookup::subscription(route, name)?.id,
+            subscription: found.id,
             id: None,
             failure: None,
         };
