@@ -89,7 +89,7 @@ fn the_past_outlives_the_broker() {
     // A damaged history is no reason not to start.
     std::fs::write(broker.data().join("history"), b"nonsense").expect("written");
     broker.restart();
-    assert!(broker.log().contains("the history cannot be read"));
+    assert!(broker.log().contains("discarding unreadable history"));
     assert_eq!(last(&broker.client(), "queue:q", "in"), None);
 }
 
