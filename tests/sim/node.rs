@@ -8,6 +8,7 @@ use std::time::Duration;
 use millrace_cluster::{Cluster, ClusterOptions};
 use millrace_model::limit;
 use millrace_push::{Outgoing, Pusher};
+use millrace_service::{Service, Supervisor};
 use millrace_store::simulation;
 use prometheus_client::registry::Registry;
 
@@ -111,30 +112,8 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         tokio::task::spawn_local(client().end_schedules()),
         tokio::task::spawn_local(client().change_followers()),
         tokio::task::spawn_local(client().correct_events()),
-        tokio::task::spawn_local({
-            let service = service.clone();
-            async move { service.auth().follow_rights().await }
-        }),
-        tokio::task::spawn_local({
-            let service = service.clone();
-            async move { service.jobs().follow_schedules().await }
-        }),
-        tokio::task::spawn_local({
-            let service = service.clone();
-            async move { service.jobs().follow_events().await }
-        }),
-        tokio::task::spawn_local({
-            let service = service.clone();
-            async move { service.rollout().follow_redos().await }
-        }),
     ];
-    let pusher = Pusher::new(
-        &service,
-        Outgoing::default(),
-        Arc::default(),
-        &mut Registry::default(),
-    );
-    let pushing = tokio::spawn(pusher.run());
+    let (jobs, pushes) = supervise(&service);
     tokio::select! {
         biased;
         () = told_to_stop(&scene, node) => {}
@@ -146,17 +125,30 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         }
     }
     tasks.iter().for_each(tokio::task::JoinHandle::abort);
+    drop(jobs);
     service.context().stop();
     cluster.drain();
     cluster.hand_over().await;
-    if pushing.await.is_err() {
-        scene.report_wrong(format!("the pushes of node {node} have failed"));
-    }
+    pushes.stop().await;
     match cluster.stop().await {
         Ok(()) => scene.tell(format!("node {node} has stopped")),
         Err(_) if simulation::is_dead(node) => {}
         Err(fault) => scene.report_wrong(format!("node {node} does not stop: {fault}")),
     }
+}
+
+/// Starts the background work: the jobs that stop with the clients, and the pushes, which drain.
+fn supervise(service: &Service) -> (Supervisor, Supervisor) {
+    let registry = &mut Registry::default();
+    let jobs = Supervisor::new(service.context(), registry);
+    let renewal = |it: Service| async move { it.auth().run_lease_renewal().await };
+    jobs.spawn("access_lease", service.clone(), renewal);
+    service.jobs().run_schedules(&jobs);
+    service.jobs().run_cursors(&jobs);
+    service.rollout().run_redos(&jobs);
+    let pushes = Supervisor::new(service.context(), registry);
+    Pusher::new(service, Outgoing::default(), Arc::default(), registry).run(&pushes);
+    (jobs, pushes)
 }
 
 async fn told_to_stop(scene: &Scene, node: u64) {

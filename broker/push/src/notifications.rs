@@ -10,7 +10,7 @@ mod mail;
 mod progress;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -20,24 +20,24 @@ use millrace_model::alarm::{NewsKind, Record, Slack, Target, Webhook};
 use millrace_model::push::Secret;
 use millrace_model::subscription::Destination;
 use millrace_model::{Event, Name, limit};
-use millrace_service::{Service, ServiceError};
+use millrace_service::{Leadership, Service, ServiceError, Stop, Supervisor};
 use millrace_trust::{Route, open, webhook};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
-use tokio::task::{AbortHandle, Id, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::answer::{self, Verdict};
 use crate::health::Blame;
 use crate::mailer::Mailer;
-use crate::notifications::alone::{Alert, Alone};
+use crate::notifications::alone::Alone;
 use crate::notifications::progress::Progress;
 use crate::outgoing::Outgoing;
 use crate::post::Poster;
 
-/// How often the node looks whether somebody is to be told.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often the node checks for new notifications.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long an endpoint may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -55,15 +55,6 @@ pub struct NotificationSender {
     route: Route,
     mailer: Option<Mailer>,
     told: Counts,
-    /// Made when there is somebody to tell: the certificates of the system take a moment to read.
-    shared: Option<Arc<Shared>>,
-    running: BTreeMap<Task, Id>,
-    tasks: JoinSet<Task>,
-    alone: Alone,
-    /// The tasks that send this node's own notifications. A newer one replaces one that still waits
-    /// for the same notifier.
-    alerting: JoinSet<()>,
-    alerted: BTreeMap<Name, AbortHandle>,
 }
 
 /// Counters of tries, by outcome.
@@ -72,6 +63,8 @@ type Counts = Family<[(&'static str, &'static str); 1], Counter>;
 /// A notifier, and the number of the record if the task sends a test notification. A test has its
 /// own task, so it waits for no other record.
 type Task = (Name, Option<u64>);
+
+type LazyShared = Arc<LazyLock<Shared, Box<dyn FnOnce() -> Shared + Send>>>;
 
 struct Shared {
     service: Service,
@@ -100,7 +93,7 @@ impl Failure {
 }
 
 impl NotificationSender {
-    /// A notifications that is not running yet. E-mails go through `mailer`. The metrics are added to
+    /// A sender that is not running yet. E-mails go through `mailer`. The metrics are added to
     /// `registry`.
     #[must_use]
     pub fn new(
@@ -120,71 +113,51 @@ impl NotificationSender {
             route: outgoing.route(),
             mailer,
             told,
-            shared: None,
-            running: BTreeMap::new(),
-            tasks: JoinSet::new(),
-            alone: Alone::default(),
-            alerting: JoinSet::new(),
-            alerted: BTreeMap::new(),
         }
     }
 
-    /// Tells until the service stops. What is under way then is told again by the next leader.
-    pub async fn run(mut self) {
-        loop {
-            for (notifier, record) in self.service.observe().untold() {
-                self.begin((notifier, trial(&record)));
+    /// Sends notifications until the supervisor stops. The next leader repeats unfinished ones.
+    pub fn run(self, supervisor: &Supervisor) {
+        let service = self.service.clone();
+        // Lazy, because the system's certificates take a moment to read.
+        let shared: LazyShared = Arc::new(LazyLock::new(Box::new(move || Shared {
+            service: self.service,
+            poster: Poster::new(self.route),
+            mailer: self.mailer,
+            told: self.told,
+        })));
+        supervisor.spawn("heartbeats", (service, Arc::clone(&shared)), run_alerts);
+        let wanted = |leadership: &Leadership| {
+            let pending = leadership.pending_notifications();
+            let tasks = pending.map(|(notifier, record)| (notifier.clone(), trial(record)));
+            tasks.map(|task| (task.clone(), task)).collect()
+        };
+        let run = move |task, _| run_notifier(Arc::clone(&shared), task);
+        supervisor.spawn_each("notifications", Stop::Cancel, wanted, run);
+    }
+}
+
+/// Never returns, since a record can arrive before the supervisor notices that none was left.
+async fn run_notifier(shared: LazyShared, task: Task) {
+    loop {
+        shared.tell_all(&task).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Sends heartbeats and emergencies. A newer one replaces one that still waits for its notifier.
+async fn run_alerts((service, shared): (Service, LazyShared)) {
+    let (mut alone, mut tasks, mut latest) = (Alone::default(), JoinSet::new(), BTreeMap::new());
+    while !service.context().is_stopping() {
+        for (notifier, record) in alone.alerts(&service) {
+            let (shared, name) = (Arc::clone(&shared), notifier.clone());
+            let task = tasks.spawn(async move { shared.alert(&name, &record).await });
+            if let Some(before) = latest.insert(notifier, task) {
+                before.abort();
             }
-            for alert in self.alone.alerts(&self.service) {
-                self.alert(alert);
-            }
-            while self.alerting.try_join_next().is_some() {}
-            tokio::select! {
-                () = self.service.context().stopped() => return,
-                () = tokio::time::sleep(LOOK_EVERY) => {}
-                Some(ended) = self.tasks.join_next() => match ended {
-                    Ok(task) => drop(self.running.remove(&task)),
-                    Err(panic) => {
-                        tracing::error!(%panic, "telling a notifier has failed, and begins anew");
-                        self.running.retain(|_, id| *id != panic.id());
-                    }
-                }
-            }
         }
-    }
-
-    fn begin(&mut self, task: Task) {
-        if self.running.contains_key(&task) {
-            return;
-        }
-        let (shared, told) = (self.shared(), task.clone());
-        let running = self.tasks.spawn(async move {
-            shared.tell_all(&told).await;
-            told
-        });
-        self.running.insert(task, running.id());
-    }
-
-    fn alert(&mut self, (notifier, record): Alert) {
-        let (shared, name) = (self.shared(), notifier.clone());
-        let alerting = self.alerting.spawn(async move {
-            shared.alert(&name, &record).await;
-        });
-        if let Some(before) = self.alerted.insert(notifier, alerting) {
-            before.abort();
-        }
-    }
-
-    fn shared(&mut self) -> Arc<Shared> {
-        let shared = self.shared.get_or_insert_with(|| {
-            Arc::new(Shared {
-                service: self.service.clone(),
-                poster: Poster::new(self.route.clone()),
-                mailer: self.mailer.clone(),
-                told: self.told.clone(),
-            })
-        });
-        Arc::clone(shared)
+        while tasks.try_join_next().is_some() {}
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -198,9 +171,10 @@ impl Shared {
     async fn tell_all(&self, (notifier, of): &Task) {
         let (mut pause, mut progress) = (PAUSE_MIN, Progress::default());
         let pending = || {
-            let untold = self.service.observe().untold().into_iter();
-            let own = untold.filter(|(name, record)| name == notifier && trial(record) == *of);
-            own.map(|(_, record)| record).collect::<Vec<_>>()
+            let leadership = self.service.context().leadership();
+            let all = leadership.pending_notifications();
+            let own = all.filter(|(name, record)| *name == notifier && trial(record) == *of);
+            own.map(|(_, it)| Arc::clone(it)).collect::<Vec<_>>()
         };
         let newest = |records: &[Arc<Record>]| records.iter().map(|it| it.number).max();
         loop {

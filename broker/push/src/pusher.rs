@@ -1,16 +1,14 @@
-//! Finds the queues whose messages this node posts, and runs one task for each queue.
+//! Runs one task for each push queue whose group this node leads.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
+use millrace_model::limit;
 use millrace_model::report::FailingPushes;
-use millrace_model::{GroupId, QueueId, Revision, limit};
-use millrace_service::{Leadership, Service};
+use millrace_service::{Leadership, Service, Stop, Supervisor, Task};
 use prometheus_client::registry::Registry;
-use tokio::sync::oneshot;
-use tokio::task::JoinSet;
 
 use crate::handshake;
 use crate::metrics::Metrics;
@@ -18,10 +16,7 @@ use crate::outgoing::Outgoing;
 use crate::post::Poster;
 use crate::queue::{Pushed, Shared};
 
-/// How often the node looks for queues to push.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-
-/// How long requests that are under way may take when the node stops.
+/// How long requests in flight may take when the node stops. Later ones are delivered again.
 const STOP_MAX: Duration = Duration::from_secs(5);
 
 /// Memory beyond [`limit::PUSH_BYTES_IN_FLIGHT_MAX`], for queues that have next to nothing in
@@ -33,17 +28,6 @@ pub struct Pusher {
     service: Service,
     outgoing: Outgoing,
     metrics: Arc<Metrics>,
-    /// Made when there is a queue to push: the certificates of the system take a moment to read.
-    shared: Option<Arc<Shared>>,
-    running: BTreeMap<QueueId, Running>,
-    tasks: JoinSet<()>,
-}
-
-/// The handle of a queue's task. Dropping it ends the task, once its requests have finished.
-struct Running {
-    version: Revision,
-    group: GroupId,
-    _stop: oneshot::Sender<()>,
 }
 
 impl Pusher {
@@ -60,76 +44,45 @@ impl Pusher {
             service: service.isolated(limit::PUSH_BYTES_IN_FLIGHT_MAX + RESERVED_BYTES),
             outgoing,
             metrics: Arc::new(Metrics::new(failing, registry)),
-            shared: None,
-            running: BTreeMap::new(),
-            tasks: JoinSet::new(),
         }
     }
 
     /// Pushes until the service stops.
-    pub async fn run(mut self) {
-        let mut followed: Option<Leadership> = None;
-        loop {
-            let scope = self.service.context().leadership();
-            if followed.as_ref() != Some(&scope) {
-                self.follow(self.service.catalog().pushing(&scope));
-                followed = Some(scope);
-            }
-            tokio::select! {
-                () = self.service.context().stopped() => break,
-                () = tokio::time::sleep(LOOK_EVERY) => {}
-                Some(Err(panic)) = self.tasks.join_next() => {
-                    tracing::error!(%panic, "a push has failed, and all begin anew");
-                    self.running.clear();
-                    followed = None;
-                }
-            }
-        }
-        self.running.clear();
-        let ended = async { while self.tasks.join_next().await.is_some() {} };
-        if tokio::time::timeout(STOP_MAX, ended).await.is_err() {
-            tracing::warn!("some messages were being pushed: their endpoints get them again");
-        }
-    }
-
-    /// Brings the tasks up to date: one for each of `queues` as it is configured now.
-    fn follow(&mut self, queues: Vec<Arc<Queue>>) {
-        let wanted: BTreeMap<_, _> = queues.into_iter().map(|queue| (queue.id, queue)).collect();
-        self.running.retain(|id, running| {
-            let queue = wanted.get(id);
-            queue.is_some_and(|it| {
-                (it.settings.version, it.group) == (running.version, running.group)
-            })
-        });
-        for (id, queue) in wanted {
-            if !self.running.contains_key(&id) {
-                self.begin(queue);
-            }
-        }
-        let count = i64::try_from(self.running.len()).unwrap_or(i64::MAX);
-        self.metrics.queues.set(count);
-    }
-
-    fn begin(&mut self, queue: Arc<Queue>) {
-        let shared = self.shared.get_or_insert_with(|| {
+    pub fn run(self, supervisor: &Supervisor) {
+        let gauge = self.metrics.queues.clone();
+        let wanted = move |leadership: &Leadership| {
+            let wanted: BTreeMap<_, _> = leadership
+                .tended_queues()
+                .filter(|it| {
+                    it.settings
+                        .config
+                        .push
+                        .as_ref()
+                        .is_some_and(|it| !it.paused)
+                })
+                .map(|it| ((it.id, it.settings.version, it.group), Arc::clone(it)))
+                .collect();
+            gauge.set(i64::try_from(wanted.len()).unwrap_or(i64::MAX));
+            wanted
+        };
+        // Lazy, because the system's certificates take a moment to read.
+        let shared = LazyLock::new(move || {
             Arc::new(Shared {
-                service: self.service.clone(),
                 poster: Poster::new(self.outgoing.route()),
                 origin: handshake::origin(self.outgoing.public_url.as_deref()),
-                metrics: Arc::clone(&self.metrics),
+                service: self.service,
+                metrics: self.metrics,
             })
         });
-        let (id, version, group) = (queue.id, queue.settings.version, queue.group);
-        let (stop, stopped) = oneshot::channel();
-        let Some(pushed) = Pushed::new(shared, queue) else {
-            return tracing::error!(queue = %id, "the URL or the `ca` of a push cannot be read");
-        };
-        self.tasks.spawn(pushed.run(stopped));
-        let running = Running {
-            version,
-            group,
-            _stop: stop,
-        };
-        self.running.insert(id, running);
+        let run = move |queue, task| push(Arc::clone(&shared), queue, task);
+        supervisor.spawn_each("push", Stop::Graceful(STOP_MAX), wanted, run);
+    }
+}
+
+async fn push(shared: Arc<Shared>, queue: Arc<Queue>, task: Task) {
+    let id = queue.id;
+    match Pushed::new(&shared, queue) {
+        Some(pushed) => pushed.run(&task).await,
+        None => tracing::error!(queue = %id, "cannot push: the URL or `ca` is invalid"),
     }
 }

@@ -10,8 +10,8 @@ use http::{HeaderMap, HeaderValue, Uri};
 use millrace_model::catalog::Queue;
 use millrace_model::ports::Message;
 use millrace_model::push::{Push, PushFormat};
-use millrace_service::{Pace, ReceiveRequest, Received, Service, ServiceError};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use millrace_service::{Pace, ReceiveRequest, Received, Service, ServiceError, Task};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::form::{BATCH_MAX, parcels};
 use crate::handshake;
@@ -89,8 +89,8 @@ impl Pushed {
         })
     }
 
-    /// Pushes until `stop` is ready or `push` has changed; then waits for what is under way.
-    pub(crate) async fn run(self, stop: oneshot::Receiver<()>) {
+    /// Pushes until the task or the node stops or `push` changes; then waits for open requests.
+    pub(crate) async fn run(self, task: &Task) {
         let most = self.push.max_in_flight;
         let pushed = Arc::new(self);
         let places = Arc::new(Semaphore::new(most as usize));
@@ -117,7 +117,8 @@ impl Pushed {
         };
         tokio::select! {
             biased;
-            _ = stop => {}
+            () = task.stopped() => {}
+            () = pushed.shared.service.context().stopped() => {}
             () = pushing => {}
         }
         // A request releases its permit once it has handed its messages to the settler.

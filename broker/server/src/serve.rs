@@ -1,7 +1,6 @@
 //! `millrace serve`: reads the configuration, and runs the broker with it.
 
 mod apply;
-mod background;
 mod certificates;
 mod components;
 mod damage;

@@ -12,6 +12,7 @@
 //! |---|---|---|
 //! | `base`, `limits`, `schema` | | errors, memory budgets, rate limits, quotas, JSON Schema |
 //! | `context` | [`Context`] | the account scope; commits and queries |
+//! | `supervisor` | | starts, stops and restarts background tasks |
 //! | `auth` | [`Auth`] | authentication, authorization, keys, the audit log |
 //! | `messaging` | [`Messaging`] | publish, send, receive, settle; stored events |
 //! | `catalog` | [`CatalogApi`] | named resources, subscriptions, plugins |
@@ -34,6 +35,7 @@ mod observe;
 mod rollout;
 mod schema;
 mod service;
+mod supervisor;
 
 pub use admin::Admin;
 pub use admin::backup::Backup;
@@ -94,3 +96,4 @@ pub use rollout::deployments::{DeploymentEnd, DeploymentRef, DeploymentStatus};
 pub use rollout::redo::{RedoOrder, RedoStatus};
 pub use rollout::trial::TrialResult;
 pub use service::{Limits, Ports, Service};
+pub use supervisor::{Stop, Supervisor, Task};

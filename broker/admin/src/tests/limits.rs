@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use millrace_service::Supervisor;
+use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 
 use super::moving::{move_to, with_groups};
@@ -12,6 +14,14 @@ async fn sent(door: &Door, count: usize) {
         let sent = door.call("POST", "/v1/queues/work/messages", JSON, "{}");
         sent.await.expect(200);
     }
+}
+
+/// Runs the deletion of idle queues until the supervisor is dropped.
+fn delete_idle_queues(door: &Door) -> Supervisor {
+    let service = door.gateway.state.service();
+    let supervisor = Supervisor::new(service.context(), &mut Registry::default());
+    service.jobs().run_idle_deletion(&supervisor);
+    supervisor
 }
 
 async fn received(door: &Door, body: Value) -> Vec<Value> {
@@ -151,10 +161,7 @@ async fn a_queue_that_nobody_uses_goes_with_its_subscription() {
     let door = Door::new().with_orders().await;
     let queue = json!({"idle_seconds": 60});
     door.put("/v1/queues/work", &queue).await.expect(200);
-    let following = tokio::spawn({
-        let service = door.gateway.state.service().clone();
-        async move { service.jobs().follow_idle_queues().await }
-    });
+    let _supervisor = delete_idle_queues(&door);
     pass(&door, 50).await;
     // Whoever asks uses the queue, also if there is nothing in it.
     received(&door, json!({})).await;
@@ -167,7 +174,6 @@ async fn a_queue_that_nobody_uses_goes_with_its_subscription() {
         .await
         .expect(200);
     assert_eq!(left.json()["items"], json!([]));
-    following.abort();
 }
 
 #[tokio::test(start_paused = true)]
@@ -177,16 +183,12 @@ async fn an_idle_queue_that_takes_dead_letters_keeps_its_subscription() {
     door.put("/v1/queues/work", &queue).await.expect(200);
     let other = json!({"dead_letter": {"queue": "work", "max_receives": 3}});
     door.put("/v1/queues/other", &other).await.expect(201);
-    let following = tokio::spawn({
-        let service = door.gateway.state.service().clone();
-        async move { service.jobs().follow_idle_queues().await }
-    });
+    let _supervisor = delete_idle_queues(&door);
     pass(&door, 70).await;
     door.get("/v1/queues/work").await.expect(200);
     let path = "/v1/topics/orders/subscriptions";
     let kept = door.get(path).await.expect(200).json();
     assert_eq!(kept["items"].as_array().map(Vec::len), Some(1), "{kept}");
-    following.abort();
 }
 
 #[tokio::test(start_paused = true)]
@@ -196,15 +198,11 @@ async fn an_idle_queue_that_a_notifier_names_keeps_its_subscription() {
     door.put("/v1/queues/work", &queue).await.expect(200);
     let notifier = json!({"queue": "work"});
     door.put("/v1/notifiers/log", &notifier).await.expect(201);
-    let following = tokio::spawn({
-        let service = door.gateway.state.service().clone();
-        async move { service.jobs().follow_idle_queues().await }
-    });
+    let _supervisor = delete_idle_queues(&door);
     pass(&door, 70).await;
     door.get("/v1/queues/work").await.expect(200);
     let path = "/v1/topics/orders/subscriptions/all";
     door.get(path).await.expect(200);
-    following.abort();
 }
 
 #[tokio::test(start_paused = true)]
@@ -212,10 +210,7 @@ async fn a_queue_that_was_used_before_its_move_is_not_idle() {
     let door = with_groups().await;
     let queue = json!({"idle_seconds": 60});
     door.put("/v1/queues/work", &queue).await.expect(200);
-    let following = tokio::spawn({
-        let service = door.gateway.state.service().clone();
-        async move { service.jobs().follow_idle_queues().await }
-    });
+    let _supervisor = delete_idle_queues(&door);
     pass(&door, 50).await;
     received(&door, json!({})).await;
     move_to(&door, "work", 2).await.expect(200);
@@ -223,7 +218,6 @@ async fn a_queue_that_was_used_before_its_move_is_not_idle() {
     door.get("/v1/queues/work").await.expect(200);
     pass(&door, 20).await;
     door.get("/v1/queues/work").await.expect(404);
-    following.abort();
 }
 
 #[tokio::test(start_paused = true)]
@@ -234,13 +228,9 @@ async fn a_queue_with_an_endpoint_is_never_idle() {
         let push = json!({"url": "https://example.com/hook", "paused": paused});
         let queue = json!({"idle_seconds": 60, "push": push});
         door.put("/v1/queues/work", &queue).await.expect(200);
-        let following = tokio::spawn({
-            let service = door.gateway.state.service().clone();
-            async move { service.jobs().follow_idle_queues().await }
-        });
+        let _supervisor = delete_idle_queues(&door);
         pass(&door, 70).await;
         door.get("/v1/queues/work").await.expect(200);
-        following.abort();
     }
 }
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use millrace_model::limit;
-use millrace_service::Principal;
+use millrace_service::{Principal, Supervisor};
+use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 
 use super::plugins::uploaded;
@@ -119,7 +120,8 @@ async fn a_backtest_that_meets_a_bug_fails_and_makes_room_for_others() {
 async fn a_redo_that_meets_a_bug_fails_and_others_go_on() {
     let door = door().await;
     let service = door.gateway.state.service().clone();
-    let following = tokio::spawn(async move { service.rollout().follow_redos().await });
+    let supervisor = Supervisor::new(service.context(), &mut Registry::default());
+    service.rollout().run_redos(&supervisor);
     let path = format!("{SUBSCRIPTION}/redo");
     for (order, state) in [("panic", "failed"), ("park", "done")] {
         let asked = json!({"from": {"sequence": 1}, "with": plugin(order)});
@@ -127,7 +129,7 @@ async fn a_redo_that_meets_a_bug_fails_and_others_go_on() {
         let task = ended(&door, &path).await;
         assert_eq!(task["state"], state, "{task}");
     }
-    following.abort();
+    supervisor.stop().await;
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use millrace_model::report::FailingPushes;
 use millrace_model::{FormatVersion, ReplicatedLog};
 use millrace_plugin_host::{Compilation, Host, Limits, LogRing, ScoreBoard};
 use millrace_push::{Mailer, NotificationSender, Outgoing, Pusher};
-use millrace_service::{Backtests, Clock, Entropy, Ports, Service};
+use millrace_service::{Backtests, Clock, Entropy, Ports, Service, Supervisor};
 use millrace_trust::{PluginKeys, Tokens};
 use millrace_watch::{SpanCounts, Watcher};
 use prometheus_client::registry::Registry;
@@ -22,7 +22,6 @@ use prometheus_client::registry::Registry;
 use crate::config::Config;
 use crate::files;
 use crate::serve::apply::Startup;
-use crate::serve::background::Background;
 use crate::serve::certificates::Certificates;
 use crate::serve::components::Catalog;
 use crate::serve::filesystem::Filesystem;
@@ -69,7 +68,7 @@ pub(super) async fn run(
     let host = Arc::new(sandbox(Arc::clone(&ledger), &config.data, (log, scores))?);
     let nodes = Arc::new(Board::default());
     let watcher = history::open(&config, &cluster, &nodes);
-    let (service, gateway, (pusher, notifications)) = front(
+    let (service, gateway, supervisor, senders) = front(
         (&cluster, &host, &watcher, backtests),
         (&config, config.mailer()?, config.outgoing()?, failing),
         (&certificates, tokens.clone(), providers.clone(), is_local),
@@ -80,32 +79,20 @@ pub(super) async fn run(
     service
         .admin()
         .set_unready(startup.as_ref().map(|_| Startup::PENDING));
-    let mut background = follow(&service, nodes);
     if let Some(file) = shared::file(&config)? {
         shared::share(&file, &service)?;
-        let follow = |(file, service)| shared::follow(file, service);
-        background.keep("shared secrets", (file, service.clone()), follow);
+        let reload = |(file, service)| shared::follow(file, service);
+        supervisor.spawn("shared_secrets", (file, service.clone()), reload);
     }
-    follow_proofs(
-        &mut background,
-        &service,
-        (&certificates, tokens, providers),
-    );
+    // After the shared secrets, which decrypt the keys of pushes and notifiers.
+    run_jobs(&supervisor, &service, nodes, senders);
+    run_reloads(&supervisor, &service, (certificates, tokens, providers));
     let prepare = |(ledger, host)| plugins::prepare(ledger, host);
-    background.keep("plugins", (ledger, host), prepare);
-    background.keep("history", Arc::clone(&watcher), Watcher::run);
-    // These two restart their own tasks.
-    let (pushing, telling) = (
-        tokio::spawn(pusher.run()),
-        tokio::spawn(notifications.run()),
-    );
+    supervisor.spawn("plugins", (ledger, host), prepare);
+    supervisor.spawn("history", Arc::clone(&watcher), Watcher::run);
     let lifecycle = Lifecycle::new(&config, &cluster, &service, &gateway);
     let end = lifecycle.serve(listeners, startup, signals).await;
-    drop(background);
-    telling.abort();
-    if let Err(panic) = pushing.await {
-        tracing::error!(%panic, "the pushes have failed");
-    }
+    supervisor.stop().await;
     watcher.save();
     let stopped = tokio::time::timeout(STOP_MAX, cluster.stop()).await;
     end?;
@@ -115,59 +102,39 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Starts the work that the broker does without a request. Each task finds out whether this node
-/// has to do the work.
-fn follow(service: &Service, nodes: Arc<Board>) -> Background {
-    let mut tasks = Background::default();
-    let follow_nodes =
-        |(service, nodes): (Service, _)| async move { service.observe().follow_nodes(nodes).await };
-    tasks.keep("nodes", (service.clone(), nodes), follow_nodes);
-    tasks.keep("deployments", service.clone(), |service| async move {
-        service.rollout().follow_deployments().await
-    });
-    tasks.keep("schedules", service.clone(), |service| async move {
-        service.jobs().follow_schedules().await
-    });
-    tasks.keep("events", service.clone(), |service| async move {
-        service.jobs().follow_events().await
-    });
-    tasks.keep("redos", service.clone(), |service| async move {
-        service.rollout().follow_redos().await
-    });
-    tasks.keep("alarms", service.clone(), |service| async move {
-        service.observe().follow_alarms().await
-    });
-    tasks.keep("rights", service.clone(), |service| async move {
-        service.auth().follow_rights().await
-    });
-    tasks.keep("idle queues", service.clone(), |service| async move {
-        service.jobs().follow_idle_queues().await
-    });
+/// Starts the work that the broker does without a request.
+fn run_jobs(supervisor: &Supervisor, service: &Service, nodes: Arc<Board>, senders: Senders) {
+    service.jobs().run_cursors(supervisor);
+    service.jobs().run_schedules(supervisor);
+    service.jobs().run_idle_deletion(supervisor);
+    service.rollout().run_guards(supervisor);
+    service.rollout().run_redos(supervisor);
+    service.observe().run_alarms(supervisor);
+    senders.0.run(supervisor);
+    senders.1.run(supervisor);
+    let reports = |(it, nodes): (Service, _)| async move { it.observe().run_reports(nodes).await };
+    supervisor.spawn("node_reports", (service.clone(), nodes), reports);
+    let renewal = |it: Service| async move { it.auth().run_lease_renewal().await };
+    supervisor.spawn("access_lease", service.clone(), renewal);
     if systemd::is_there() {
-        tasks.keep("systemd", service.clone(), systemd::follow);
+        supervisor.spawn("systemd", service.clone(), systemd::follow);
     }
-    tasks
 }
 
-/// Reads certificates, tokens and identity providers again whenever their files change.
-fn follow_proofs(
-    tasks: &mut Background,
+/// Reloads certificates, tokens and identity providers whenever their files change.
+fn run_reloads(
+    supervisor: &Supervisor,
     service: &Service,
-    (certificates, tokens, providers): (&Certificates, Option<Arc<Tokens>>, Option<Arc<Providers>>),
+    (certificates, tokens, providers): (Certificates, Option<Arc<Tokens>>, Option<Arc<Providers>>),
 ) {
-    let follow = |(certificates, service)| Certificates::follow(certificates, service);
-    tasks.keep(
-        "certificates",
-        (certificates.clone(), service.clone()),
-        follow,
-    );
+    let reload = |(certificates, service)| Certificates::follow(certificates, service);
+    supervisor.spawn("certificates", (certificates, service.clone()), reload);
     if let Some(tokens) = tokens {
-        tasks.keep("tokens", (tokens, service.clone()), tokens::follow);
+        supervisor.spawn("tokens", (tokens, service.clone()), tokens::follow);
     }
     if let Some(providers) = providers {
-        tasks.keep("providers", providers, |it| {
-            it.follow(tokens::tell_providers)
-        });
+        let reload = |it: Arc<Providers>| it.follow(tokens::tell_providers);
+        supervisor.spawn("providers", providers, reload);
     }
 }
 
@@ -214,6 +181,9 @@ type Proofs<'c> = (
     bool,
 );
 
+/// The components that send requests themselves.
+type Senders = (Pusher, NotificationSender);
+
 /// The registry for the metrics of all rooms, with those that belong to none.
 fn registry(spans: Arc<SpanCounts>, data: &Path) -> Registry {
     let mut registry = Registry::default();
@@ -231,7 +201,7 @@ fn front(
     (certificates, tokens, providers, is_local): Proofs<'_>,
     plugin_keys: Option<Arc<PluginKeys>>,
     mut registry: Registry,
-) -> (Service, Gateway, (Pusher, NotificationSender)) {
+) -> (Service, Gateway, Supervisor, Senders) {
     cluster.register_metrics(&mut registry);
     host.register_metrics(&mut registry);
     certificates.register_metrics(&mut registry);
@@ -252,6 +222,7 @@ fn front(
     );
     let notifications = NotificationSender::new(&service, &outgoing, mailer, &mut registry);
     let pusher = Pusher::new(&service, outgoing, failing, &mut registry);
+    let supervisor = Supervisor::new(service.context(), &mut registry);
     let defaults = GatewayConfig::default();
     let ports = 1 + usize::from(config.other_apis_listen.is_some());
     let settings = GatewayConfig {
@@ -272,14 +243,15 @@ fn front(
         is_local,
         ..defaults
     };
+    let router = millrace_admin::router();
     let gateway = Gateway::new(
-        millrace_admin::router(),
+        router,
         service.clone(),
         settings,
         registry,
         adapters(config),
     );
-    (service, gateway, (pusher, notifications))
+    (service, gateway, supervisor, (pusher, notifications))
 }
 
 /// Keeps the number free by which clients of AWS know the default account.

@@ -1,20 +1,10 @@
-//! Queues that push their messages: those of which this node has to take care.
-
-use std::sync::Arc;
+//! Pauses a push queue whose endpoint is gone.
 
 use millrace_model::catalog::Queue;
 
-use crate::{CatalogApi, Leadership, Precondition, Principal, ServiceError, Tag};
+use crate::{CatalogApi, Precondition, Principal, ServiceError, Tag};
 
 impl CatalogApi<'_> {
-    /// The queues that push their messages, and whose group this node leads.
-    #[must_use]
-    pub fn pushing(self, scope: &Leadership) -> Vec<Arc<Queue>> {
-        self.context.led(scope, |config| {
-            config.push.as_ref().is_some_and(|push| !push.paused)
-        })
-    }
-
     /// Pauses the pushes of a queue: its endpoint wants no more. Not if somebody has changed the
     /// queue meanwhile.
     ///

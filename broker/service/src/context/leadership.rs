@@ -1,58 +1,64 @@
 //! The groups that this node leads, for work that only a leader does.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
 
 use millrace_model::catalog::Queue;
-use millrace_model::{GroupId, QueueConfig, Revision};
+use millrace_model::{Catalog, GroupId};
 
 use crate::Context;
 
-/// Everything that decides for which queues a node pushes. While the scope is equal, so are the
-/// queues.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The catalog and the groups that this node leads, at one moment.
+#[derive(Clone, Debug, Default)]
 pub struct Leadership {
-    revision: Revision,
-    /// The groups that the node leads.
-    led: Vec<GroupId>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) groups: BTreeSet<GroupId>,
 }
 
 impl Leadership {
-    /// Whether the node leads a group.
-    pub(crate) fn leads(&self, group: GroupId) -> bool {
-        self.led.contains(&group)
+    pub(crate) fn leads_catalog(&self) -> bool {
+        self.groups.contains(&GroupId::CATALOG)
+    }
+
+    pub(crate) fn data_groups(&self) -> impl Iterator<Item = GroupId> {
+        self.groups
+            .iter()
+            .copied()
+            .filter(|it| *it != GroupId::CATALOG)
+    }
+
+    pub(crate) fn leads_data(&self) -> bool {
+        self.data_groups().next().is_some()
+    }
+
+    /// The queues in the led groups that need background work: see [`Catalog::tended_queues`].
+    pub fn tended_queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
+        let queues = self.catalog.tended_queues();
+        queues.filter(|queue| self.groups.contains(&queue.group))
+    }
+
+    /// Whether the catalog or the groups differ from `seen`, which is then updated. Catalogs are
+    /// compared by identity, because changes of the alarm log do not raise the revision.
+    pub(crate) fn has_changed(
+        &self,
+        seen: &mut Option<(Weak<Catalog>, BTreeSet<GroupId>)>,
+    ) -> bool {
+        let now = Arc::downgrade(&self.catalog);
+        let before = seen.replace((now.clone(), self.groups.clone()));
+        before.is_none_or(|(catalog, groups)| !catalog.ptr_eq(&now) || groups != self.groups)
     }
 }
 
 impl Context {
-    /// The present scope of this node. Cheap.
+    /// The current leadership of this node, with the catalog of all accounts. Cheap.
     #[must_use]
     pub fn leadership(&self) -> Leadership {
         let status = self.log().status();
         let node = Some(status.node);
         let led = status.groups.into_iter().filter(|it| it.leader == node);
         Leadership {
-            revision: self.log().catalog().revision,
-            led: led.map(|group| group.id).collect(),
+            catalog: self.full_catalog(),
+            groups: led.map(|group| group.id).collect(),
         }
-    }
-
-    /// The queues with such a configuration whose group this node leads, among those that the
-    /// broker tends ([`QueueConfig::is_tended`]).
-    pub(crate) fn led(
-        &self,
-        scope: &Leadership,
-        wanted: impl Fn(&QueueConfig) -> bool,
-    ) -> Vec<Arc<Queue>> {
-        let catalog = self.full_catalog();
-        let queues = catalog.tended_queues();
-        let led = queues.filter(|queue| wanted(&queue.settings.config) && scope.leads(queue.group));
-        led.cloned().collect()
-    }
-
-    /// Whether this node leads a group.
-    pub(crate) fn leads(&self, group: GroupId) -> bool {
-        let status = self.log().status();
-        let mut groups = status.groups.iter();
-        groups.any(|it| it.id == group && it.leader == Some(status.node))
     }
 }

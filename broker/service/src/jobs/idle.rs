@@ -11,10 +11,12 @@ use millrace_model::command::{CatalogCommand, CloseIf, Expect};
 use millrace_model::{Answer, Query, QueueConfig, QueueId, Timestamp};
 
 use crate::catalog::detach::{leading_only_to, sources, unchanged};
-use crate::{Jobs, Principal, ServiceError};
+use crate::context::part::OwnedPart;
+use crate::jobs::JobsState;
+use crate::{Jobs, Leadership, Principal, ServiceError, Supervisor, Task};
 
 /// How often the node looks for queues whose time is over.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Pause before a queue that could not be deleted is looked at again, in milliseconds.
 const TRY_AGAIN_MS: u64 = 60_000;
@@ -23,28 +25,9 @@ const TRY_AGAIN_MS: u64 = 60_000;
 type Timers = BTreeMap<QueueId, (Arc<Queue>, Timestamp)>;
 
 impl Jobs<'_> {
-    /// Deletes idle queues of the groups that this node leads. Never ends.
-    pub async fn follow_idle_queues(self) {
-        let mut followed = None;
-        // No queue is idle for long enough before its time here.
-        let mut timers = Timers::new();
-        loop {
-            let (scope, now) = (self.context.leadership(), self.context.clock().now());
-            if followed.as_ref() != Some(&scope) {
-                timers = carried_over(&timers, self.context.led(&scope, can_be_idle), now);
-                followed = Some(scope);
-            }
-            for (queue, until) in timers.values_mut() {
-                if *until <= now {
-                    *until = self.end_if_idle(queue, now).await.unwrap_or_else(|denied| {
-                        let (queue, code) = (&queue.name, denied.code());
-                        tracing::debug!(%queue, code, "cannot delete idle queue");
-                        now.plus_ms(TRY_AGAIN_MS)
-                    });
-                }
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
+    /// Deletes the idle queues of the groups that this node leads.
+    pub fn run_idle_deletion(self, supervisor: &Supervisor) {
+        supervisor.spawn_while("idle_queues", Leadership::leads_data, self.owned(), run);
     }
 
     /// Deletes a queue, or tells when its time is over.
@@ -98,22 +81,41 @@ impl Jobs<'_> {
     }
 }
 
+async fn run(jobs: OwnedPart<JobsState>, task: Task) {
+    let (jobs, mut timers, mut seen) = (jobs.part(), Timers::new(), None);
+    while task.pause(POLL_INTERVAL).await {
+        let (leadership, now) = (jobs.context.leadership(), jobs.context.clock().now());
+        if leadership.has_changed(&mut seen) {
+            timers = carried_over(&timers, &leadership, now);
+        }
+        for (queue, until) in timers.values_mut().filter(|(_, until)| *until <= now) {
+            *until = jobs.end_if_idle(queue, now).await.unwrap_or_else(|error| {
+                let (queue, code) = (&queue.name, error.code());
+                tracing::debug!(%queue, code, "cannot delete idle queue");
+                now.plus_ms(TRY_AGAIN_MS)
+            });
+        }
+    }
+}
+
 /// A queue with an endpoint is never idle: nothing is received while the endpoint is busy, away or
 /// paused, but the messages are still wanted.
 fn can_be_idle(config: &QueueConfig) -> bool {
     config.idle_seconds.is_some() && config.push.is_none()
 }
 
-/// The timers of `queues`. A timer restarts whenever the catalog has rewritten its queue. That
+/// The timers of led queues. A timer restarts whenever the catalog has rewritten its queue. That
 /// includes a move there and back, since a move does not hand over the time of the last receive.
-fn carried_over(timers: &Timers, queues: Vec<Arc<Queue>>, now: Timestamp) -> Timers {
+fn carried_over(timers: &Timers, leadership: &Leadership, now: Timestamp) -> Timers {
     let timer = |queue: Arc<Queue>| {
         let running = timers.get(&queue.id);
         let running = running.filter(|(known, _)| Arc::ptr_eq(known, &queue));
         let until = running.map_or(now.plus_ms(idle_ms(&queue)), |(_, until)| *until);
         (queue.id, (queue, until))
     };
-    queues.into_iter().map(timer).collect()
+    let queues = leadership.tended_queues();
+    let queues = queues.filter(|queue| can_be_idle(&queue.settings.config));
+    queues.cloned().map(timer).collect()
 }
 
 fn idle_ms(queue: &Queue) -> u64 {

@@ -13,18 +13,17 @@ use std::time::Duration;
 use millrace_model::catalog::Schedule;
 use millrace_model::schedule::Missed;
 use millrace_model::subscription::Destination;
-use millrace_model::{Account, Event, GroupId, Name, Revision, Timestamp};
-use tokio::task::AbortHandle;
+use millrace_model::{Account, Event, Name, Revision, Timestamp};
 
 use crate::catalog::schedules::event;
 use crate::catalog::schedules::times::{LAST_MISSED_MS, MISSED_MS, Times};
 use crate::context::part::OwnedPart;
 use crate::jobs::JobsState;
-use crate::{Incoming, Jobs, Options, Permit, Principal, Published, ServiceError};
+use crate::{
+    Incoming, Jobs, Leadership, Options, Permit, Principal, Published, ServiceError, Stop,
+    Supervisor, Task,
+};
 use resume::key;
-
-/// How often the node looks for changes of the schedules, and whether it leads.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Longest sleep: the clock of the system may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
@@ -36,55 +35,12 @@ const TRIED_MS: (u64, u64) = (60_000, 3_600_000);
 /// How much longer the key of an event is remembered than it may be needed, in milliseconds.
 const REMEMBERED_MORE_MS: u64 = 3_600_000;
 
-/// The task that publishes the events of one schedule. Dropping this ends the task.
-struct Running {
-    version: Revision,
-    task: AbortHandle,
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
 impl Jobs<'_> {
-    /// Publishes the events of all schedules while this node leads the catalog. Never ends.
-    pub async fn follow_schedules(self) {
-        let mut running = BTreeMap::<Name, Running>::new();
-        let mut followed = None;
-        loop {
-            let catalog = self.context.log().catalog();
-            let leads = self.context.leads(GroupId::CATALOG);
-            if followed != Some((catalog.revision, leads)) {
-                let schedules = catalog.schedules.values().filter(|_| leads);
-                let wanted = schedules.filter(|it| it.settings.config.enabled);
-                self.follow_each(&mut running, wanted);
-                followed = Some((catalog.revision, leads));
-            }
-            drop(catalog);
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-    }
-
-    /// Brings the tasks up to date: one for each schedule as it is configured now.
-    fn follow_each<'a>(
-        self,
-        running: &mut BTreeMap<Name, Running>,
-        wanted: impl Iterator<Item = &'a Arc<Schedule>>,
-    ) {
-        let mut before = std::mem::take(running);
-        for schedule in wanted {
-            let version = schedule.settings.version;
-            let same = before.remove(&schedule.name);
-            let same = same.filter(|it| it.version == version);
-            let task = same.unwrap_or_else(|| {
-                let publishing = publish_all(self.owned(), Arc::clone(schedule));
-                let task = tokio::spawn(publishing).abort_handle();
-                Running { version, task }
-            });
-            running.insert(schedule.name.clone(), task);
-        }
+    /// Publishes the events of all schedules while this node leads the catalog.
+    pub fn run_schedules(self, supervisor: &Supervisor) {
+        let jobs = self.owned();
+        let run = move |schedule, task| publish_all(jobs.clone(), schedule, task);
+        supervisor.spawn_each("schedules", Stop::Cancel, wanted, run);
     }
 
     /// Publishes the event that is due at `at`.
@@ -142,8 +98,15 @@ fn accepted(published: &Published) -> Result<(), ServiceError> {
     Ok(())
 }
 
+fn wanted(leadership: &Leadership) -> BTreeMap<(Name, Revision), Arc<Schedule>> {
+    let all = leadership.catalog.schedules.values();
+    all.filter(|it| it.settings.config.enabled && leadership.leads_catalog())
+        .map(|it| ((it.name.clone(), it.settings.version), Arc::clone(it)))
+        .collect()
+}
+
 /// Publishes the events of a schedule, one after the other.
-async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>) {
+async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>, task: Task) {
     let jobs = jobs.part();
     let config = &schedule.settings.config;
     let account = Account::split(schedule.name.as_str()).0;
@@ -156,7 +119,7 @@ async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>) {
         if let Some(at) = times.owed(config.missed, done, now) {
             let accepted = jobs.last_accepted(&schedule, &times, at, began).await;
             if accepted.is_none() {
-                publish_one(jobs, &schedule, &times, at).await;
+                publish_one(jobs, &schedule, &times, at, &task).await;
             }
             done = accepted.unwrap_or(at);
             continue;
@@ -170,7 +133,13 @@ async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>) {
 }
 
 /// Publishes one event, again and again until it is accepted or it is time to give up.
-async fn publish_one(jobs: Jobs<'_>, schedule: &Schedule, times: &Times, at: Timestamp) {
+async fn publish_one(
+    jobs: Jobs<'_>,
+    schedule: &Schedule,
+    times: &Times,
+    at: Timestamp,
+    task: &Task,
+) {
     let next = times.after(at);
     let until_next = next.map_or(TRIED_MS.1, |next| next.since(at));
     // How far back a new leader looks for missed events.
@@ -195,7 +164,10 @@ async fn publish_one(jobs: Jobs<'_>, schedule: &Schedule, times: &Times, at: Tim
     };
     let mut pause = Duration::from_millis(100);
     let mut is_told = false;
-    while let Err(denied) = ServiceError::caught(jobs.publish_due(schedule, at, options)).await {
+    while let Err(denied) = task
+        .catch_panic(jobs.publish_due(schedule, at, options))
+        .await
+    {
         // While there is no leader, all schedules wait, and other lines tell why.
         let is_away = matches!(denied, ServiceError::Unavailable(_));
         if !is_told && !is_away {

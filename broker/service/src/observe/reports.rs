@@ -28,7 +28,7 @@ const EVERY: Duration = Duration::from_secs(5);
 
 impl Observe<'_> {
     /// Asks all nodes again and again how they do, and writes that to `board`. Never ends.
-    pub async fn follow_nodes(self, board: Arc<Board>) {
+    pub async fn run_reports(self, board: Arc<Board>) {
         let mut gathered = Gathered::new(board);
         loop {
             let reports = self.state.reports.reports().await;

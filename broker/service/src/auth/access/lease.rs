@@ -117,7 +117,7 @@ impl Auth<'_> {
 
     /// Keeps this node's copy of the catalog current while users come, and wakes those who wait for
     /// messages when rights may have been withdrawn. Never ends.
-    pub async fn follow_rights(self) {
+    pub async fn run_lease_renewal(self) {
         let (authority, mut seen) = (&self.state.lease, Revision::default());
         loop {
             tokio::time::sleep(RENEW_EVERY).await;

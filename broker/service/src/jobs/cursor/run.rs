@@ -15,18 +15,13 @@ use millrace_model::cursor::{Cursor, Obstacle};
 use millrace_model::query::{EventsWanted, KeptEvent};
 use millrace_model::{Name, Refusal, Revision, SubscriptionId, limit};
 use tokio::sync::Semaphore;
-use tokio::task::AbortHandle;
 
 use super::step::{Here, Tried};
-use crate::context::leadership::Leadership;
 use crate::context::part::OwnedPart;
 use crate::jobs::JobsState;
 use crate::messaging::plugin_state::StepMemory;
 use crate::messaging::plugin_state::changes::Changes;
-use crate::{Jobs, ServiceError};
-
-/// How often the node looks for changes of the subscriptions, and what it leads.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+use crate::{Jobs, Leadership, ServiceError, Stop, Supervisor, Task};
 
 /// How long a subscription waits for an event before it looks by itself.
 const EVENT_WAIT: Duration = Duration::from_secs(2);
@@ -46,17 +41,8 @@ const PLUGIN_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// … and while there is no room, or no leader.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The task of one subscription. Dropping this ends the task.
-struct Running {
-    version: Revision,
-    task: AbortHandle,
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
+/// The topic, name and version of the subscription that a task runs.
+type Target = (Name, Name, Revision);
 
 /// A subscription in the catalog.
 pub(super) type Place<'p> = (&'p Arc<Catalog>, &'p Arc<TopicRoute>, &'p Arc<Subscription>);
@@ -77,50 +63,12 @@ struct Known {
 }
 
 impl Jobs<'_> {
-    /// Runs subscriptions over the events of topics whose group this node leads. Never ends.
-    pub async fn follow_events(self) {
+    /// Runs the `from_events` subscriptions of the topics whose group this node leads.
+    pub fn run_cursors(self, supervisor: &Supervisor) {
         let context = self.context.unscoped().isolated(READ_BYTES);
-        let jobs = self.with(&context);
-        let turns = Arc::new(Semaphore::new(TURNS));
-        let mut running = BTreeMap::new();
-        let mut followed = None;
-        loop {
-            let scope = jobs.context.leadership();
-            if followed.as_ref() != Some(&scope) {
-                jobs.run_each(&scope, &turns, &mut running);
-                followed = Some(scope);
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-    }
-
-    /// Brings the tasks up to date: one for each subscription as it is configured now.
-    fn run_each(
-        self,
-        scope: &Leadership,
-        turns: &Arc<Semaphore>,
-        running: &mut BTreeMap<SubscriptionId, Running>,
-    ) {
-        let mut before = std::mem::take(running);
-        let catalog = self.context.log().catalog();
-        let led = catalog.topics.values();
-        let led = led.filter(|route| scope.leads(route.topic.group));
-        for (route, follower) in led.flat_map(|it| it.followers().map(move |one| (it, one))) {
-            let config = &follower.settings.config;
-            if config.paused && config.migration().is_none() {
-                continue;
-            }
-            let version = follower.settings.version;
-            let same = before.remove(&follower.id);
-            let same = same.filter(|it| it.version == version);
-            let task = same.unwrap_or_else(|| {
-                let names = (route.topic.name.clone(), follower.name.clone());
-                let running = run(self.owned(), names, version, Arc::clone(turns));
-                let task = tokio::spawn(running).abort_handle();
-                Running { version, task }
-            });
-            running.insert(follower.id, task);
-        }
+        let (jobs, turns) = (self.with(&context).owned(), Arc::new(Semaphore::new(TURNS)));
+        let run = move |target, task| run(jobs.clone(), target, Arc::clone(&turns), task);
+        supervisor.spawn_each("cursors", Stop::Cancel, wanted, run);
     }
 
     /// Advances a subscription over the next events, or waits for some. If it is blocked, returns
@@ -250,14 +198,26 @@ fn rest(obstacle: Option<&Obstacle>) -> Option<Duration> {
     })
 }
 
-/// Runs one version of a subscription. The next version gets a task of its own, so that what a task
-/// knows is neither used for another deployment nor lost in the middle of one.
-async fn run(
-    jobs: OwnedPart<JobsState>,
-    (topic, name): (Name, Name),
-    version: Revision,
-    turns: Arc<Semaphore>,
-) {
+/// Each version of a subscription has its own task, so that a task's memory is neither used for
+/// another deployment nor lost in the middle of one.
+fn wanted(leadership: &Leadership) -> BTreeMap<(SubscriptionId, Revision), Target> {
+    let mut wanted = BTreeMap::new();
+    let routes = leadership.catalog.topics.values();
+    for route in routes.filter(|route| leadership.groups.contains(&route.topic.group)) {
+        for follower in route.followers() {
+            let (config, version) = (&follower.settings.config, follower.settings.version);
+            if !config.paused || config.migration().is_some() {
+                let target = (route.topic.name.clone(), follower.name.clone(), version);
+                wanted.insert((follower.id, version), target);
+            }
+        }
+    }
+    wanted
+}
+
+/// Runs one version of a subscription.
+async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: Arc<Semaphore>, task: Task) {
+    let (topic, name, version) = target;
     let jobs = jobs.part();
     let mut known = Known::default();
     let mut pause = PAUSE;
@@ -269,7 +229,7 @@ async fn run(
             (subscription.settings.version == version).then_some((&catalog, route, subscription))
         });
         let Some(place) = found else { return };
-        let taken = ServiceError::caught(jobs.take_on(place, &turns, &mut known));
+        let taken = task.catch_panic(jobs.take_on(place, &turns, &mut known));
         let rest = match taken.await {
             Ok(None) => {
                 pause = PAUSE;

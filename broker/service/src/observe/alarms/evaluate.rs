@@ -20,10 +20,12 @@ use millrace_model::{
 use super::changes::Changes;
 use super::targets::Targets;
 use super::view::{self, View};
-use crate::{Observe, Principal, ServiceError};
+use crate::context::part::OwnedPart;
+use crate::observe::ObserveState;
+use crate::{Leadership, Observe, Principal, ServiceError, Supervisor, Task};
 
 /// How often the node looks whether a period has ended.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The sample at the end of a period is there so long after, in seconds.
 const GRACE: u64 = 2;
@@ -37,35 +39,35 @@ const DIAGNOSIS_MAX: Duration = Duration::from_secs(2);
 /// A silence is forgotten so long after its end, in milliseconds: a day.
 const SILENCE_KEPT_MS: u64 = 86_400_000;
 
-impl Observe<'_> {
-    /// Looks at the alarms of all accounts while this node leads the catalog. Never ends.
-    pub async fn follow_alarms(self) {
-        // The version of each alarm, and the end of the period, that was looked at last.
-        let mut done = BTreeMap::<Name, (Revision, u64)>::new();
-        loop {
-            tokio::time::sleep(LOOK_EVERY).await;
-            if !self.context.leads(GroupId::CATALOG) {
-                done.clear();
-                self.state.metrics.alarms_fire([0; 3]);
-                continue;
+async fn run(observe: OwnedPart<ObserveState>, task: Task) {
+    let (observe, metrics) = (observe.part(), &observe.part().state.metrics);
+    // For each alarm, the version and the end of the period that were evaluated last.
+    let mut done = BTreeMap::<Name, (Revision, u64)>::new();
+    while task.pause(POLL_INTERVAL).await {
+        let catalog = observe.context.log().catalog();
+        done.retain(|name, _| catalog.alarms.contains_key(name));
+        let shares = observe.alarm_shares();
+        for alarm in catalog.alarms.values() {
+            let most = shares.of(&alarm.name);
+            if !is_idle(alarm, most, &catalog) {
+                observe
+                    .look_if_due((alarm, most), &catalog, &mut done)
+                    .await;
             }
-            let catalog = self.context.log().catalog();
-            done.retain(|name, _| catalog.alarms.contains_key(name));
-            let shares = self.alarm_shares();
-            for alarm in catalog.alarms.values() {
-                let most = shares.of(&alarm.name);
-                if !is_idle(alarm, most, &catalog) {
-                    self.look_if_due((alarm, most), &catalog, &mut done).await;
-                }
-            }
-            self.forget_silences(&catalog).await;
-            self.state
-                .metrics
-                .alarms_fire(count(&self.context.log().catalog()));
         }
+        observe.forget_silences(&catalog).await;
+        metrics.alarms_fire(count(&observe.context.log().catalog()));
+    }
+    metrics.alarms_fire([0; 3]);
+}
+
+impl Observe<'_> {
+    /// Evaluates the alarms of all accounts while this node leads the catalog.
+    pub fn run_alarms(self, supervisor: &Supervisor) {
+        supervisor.spawn_while("alarms", Leadership::leads_catalog, self.owned(), run);
     }
 
-    /// Looks at an alarm if a period has ended since it was done last.
+    /// Evaluates an alarm if a period has ended since its last evaluation.
     async fn look_if_due(
         self,
         (alarm, most): (&Arc<Alarm>, usize),

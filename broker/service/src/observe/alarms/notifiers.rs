@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::alarm::{NotifierConfig, Record, Telling};
+use millrace_model::alarm::{NotifierConfig, Record};
 use millrace_model::catalog::Notifier;
 use millrace_model::command::CatalogCommand;
 use millrace_model::subscription::Destination;
@@ -16,7 +16,7 @@ use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::catalog::resource::{Change, NamedResource, stored};
 use crate::messaging::event::key_of;
-use crate::{Observe, Options, Principal, ServiceError};
+use crate::{Leadership, Observe, Options, Principal, ServiceError};
 
 /// How long a trial waits until the notifier has answered.
 const TRIAL_MAX: Duration = Duration::from_secs(25);
@@ -51,6 +51,19 @@ impl NamedResource for Notifier {
         let before = catalog.notifiers.get(change.name);
         let before = before.map(|before| &before.settings.config);
         ServiceError::check(config.clone().with_secrets_of(before).problems())
+    }
+}
+
+impl Leadership {
+    /// The notifications that this node has to send, oldest first: none unless it leads the
+    /// catalog.
+    pub fn pending_notifications(&self) -> impl Iterator<Item = (&Name, &Arc<Record>)> {
+        let records = self.catalog.alarm_log.values();
+        let records = records.filter(|record| record.waits() && self.leads_catalog());
+        records.flat_map(|record| {
+            let waiting = record.telling.iter().filter(|telling| telling.waits());
+            waiting.map(move |telling| (&telling.notifier, record))
+        })
     }
 }
 
@@ -90,24 +103,6 @@ impl Observe<'_> {
         Ok(ended.unwrap_or_else(|_| late()))
     }
 
-    /// What notifiers have still to be told, the oldest first, if this node has to tell them: it
-    /// leads the catalog. Cheap while there is nothing.
-    #[must_use]
-    pub fn untold(self) -> Vec<(Name, Arc<Record>)> {
-        let catalog = self.context.log().catalog();
-        let records = catalog.alarm_log.values().filter(|record| record.waits());
-        let untold = records.flat_map(|record| {
-            let waiting = record.telling.iter().filter(|telling| telling.waits());
-            let of = |telling: &Telling| (telling.notifier.clone(), Arc::clone(record));
-            waiting.map(of).collect::<Vec<_>>()
-        });
-        let untold: Vec<_> = untold.collect();
-        match untold.is_empty() || self.context.leads(GroupId::CATALOG) {
-            true => untold,
-            false => Vec::new(),
-        }
-    }
-
     /// Whether this node reaches no majority of the nodes: then the number of the last entry of the
     /// catalog that it knows. Nodes that lost the majority together have the same.
     #[must_use]
@@ -138,7 +133,7 @@ impl Observe<'_> {
             (beat > before.0 / every).then(|| (notifier.name.clone(), beat))
         });
         let due: Vec<_> = due.collect();
-        match due.is_empty() || self.context.leads(GroupId::CATALOG) {
+        match due.is_empty() || self.context.leadership().leads_catalog() {
             true => due,
             false => Vec::new(),
         }

@@ -10,9 +10,11 @@ use millrace_model::catalog::Subscription;
 use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::deployment::{Cause, OldState};
 use millrace_model::score::{Figures, SECONDS_MAX, Score};
-use millrace_model::{Catalog, GroupId, Name, SubscriptionConfig, Timestamp};
+use millrace_model::{Catalog, Name, SubscriptionConfig, Timestamp};
 
-use crate::{Principal, Put, Rollout, ServiceError};
+use crate::context::part::OwnedPart;
+use crate::rollout::RolloutState;
+use crate::{Leadership, Principal, Put, Rollout, ServiceError, Supervisor, Task};
 
 /// How often scores are judged.
 const JUDGE_EVERY: Duration = Duration::from_secs(1);
@@ -30,23 +32,9 @@ pub(crate) enum GuardDecision {
 }
 
 impl Rollout<'_> {
-    /// Ends deployments as their guards say while this node leads the catalog. Never ends.
-    pub async fn follow_deployments(self) {
-        let (mut open, mut seen) = (Vec::new(), None);
-        loop {
-            let catalog = self.context.log().catalog();
-            if seen != Some(catalog.revision) {
-                open = all_open(&catalog);
-                seen = Some(catalog.revision);
-            }
-            drop(catalog);
-            if !open.is_empty() && self.context.leads(GroupId::CATALOG) {
-                for one in &open {
-                    self.judge(one).await;
-                }
-            }
-            tokio::time::sleep(JUDGE_EVERY).await;
-        }
+    /// Enforces the guards of deployments while this node leads the catalog.
+    pub fn run_guards(self, supervisor: &Supervisor) {
+        supervisor.spawn_while("deployments", Leadership::leads_catalog, self.owned(), run);
     }
 
     async fn judge(self, (topic, subscription): &Open) {
@@ -58,8 +46,9 @@ impl Rollout<'_> {
         };
         let ended = self.end_deployment((topic, subscription), sentence, Some(score.figures()));
         if let Err(error) = ended.await {
-            // Somebody was faster; or there is no majority, and it is tried again.
-            unchanged(topic, &subscription.name, &error);
+            // Another change came first, or there is no majority and the next round retries.
+            let subscription = &subscription.name;
+            tracing::debug!(%topic, %subscription, %error, "cannot end deployment");
         }
     }
 
@@ -89,8 +78,17 @@ impl Rollout<'_> {
     }
 }
 
-fn unchanged(topic: &Name, subscription: &Name, error: &ServiceError) {
-    tracing::debug!(%topic, %subscription, %error, "cannot end deployment");
+async fn run(rollout: OwnedPart<RolloutState>, task: Task) {
+    let (rollout, mut open, mut seen) = (rollout.part(), Vec::new(), None);
+    while task.pause(JUDGE_EVERY).await {
+        let leadership = rollout.context.leadership();
+        if leadership.has_changed(&mut seen) {
+            open = all_open(&leadership.catalog);
+        }
+        for one in &open {
+            rollout.judge(one).await;
+        }
+    }
 }
 
 fn all_open(catalog: &Catalog) -> Vec<Open> {

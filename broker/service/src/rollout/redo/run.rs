@@ -13,6 +13,7 @@ use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::command::{Difference, Elsewhere, Redo, Replanned, StopRedo};
 use millrace_model::cursor::Obstacle;
 use millrace_model::decision::{Edited, Made};
+use millrace_model::job::DutyCycle;
 use millrace_model::query::{KeptEvent, MadeEvents, MadeWanted};
 use millrace_model::redo::{Corrected, RedoTask};
 use millrace_model::router::{Rejection, Scope};
@@ -23,20 +24,19 @@ use millrace_model::{
 use tokio::time::Instant;
 
 use super::remote::{Astray, Recalled};
+use crate::context::part::OwnedPart;
 use crate::limits::memory::{answer_bytes, cut};
 use crate::messaging::cross_group;
 use crate::messaging::replan::{delay_until, readable, replanned, stays};
+use crate::rollout::RolloutState;
 use crate::rollout::backtest::with_plugin;
-use crate::{Rollout, ServiceError};
+use crate::{Leadership, Rollout, ServiceError, Supervisor, Task};
 
 /// How often the node looks for redos.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a step reads and plans before it is committed.
 const STEP_MAX: Duration = Duration::from_millis(500);
-
-/// After each step redos rest for so many times what it took: they use a quarter of one core.
-const REST: u32 = 3;
 
 /// Events that are read at once, and wrong ones after which a step ends: batches wait while they
 /// are put right.
@@ -80,66 +80,58 @@ struct Step {
     obstacle: Option<Obstacle>,
 }
 
+/// One task runs all redos of the node in turn, so that they share one duty cycle.
+async fn run(rollout: OwnedPart<RolloutState>, task: Task) {
+    let (mut recalled, mut pause) = (AllRecalled::new(), Duration::ZERO);
+    while task.pause(pause).await {
+        let began = Instant::now();
+        pause = if rollout.part().step_redos(&mut recalled, &task).await {
+            DutyCycle::BACKGROUND.pause_after(began.elapsed())
+        } else {
+            POLL_INTERVAL
+        };
+    }
+}
+
 impl Rollout<'_> {
-    /// Runs the redos of the topics whose group this node leads. Never ends.
-    pub async fn follow_redos(self) {
+    /// Runs the redos of the topics whose group this node leads.
+    pub fn run_redos(self, supervisor: &Supervisor) {
         let context = self.context.unscoped().isolated(READ_BYTES);
-        let rollout = self.with(&context);
-        let mut recalled = AllRecalled::new();
-        loop {
-            let began = Instant::now();
-            let has_moved = rollout.step_redos(&mut recalled).await;
-            let rest = match has_moved {
-                true => began.elapsed() * REST,
-                false => LOOK_EVERY,
-            };
-            tokio::time::sleep(rest).await;
-        }
+        let rollout = self.with(&context).owned();
+        supervisor.spawn_while("redos", Leadership::leads_data, rollout, run);
     }
 
     /// Advances each redo by one step. Returns whether any made progress.
-    async fn step_redos(self, recalled: &mut AllRecalled) -> bool {
+    async fn step_redos(self, recalled: &mut AllRecalled, task: &Task) -> bool {
         let mut before = std::mem::take(recalled);
-        let scope = self.context.leadership();
-        let mut groups = self.context.log().data_groups();
-        groups.retain(|group| scope.leads(*group));
+        let groups: Vec<_> = self.context.leadership().data_groups().collect();
         let mut has_moved = false;
         for group in groups {
             let running = self.context.log().look(group, Query::Redos(None)).await;
             let Ok(Answer::Redos(running)) = running else {
                 continue;
             };
-            for (subscription, task) in running {
-                let key = (subscription, task.id);
+            for (subscription, redo) in running {
+                let (key, redo) = ((subscription, redo.id), (subscription, &redo));
                 let own = before.remove(&key).unwrap_or_default();
                 let own = recalled.entry(key).or_insert(own);
-                match self.step_or_fail(group, (subscription, &task), own).await {
-                    Ok(moved) => has_moved |= moved,
-                    Err(denied) => {
-                        let code = denied.code();
-                        tracing::debug!(%subscription, code, %denied, "redo step failed");
+                let stepped = match task.catch_panic(self.step_redo(group, redo, own)).await {
+                    // These would recur at each attempt, and hold up all other redos.
+                    Err(
+                        end @ (ServiceError::Bug | ServiceError::Refused(Refusal::OtherAccount(_))),
+                    ) => {
+                        let failed = self.fail_redo(group, redo, obstacle(&end)).await;
+                        failed.map(|()| false)
                     }
-                }
+                    stepped => stepped,
+                };
+                has_moved |= stepped.unwrap_or_else(|error| {
+                    tracing::debug!(%subscription, code = error.code(), %error, "redo step failed");
+                    false
+                });
             }
         }
         has_moved
-    }
-
-    /// Advances a redo by one step. A redo that hits a bug is ended: it would hit the bug each
-    /// time, and hold up all others. So is a redo that would reach into another account.
-    async fn step_or_fail(
-        self,
-        group: GroupId,
-        redo: (SubscriptionId, &RedoTask),
-        recalled: &mut Recalled,
-    ) -> Result<bool, ServiceError> {
-        match ServiceError::caught(self.step_redo(group, redo, recalled)).await {
-            Err(end @ (ServiceError::Bug | ServiceError::Refused(Refusal::OtherAccount(_)))) => {
-                self.fail_redo(group, redo, obstacle(&end)).await?;
-                Ok(false)
-            }
-            stepped => stepped,
-        }
     }
 
     /// Advances a redo by one step. Returns whether it made progress.
