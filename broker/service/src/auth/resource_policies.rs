@@ -89,7 +89,7 @@ impl Auth<'_> {
         // An earlier request, whose answer was lost, may have made the change that this one
         // confirms.
         if takes_away || !put.is_new {
-            self.outlast_old_rights().await;
+            self.await_lease_expiry().await;
         }
         Ok(put)
     }
@@ -110,7 +110,7 @@ impl Auth<'_> {
         let expect = precondition.expect(present.map(|it| it.settings.version))?;
         let command = CatalogCommand::DeleteResourcePolicy { of, expect };
         self.delete(principal, command).await?;
-        self.outlast_old_rights().await;
+        self.await_lease_expiry().await;
         Ok(())
     }
 }

@@ -169,7 +169,7 @@ impl Auth<'_> {
             .await?;
         self.delete(principal, CatalogCommand::DeleteKey { user, key })
             .await?;
-        self.outlast_old_rights().await;
+        self.await_lease_expiry().await;
         Ok(())
     }
 

@@ -1,8 +1,9 @@
-//! Pauses a push queue whose endpoint is gone.
+//! Finds and pauses the push queues that this node serves.
 
 use millrace_model::catalog::Queue;
 
-use crate::{CatalogApi, Precondition, Principal, ServiceError, Tag};
+use crate::catalog::detach::unchanged;
+use crate::{CatalogApi, Principal, ServiceError};
 
 impl CatalogApi<'_> {
     /// Pauses the pushes of a queue: its endpoint wants no more. Not if somebody has changed the
@@ -15,10 +16,7 @@ impl CatalogApi<'_> {
         if let Some(push) = &mut config.push {
             push.paused = true;
         }
-        let unchanged = Precondition {
-            matches: vec![Tag::Version(queue.settings.version)],
-            matches_none: Vec::new(),
-        };
+        let unchanged = unchanged(queue.settings.version);
         let put = self.put::<Queue>(principal, queue.name.clone(), config, &unchanged);
         put.await.map(|_| ())
     }

@@ -202,7 +202,7 @@ impl CatalogApi<'_> {
         let Put { thing, is_new } = auth.put::<R>(principal, command).await?;
         // Wait even if nothing changed: this may be the retry of an update whose response was lost.
         if R::GRANTS_RIGHTS && (!is_new || thing.create_revokes()) {
-            auth.outlast_old_rights().await;
+            auth.await_lease_expiry().await;
         }
         let thing = thing.shown();
         Ok(Put { thing, is_new })
@@ -228,7 +228,7 @@ impl CatalogApi<'_> {
         let command = R::delete_command(name, expect);
         auth.delete(principal, command).await?;
         if R::DELETE_REVOKES {
-            auth.outlast_old_rights().await;
+            auth.await_lease_expiry().await;
         }
         Ok(())
     }

@@ -62,24 +62,6 @@ impl Context {
         result.map(Ok)
     }
 
-    /// Asks a group; `read` takes what belongs to the question from the answer.
-    pub(crate) async fn query<T>(
-        &self,
-        group: GroupId,
-        query: Query,
-        read: fn(Answer) -> Option<T>,
-    ) -> GroupResult<T> {
-        match self.log().query(group, query).await? {
-            Answer::Refused(refusal) => Ok(Err(refusal)),
-            answer => match read(answer) {
-                Some(told) => Ok(Ok(told)),
-                None => Err(ServiceError::bug(
-                    "a query returned a result of the wrong type",
-                )),
-            },
-        }
-    }
-
     /// Queries a group. `T` is the result type of that kind of query.
     pub(crate) async fn read<T: QueryResult>(
         &self,

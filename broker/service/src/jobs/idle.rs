@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::command::{CatalogCommand, CloseIf, Expect};
-use millrace_model::{Answer, Query, QueueConfig, QueueId, Timestamp};
+use millrace_model::{Query, QueueConfig, QueueId, Timestamp};
 
 use crate::catalog::detach::{leading_only_to, sources, unchanged};
 use crate::context::part::OwnedPart;
@@ -32,15 +32,8 @@ impl Jobs<'_> {
 
     /// Deletes a queue, or tells when its time is over.
     async fn end_if_idle(self, queue: &Queue, now: Timestamp) -> Result<Timestamp, ServiceError> {
-        let used_at =
-            self.context.query(
-                queue.group,
-                Query::LastUse(queue.id),
-                |answer| match answer {
-                    Answer::LastUse(at) => Some(at),
-                    _ => None,
-                },
-            );
+        let query = Query::LastUse(queue.id);
+        let used_at = self.context.read::<Timestamp>(queue.group, query);
         let until = used_at.await??.plus_ms(idle_ms(queue));
         if until > now {
             return Ok(until);

@@ -1,14 +1,7 @@
 //! Finds the queues and subscriptions of a plan that are in other groups than the event.
 
-use millrace_model::command::{Delivery, Elsewhere, Park, Redo};
+use millrace_model::command::{Delivery, Elsewhere, Park};
 use millrace_model::{Catalog, GroupId};
-
-/// Fills in the destinations of `redo` that are outside group `home`.
-pub(crate) fn redo(catalog: &Catalog, home: GroupId, mut redo: Redo) -> Redo {
-    let plans = redo.events.iter().map(|it| (&it.deliveries, &it.parked));
-    redo.elsewhere = elsewhere(catalog, home, plans);
-    redo
-}
 
 /// The destinations outside group `home`, given the deliveries and parks of each event.
 pub(crate) fn elsewhere<'a>(

@@ -106,7 +106,7 @@ impl Metrics {
     }
 
     /// For how many objects alarms fire, in the order of [`Severity::ALL`].
-    pub(crate) fn alarms_fire(&self, counts: [i64; 3]) {
+    pub(crate) fn set_alarms_firing(&self, counts: [i64; 3]) {
         for ((_, word), count) in Severity::ALL.iter().zip(counts) {
             let firing = self.alarms_firing.get_or_create(&[("severity", *word)]);
             firing.set(count);

@@ -431,7 +431,7 @@ impl Messaging<'_> {
         let scope = Scope::Redrive(Arc::clone(subscription));
         let events = (events.into(), now);
         let lent = memory.as_ref().map(StepMemory::lend);
-        let plans = self.plan_anew((catalog, route), scope, events, lent);
+        let plans = self.replan((catalog, route), scope, events, lent);
         let plans = plans.await?;
         let since = plans.iter().map(|plan| plan.since).max();
         let (mut payloads, mut full_at) = (Vec::new(), None);

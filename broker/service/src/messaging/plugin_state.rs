@@ -156,7 +156,7 @@ impl StepMemory {
 
     /// Gives the canary version the changes that it made in earlier steps, unless they are too
     /// many.
-    pub(crate) fn go_on(&self, changed: Changes) {
+    pub(crate) fn resume_canary(&self, changed: Changes) {
         let are_few = changed.left.len() <= COPY_KEYS_MAX && changed.bytes <= COPY_BYTES_MAX / 2;
         if let Some(copy) = self.copy.as_ref().filter(|_| are_few) {
             *copy.changes() = changed;
@@ -170,7 +170,7 @@ impl StepMemory {
 
     /// Takes what the version that is tried has changed for the events before `next`. The others
     /// will be handled again, and must not find their own writes then.
-    pub(crate) fn changed_beside(&self, next: u64) -> Option<Changes> {
+    pub(crate) fn take_canary_changes(&self, next: u64) -> Option<Changes> {
         let mut changes = std::mem::take(&mut *self.copy_changes()?);
         changes.roll_back(next);
         changes.release_savepoints();
@@ -437,7 +437,7 @@ mod tests {
         }
         assert_eq!(keys(&first, "").await, [""; 0], "the present version");
         let next = tried();
-        next.go_on(first.changed_beside(2).expect("changes"));
+        next.resume_canary(first.take_canary_changes(2).expect("changes"));
         assert_eq!(keys(next.copy.as_ref().expect("a copy"), "").await, ["a"]);
         assert_eq!(keys(copy, "").await, [""; 0]);
     }

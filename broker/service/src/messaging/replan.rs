@@ -17,7 +17,7 @@ impl Messaging<'_> {
     ///
     /// # Errors
     /// What keeps plans from being made.
-    pub(crate) async fn plan_anew(
+    pub(crate) async fn replan(
         self,
         (catalog, route): (&Arc<Catalog>, &Arc<TopicRoute>),
         scope: Scope,

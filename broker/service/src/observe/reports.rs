@@ -1,8 +1,8 @@
-//! What nodes tell of themselves, gathered by each of them.
+//! Collects the reports of all nodes, and aggregates them into stats.
 //!
-//! Every node asks all others, so each can say how the cluster does, and a new leader of the
-//! catalog knows the past that its alarms look at. What nodes count is added up here as it grows: a
-//! node that restarts begins at 0, and one that is silent for a while has counted on.
+//! Every node polls all others, so each can report on the cluster, and a new catalog leader has the
+//! history that alarms need. Counters are summed by their increments: a node that restarts begins
+//! at 0, and an unreachable one keeps counting.
 
 mod receivers;
 mod topics;
@@ -29,13 +29,13 @@ const EVERY: Duration = Duration::from_secs(5);
 impl Observe<'_> {
     /// Asks all nodes again and again how they do, and writes that to `board`. Never ends.
     pub async fn run_reports(self, board: Arc<Board>) {
-        let mut gathered = Gathered::new(board);
+        let mut aggregator = Aggregator::new(board);
         loop {
             let reports = self.state.reports.reports().await;
             let groups: Vec<_> = self.groups().collect();
             let at = self.context.clock().now().0 / 1_000;
             let reports = (at, reports);
-            gathered.add(
+            aggregator.add(
                 reports,
                 &groups,
                 (&self.context.log().catalog(), &*self.state.watch),
@@ -60,10 +60,10 @@ impl Observe<'_> {
 }
 
 /// What is known of all nodes together.
-struct Gathered {
+struct Aggregator {
     writer: BoardWriter,
     /// What each node told last.
-    heard: BTreeMap<u64, Report>,
+    last_reports: BTreeMap<u64, Report>,
     subscriptions: BTreeMap<SubscriptionId, SubscriptionFigures>,
     plugins: BTreeMap<String, PluginFigures>,
     /// What plugins did between the last two looks.
@@ -76,11 +76,11 @@ struct Gathered {
     alarm_fill: u64,
 }
 
-impl Gathered {
+impl Aggregator {
     fn new(board: Arc<Board>) -> Self {
         Self {
             writer: BoardWriter::new(board),
-            heard: BTreeMap::new(),
+            last_reports: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
             plugins: BTreeMap::new(),
             recent: BTreeMap::new(),
@@ -99,7 +99,7 @@ impl Gathered {
         (catalog, watch): (&Catalog, &dyn Watch),
     ) {
         if self.revision.is_none() {
-            self.recall(catalog, watch);
+            self.restore(catalog, watch);
         }
         self.write_nodes(&reports, watch);
         let reports: Vec<_> = reports
@@ -127,7 +127,7 @@ impl Gathered {
     }
 
     /// Goes on from what this node knew before it started.
-    fn recall(&mut self, catalog: &Catalog, watch: &dyn Watch) {
+    fn restore(&mut self, catalog: &Catalog, watch: &dyn Watch) {
         for id in subscriptions(catalog) {
             if let Some(known) = last(watch, Thing::Subscription(id)) {
                 self.subscriptions.insert(id, known);
@@ -138,27 +138,27 @@ impl Gathered {
                 self.plugins.insert(name, known);
             }
         }
-        self.receivers.recall(catalog, watch);
-        self.topics.recall(catalog, watch);
+        self.receivers.restore(catalog, watch);
+        self.topics.restore(catalog, watch);
     }
 
     /// A silent node is down, and otherwise as it was.
     fn write_nodes(&mut self, reports: &BTreeMap<u64, Option<Report>>, watch: &dyn Watch) {
         let members: BTreeSet<_> = reports.keys().copied().collect();
-        let gone: Vec<_> = self.heard.keys().copied().collect();
+        let gone: Vec<_> = self.last_reports.keys().copied().collect();
         for node in gone.into_iter().filter(|node| !members.contains(node)) {
-            self.heard.remove(&node);
+            self.last_reports.remove(&node);
             self.writer.write::<NodeFigures>(Thing::Node(node), None);
         }
         for (node, report) in reports {
             let thing = Thing::Node(*node);
             let figures = match report {
-                Some(report) => lately(report, self.heard.get(node)),
+                Some(report) => lately(report, self.last_reports.get(node)),
                 None => NodeFigures {
                     up: 0,
                     ready: 0,
                     ..self
-                        .heard
+                        .last_reports
                         .get(node)
                         .map(|report| report.node)
                         .or_else(|| last(watch, thing))
@@ -174,8 +174,9 @@ impl Gathered {
         for group in groups {
             let thing = Thing::Group(*group);
             let mut reports = reports.iter();
-            let told = reports.find_map(|(node, it)| led(*group, it, self.heard.get(node)));
-            let mut figures = told.unwrap_or_else(|| GroupFigures {
+            let reported =
+                reports.find_map(|(node, it)| led(*group, it, self.last_reports.get(node)));
+            let mut figures = reported.unwrap_or_else(|| GroupFigures {
                 has_leader: 0,
                 ..now(watch, thing)
                     .or_else(|| last(watch, thing))
@@ -209,14 +210,14 @@ impl Gathered {
     /// Adds what the nodes have counted since they were heard last. What a node had counted before
     /// this one first heard of it is not known to be new.
     fn count(&mut self, reports: Vec<(u64, Report)>, at: u64) {
-        self.receivers.listen();
+        self.receivers.begin_round();
         let mut called = BTreeMap::<String, PluginFigures>::new();
         for (node, report) in reports {
-            let known = self.heard.get(&node).unwrap_or(&report);
+            let known = self.last_reports.get(&node).unwrap_or(&report);
             let before = (known.started_at == report.started_at).then_some(known);
             for (id, now) in &report.receivers {
                 let before = before.and_then(|it| it.receivers.get(id));
-                self.receivers.hear(*id, *now, before.copied(), at);
+                self.receivers.add_report(*id, *now, before.copied(), at);
             }
             for (id, now) in &report.counts.subscriptions {
                 let before = before.and_then(|it| it.counts.subscriptions.get(id));
@@ -227,7 +228,7 @@ impl Gathered {
             for (id, now) in &report.counts.topics {
                 let before = before.and_then(|it| it.counts.topics.get(id));
                 let more = now.since(&before.copied().unwrap_or_default());
-                self.topics.hear(*id, more);
+                self.topics.add_report(*id, more);
             }
             for (name, now) in &report.counts.plugins {
                 let before = before.and_then(|it| it.counts.plugins.get(name));
@@ -235,7 +236,7 @@ impl Gathered {
                 let sum = called.entry(name.clone()).or_default();
                 *sum = sum.with(more);
             }
-            self.heard.insert(node, report);
+            self.last_reports.insert(node, report);
         }
         for name in called.keys() {
             self.plugins.entry(name.clone()).or_default();
@@ -396,16 +397,16 @@ mod tests {
     #[test]
     fn what_nodes_count_grows_whoever_restarts_or_is_silent() {
         let board = Arc::new(Board::default());
-        let (mut gathered, watch) = (
-            Gathered::new(Arc::clone(&board)),
+        let (mut aggregator, watch) = (
+            Aggregator::new(Arc::clone(&board)),
             Remembers(Arc::clone(&board)),
         );
         let mut look = |reports: [Option<Report>; 2]| {
             let reports = BTreeMap::from_iter((1..).zip(reports));
             // The revision stays, so that nothing is sought that is gone.
-            gathered.revision = Some(Revision(0));
+            aggregator.revision = Some(Revision(0));
             let known = (&Catalog::default(), &watch as &dyn Watch);
-            gathered.add((0, reports), &[GroupId::DATA], known);
+            aggregator.add((0, reports), &[GroupId::DATA], known);
             let read = |thing| board.get(thing);
             let plugin = read(Thing::plugin("router@1")).and_then(|it| PluginFigures::read(&it));
             let node = read(Thing::Node(2)).and_then(|it| NodeFigures::read(&it));
@@ -453,11 +454,11 @@ mod tests {
     #[test]
     fn those_who_receive_at_any_node_receive_from_the_queue() {
         let board = Arc::new(Board::default());
-        let (mut gathered, watch) = (
-            Gathered::new(Arc::clone(&board)),
+        let (mut aggregator, watch) = (
+            Aggregator::new(Arc::clone(&board)),
             Remembers(Arc::clone(&board)),
         );
-        let told = |receives, waiting| {
+        let reported = |receives, waiting| {
             let figures = ReceiverFigures {
                 receives,
                 waiting,
@@ -470,15 +471,15 @@ mod tests {
         };
         let mut look = |at, reports: [Option<Report>; 2]| {
             let reports = BTreeMap::from_iter((1..).zip(reports));
-            gathered.revision = Some(Revision(0));
+            aggregator.revision = Some(Revision(0));
             let known = (&Catalog::default(), &watch as &dyn Watch);
-            gathered.add((at, reports), &[], known);
+            aggregator.add((at, reports), &[], known);
             let figures = board.get(Thing::Queue(QueueId(7))).expect("a queue");
             let receivers = QueueFigures::read(&figures).expect("figures").receivers;
             (receivers.receives, receivers.waiting, receivers.received_at)
         };
-        assert_eq!(look(5, [told(10, 1), told(5, 2)]), (0, 3, 0));
-        assert_eq!(look(10, [told(12, 0), told(6, 2)]), (3, 2, 10));
-        assert_eq!(look(15, [told(12, 1), None]), (3, 1, 10));
+        assert_eq!(look(5, [reported(10, 1), reported(5, 2)]), (0, 3, 0));
+        assert_eq!(look(10, [reported(12, 0), reported(6, 2)]), (3, 2, 10));
+        assert_eq!(look(15, [reported(12, 1), None]), (3, 1, 10));
     }
 }

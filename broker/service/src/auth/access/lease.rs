@@ -1,9 +1,9 @@
-//! How long a node may go by its own copy of the catalog when it decides who may do what.
+//! The lease under which a node authorizes requests from its local copy of the catalog.
 //!
-//! A node that is cut off from the others would let people in whose rights were withdrawn. So each
-//! node asks the group of the catalog now and then whether its copy is current, and goes by the
-//! copy for [`LEASE`] from then on. A request that withdraws rights is answered only after all
-//! these leases have ended: no node lets anybody in by the old rights after that answer.
+//! A partitioned node would keep honouring revoked permissions. So each node regularly confirms
+//! with the catalog group that its copy is current, and trusts the copy for [`LEASE`] from then on.
+//! A request that revokes permissions returns only after all leases have expired, so no node
+//! applies the old permissions after the response.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -71,7 +71,7 @@ impl AuthLease {
     }
 
     /// Wakes those who wait for messages: rights may have been withdrawn.
-    pub(crate) fn tell_of_changes(&self) {
+    pub(crate) fn notify_changes(&self) {
         self.changes.send_replace(());
     }
 
@@ -95,7 +95,7 @@ impl Auth<'_> {
     /// One question serves all who waited when it began.
     ///
     /// # Errors
-    /// What keeps the node from telling.
+    /// An availability error.
     pub(crate) async fn renew_lease(self) -> Result<(), ServiceError> {
         let authority = &self.state.lease;
         let now = Instant::now();
@@ -132,15 +132,15 @@ impl Auth<'_> {
             }
             let revision = self.context.log().catalog().revision;
             if !is_current || revision != seen {
-                authority.tell_of_changes();
+                authority.notify_changes();
             }
             seen = revision;
         }
     }
 
     /// Ready when no node goes by rights any more that were withdrawn before.
-    pub(crate) async fn outlast_old_rights(self) {
-        self.state.lease.tell_of_changes();
+    pub(crate) async fn await_lease_expiry(self) {
+        self.state.lease.notify_changes();
         let groups = self.context.log().status().groups;
         if groups.iter().any(|group| group.members.len() > 1) {
             tokio::time::sleep(LEASE + DRIFT).await;

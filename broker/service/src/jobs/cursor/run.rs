@@ -146,13 +146,13 @@ impl Jobs<'_> {
         let copied = known.copied.take();
         let copied = copied.filter(|(step, _)| *step == here.cursor.step);
         if let (Some(memory), Some((_, changed))) = (&memory, copied) {
-            memory.go_on(changed);
+            memory.resume_canary(changed);
         }
         let stepped = self.commit_step((here, memory.as_ref()), events, known);
         let stepped = stepped.await;
         // If a commit with an unknown outcome was applied, the cursor is at another step than this.
         let reached = known.cursor.as_ref().unwrap_or(here.cursor);
-        let changed = memory.and_then(|memory| memory.changed_beside(reached.next));
+        let changed = memory.and_then(|memory| memory.take_canary_changes(reached.next));
         known.copied = changed.map(|changed| (reached.step, changed));
         known.counted = known.counted.split_off(&reached.next);
         known.cursor.take_if(|cursor| cursor.obstacle.is_some());

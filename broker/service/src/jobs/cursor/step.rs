@@ -166,7 +166,7 @@ impl Jobs<'_> {
         let lent = memory.map(StepMemory::lend);
         let plans = self
             .messaging()
-            .plan_anew(place, scope, accepted, lent)
+            .replan(place, scope, accepted, lent)
             .await?;
         let now = self.context.clock().now();
         for ((sequence, mut plan), event) in sequences.into_iter().zip(plans).zip(&*events) {

@@ -1,8 +1,8 @@
-//! Looks at the alarms at the end of each period, and notes what has changed.
+//! Evaluates alarms at the end of each period, and records state changes.
 //!
-//! The node that leads the catalog does that, from the past that every node remembers. The note is
-//! committed before anybody is told (`broker/push`), and it is accepted only if it follows the last
-//! note. So even if a leader fails, everything is noted once, and each notifier hears of it.
+//! The catalog leader does this, from the history that every node keeps. A record is committed
+//! before notifications are sent (`broker/push`), and is accepted only if it follows the previous
+//! record. So even if a leader fails, each change is recorded once and reaches every notifier.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,14 +51,14 @@ async fn run(observe: OwnedPart<ObserveState>, task: Task) {
             let most = shares.of(&alarm.name);
             if !is_idle(alarm, most, &catalog) {
                 observe
-                    .look_if_due((alarm, most), &catalog, &mut done)
+                    .evaluate_if_due((alarm, most), &catalog, &mut done)
                     .await;
             }
         }
-        observe.forget_silences(&catalog).await;
-        metrics.alarms_fire(count(&observe.context.log().catalog()));
+        observe.delete_expired_silences(&catalog).await;
+        metrics.set_alarms_firing(count(&observe.context.log().catalog()));
     }
-    metrics.alarms_fire([0; 3]);
+    metrics.set_alarms_firing([0; 3]);
 }
 
 impl Observe<'_> {
@@ -68,7 +68,7 @@ impl Observe<'_> {
     }
 
     /// Evaluates an alarm if a period has ended since its last evaluation.
-    async fn look_if_due(
+    async fn evaluate_if_due(
         self,
         (alarm, most): (&Arc<Alarm>, usize),
         catalog: &Arc<Catalog>,
@@ -82,7 +82,7 @@ impl Observe<'_> {
         if done.get(&alarm.name) == Some(&mark) {
             return;
         }
-        match self.look_at_alarm((alarm, most), catalog, end).await {
+        match self.evaluate_and_record((alarm, most), catalog, end).await {
             Ok(true) => drop(done.insert(alarm.name.clone(), mark)),
             // Tried again in a second: the sample is late, or there is no majority.
             Ok(false) | Err(ServiceError::Unavailable(_)) => {}
@@ -95,7 +95,7 @@ impl Observe<'_> {
 
     /// Notes what an alarm says of the period that ends at `end`; false if this node does not know
     /// enough of it yet, and may soon.
-    async fn look_at_alarm(
+    async fn evaluate_and_record(
         self,
         (alarm, most): (&Arc<Alarm>, usize),
         catalog: &Arc<Catalog>,
@@ -105,10 +105,10 @@ impl Observe<'_> {
         let account = alarm.name.account().unwrap_or_default();
         let (owned, alarm, catalog) = (self.owned(), Arc::clone(alarm), Arc::clone(catalog));
         // Many queues take a moment.
-        let looking = tokio::task::spawn_blocking(move || {
-            owned.part().said_by((&alarm, most), &catalog, end)
+        let evaluation = tokio::task::spawn_blocking(move || {
+            owned.part().evaluate((&alarm, most), &catalog, end)
         });
-        let Some(mut note) = looking
+        let Some(mut note) = evaluation
             .await
             .map_err(|_| ServiceError::bug("an alarm evaluation panicked"))?
         else {
@@ -152,7 +152,7 @@ impl Observe<'_> {
     }
 
     /// The verdict of an alarm on the period that ends at `end`, if this node knows it.
-    fn said_by(self, (alarm, most): (&Alarm, usize), catalog: &Catalog, end: u64) -> Option<Note> {
+    fn evaluate(self, (alarm, most): (&Alarm, usize), catalog: &Catalog, end: u64) -> Option<Note> {
         let config = &alarm.settings.config;
         let at = Timestamp(end * 1_000);
         let standing = catalog.standing.get(&alarm.name);
@@ -189,7 +189,7 @@ impl Observe<'_> {
     }
 
     /// Deletes silences that ended long ago.
-    async fn forget_silences(self, catalog: &Catalog) {
+    async fn delete_expired_silences(self, catalog: &Catalog) {
         let now = self.context.clock().now();
         let silences = catalog.silences.values();
         for silence in silences.filter(|it| it.settings.config.to.plus_ms(SILENCE_KEPT_MS) < now) {

@@ -26,7 +26,7 @@ const TRIAL_MAX: Duration = Duration::from_secs(25);
 const ONCE_MS: u64 = 3_600_000;
 
 /// How often a trial checks whether the notifier has answered.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 stored! {
     Notifier(NotifierConfig) as notifier in |catalog| catalog.notifiers;
@@ -72,8 +72,7 @@ impl Observe<'_> {
     /// else the reason, in words.
     ///
     /// # Errors
-    /// `forbidden`, `notifier_not_found`, `invalid_name`, or what keeps the catalog from being
-    /// changed.
+    /// `forbidden`, `notifier_not_found`, `invalid_name`, or an availability error.
     pub async fn test_notifier(
         self,
         principal: Principal,
@@ -94,7 +93,7 @@ impl Observe<'_> {
                 if let Some(ended) = telling.filter(|telling| !telling.waits()) {
                     return ended.failure.clone();
                 }
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         let late =
@@ -161,7 +160,7 @@ impl Observe<'_> {
     /// Notes that a notifier was told of a record, or why it is told no more.
     ///
     /// # Errors
-    /// What keeps the catalog from being changed: then the notifier is told again.
+    /// An availability error: then the notifier is told again.
     pub async fn end_telling(
         self,
         record: u64,

@@ -36,7 +36,7 @@ struct Turn {
 
 impl Receivers {
     /// Goes on from what this node knew before it started.
-    pub(super) fn recall(&mut self, catalog: &Catalog, watch: &dyn Watch) {
+    pub(super) fn restore(&mut self, catalog: &Catalog, watch: &dyn Watch) {
         for queue in catalog.queues.values() {
             let known = last::<QueueFigures>(watch, Thing::Queue(queue.id));
             let receivers = known.unwrap_or_default().receivers;
@@ -47,21 +47,21 @@ impl Receivers {
     }
 
     /// Resets the momentary figures before a new round of reports.
-    pub(super) fn listen(&mut self) {
+    pub(super) fn begin_round(&mut self) {
         let known = self.0.values_mut();
         known.for_each(|known| known.figures = known.figures.past());
     }
 
     /// Takes in what a node tells of a queue, which had told `before`.
-    pub(super) fn hear(
+    pub(super) fn add_report(
         &mut self,
         queue: QueueId,
-        told: ReceiverFigures,
+        reported: ReceiverFigures,
         before: Option<ReceiverFigures>,
         at: u64,
     ) {
         let known = self.0.entry(queue).or_default();
-        known.figures = known.figures.with(told.news(before, at));
+        known.figures = known.figures.with(reported.news(before, at));
     }
 
     /// Writes all of it down.
@@ -71,11 +71,11 @@ impl Receivers {
             let figures = now::<QueueFigures>(watch, thing).unwrap_or_default();
             known.figures.again = known.again(at, &figures.totals);
             let receivers = known.figures;
-            let told = QueueFigures {
+            let reported = QueueFigures {
                 receivers,
                 ..QueueFigures::default()
             };
-            writer.write(thing, Some(&told));
+            writer.write(thing, Some(&reported));
         }
     }
 
@@ -118,16 +118,19 @@ mod tests {
 
     #[test]
     fn the_part_that_was_received_again_is_that_of_the_last_minutes() {
-        let (mut known, mut totals, mut told) =
+        let (mut known, mut totals, mut reported) =
             (QueueReceivers::default(), QueueTotals::default(), vec![]);
         for minute in 0..20 {
             // Every second message comes again for five minutes.
             totals.received += 20;
             totals.redelivered += if (4..9).contains(&minute) { 10 } else { 0 };
-            told.push(known.again(minute * 60, &totals));
+            reported.push(known.again(minute * 60, &totals));
         }
-        assert_eq!(told[..4], [0; 4]);
-        assert!(told[6..12].iter().all(|it| *it > 200_000), "{told:?}");
-        assert_eq!(told[19], 0);
+        assert_eq!(reported[..4], [0; 4]);
+        assert!(
+            reported[6..12].iter().all(|it| *it > 200_000),
+            "{reported:?}"
+        );
+        assert_eq!(reported[19], 0);
     }
 }

@@ -14,15 +14,15 @@ pub(super) struct Topics(BTreeMap<TopicId, ArrivalFigures>);
 
 impl Topics {
     /// Goes on from what this node knew before it started.
-    pub(super) fn recall(&mut self, catalog: &Catalog, watch: &dyn Watch) {
+    pub(super) fn restore(&mut self, catalog: &Catalog, watch: &dyn Watch) {
         for id in catalog.topics.values().map(|route| route.topic.id) {
             let known = last::<TopicFigures>(watch, Thing::Topic(id));
-            self.hear(id, known.unwrap_or_default().arrivals);
+            self.add_report(id, known.unwrap_or_default().arrivals);
         }
     }
 
     /// Adds what a node has counted of a topic since it was heard last.
-    pub(super) fn hear(&mut self, topic: TopicId, more: ArrivalFigures) {
+    pub(super) fn add_report(&mut self, topic: TopicId, more: ArrivalFigures) {
         // Nodes go on to tell of topics that are gone.
         if more != ArrivalFigures::default() {
             let sum = self.0.entry(topic).or_default();
@@ -33,11 +33,11 @@ impl Topics {
     /// Writes all of it down.
     pub(super) fn write(&self, writer: &mut BoardWriter) {
         for (topic, arrivals) in &self.0 {
-            let told = TopicFigures {
+            let reported = TopicFigures {
                 arrivals: *arrivals,
                 ..TopicFigures::default()
             };
-            writer.write(Thing::Topic(*topic), Some(&told));
+            writer.write(Thing::Topic(*topic), Some(&reported));
         }
     }
 

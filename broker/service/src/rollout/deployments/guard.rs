@@ -55,8 +55,7 @@ impl Rollout<'_> {
     /// Ends the open deployment of a subscription.
     ///
     /// # Errors
-    /// `precondition_failed` when the subscription has changed, or what keeps the catalog from
-    /// being changed.
+    /// `precondition_failed` when the subscription has changed, or an availability error.
     pub(crate) async fn end_deployment(
         self,
         (topic, subscription): (&Name, &Subscription),

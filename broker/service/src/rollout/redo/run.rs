@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::command::{Difference, Elsewhere, Redo, Replanned, StopRedo};
+use millrace_model::command::{Difference, Redo, Replanned, StopRedo};
 use millrace_model::cursor::Obstacle;
 use millrace_model::decision::{Edited, Made};
 use millrace_model::job::DutyCycle;
@@ -245,12 +245,7 @@ impl Rollout<'_> {
             limit: left.min(EVENTS_MAX),
         };
         let group = route.topic.group;
-        let made = self
-            .context
-            .query(group, Query::Made(wanted), |answer| match answer {
-                Answer::Made(made) => Some(made),
-                _ => None,
-            });
+        let made = self.context.read(group, Query::Made(wanted));
         let MadeEvents { mut events, next } = made.await??;
         // The page reaches past the end of the redo if the topic has dropped its first events.
         events.retain(|(event, _)| event.sequence <= task.to);
@@ -293,7 +288,7 @@ impl Rollout<'_> {
         let place = (here.catalog, here.route);
         let plans = self
             .messaging()
-            .plan_anew(place, scope, accepted, None)
+            .replan(place, scope, accepted, None)
             .await?;
         let now = self.context.clock().now();
         let planned = sequences.into_iter().zip(plans).zip(&*events);
@@ -384,23 +379,22 @@ impl Step {
     }
 
     fn finish(self, here: Here<'_>, away: Vec<(QueueId, Corrected)>) -> Proposal<Redo> {
-        let redo = Redo {
+        let plans = self.events.iter().map(|it| (&it.deliveries, &it.parked));
+        let command = Redo {
             subscription: here.subscription.id,
             id: here.task.id,
             next: here.task.next,
             upto: self.next - 1,
             revision: here.catalog.revision,
             since: self.since,
-            elsewhere: Elsewhere::default(),
+            elsewhere: cross_group::elsewhere(here.catalog, here.route.topic.group, plans),
             events: self.events,
             settled: self.settled.into_iter().map(|(event, _)| event).collect(),
             away,
             obstacle: self.obstacle,
         };
-        Proposal {
-            command: cross_group::redo(here.catalog, here.route.topic.group, redo),
-            payloads: self.payloads,
-        }
+        let payloads = self.payloads;
+        Proposal { command, payloads }
     }
 }
 
