@@ -147,7 +147,7 @@ fn supervise(service: &Service) -> (Supervisor, Supervisor) {
     service.jobs().run_cursors(&jobs);
     service.rollout().run_redos(&jobs);
     let pushes = Supervisor::new(service.context(), registry);
-    Pusher::new(service, Outgoing::default(), Arc::default(), registry).run(&pushes);
+    Pusher::new(service, &Outgoing::default(), Arc::default(), registry).run(&pushes);
     (jobs, pushes)
 }
 

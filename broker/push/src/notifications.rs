@@ -10,7 +10,7 @@ mod mail;
 mod progress;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -21,7 +21,7 @@ use millrace_model::push::Secret;
 use millrace_model::subscription::Destination;
 use millrace_model::{Event, Name, limit};
 use millrace_service::{Leadership, Service, ServiceError, Stop, Supervisor};
-use millrace_trust::{Route, open, webhook};
+use millrace_trust::{open, webhook};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
@@ -52,7 +52,7 @@ const ALERT_MS_MAX: u64 = 3_600_000;
 /// Tells the notifiers of this broker.
 pub struct NotificationSender {
     service: Service,
-    route: Route,
+    poster: Poster,
     mailer: Option<Mailer>,
     told: Counts,
 }
@@ -63,15 +63,6 @@ type Counts = Family<[(&'static str, &'static str); 1], Counter>;
 /// A notifier, and the number of the record if the task sends a test notification. A test has its
 /// own task, so it waits for no other record.
 type Task = (Name, Option<u64>);
-
-type LazyShared = Arc<LazyLock<Shared, Box<dyn FnOnce() -> Shared + Send>>>;
-
-struct Shared {
-    service: Service,
-    poster: Poster,
-    mailer: Option<Mailer>,
-    told: Counts,
-}
 
 /// Why a record could not be delivered to a notifier.
 struct Failure {
@@ -110,7 +101,7 @@ impl NotificationSender {
         registry.register("millrace_alarm_notifications", about, told.clone());
         Self {
             service: service.clone(),
-            route: outgoing.route(),
+            poster: Poster::new(outgoing.route()),
             mailer,
             told,
         }
@@ -118,40 +109,33 @@ impl NotificationSender {
 
     /// Sends notifications until the supervisor stops. The next leader repeats unfinished ones.
     pub fn run(self, supervisor: &Supervisor) {
-        let service = self.service.clone();
-        // Lazy, because the system's certificates take a moment to read.
-        let shared: LazyShared = Arc::new(LazyLock::new(Box::new(move || Shared {
-            service: self.service,
-            poster: Poster::new(self.route),
-            mailer: self.mailer,
-            told: self.told,
-        })));
-        supervisor.spawn("heartbeats", (service, Arc::clone(&shared)), run_alerts);
+        let sender = Arc::new(self);
+        supervisor.spawn("heartbeats", Arc::clone(&sender), run_alerts);
         let wanted = |leadership: &Leadership| {
             let pending = leadership.pending_notifications();
             let tasks = pending.map(|(notifier, record)| (notifier.clone(), trial(record)));
             tasks.map(|task| (task.clone(), task)).collect()
         };
-        let run = move |task, _| run_notifier(Arc::clone(&shared), task);
+        let run = move |task, _| run_notifier(Arc::clone(&sender), task);
         supervisor.spawn_each("notifications", Stop::Cancel, wanted, run);
     }
 }
 
 /// Never returns, since a record can arrive before the supervisor notices that none was left.
-async fn run_notifier(shared: LazyShared, task: Task) {
+async fn run_notifier(sender: Arc<NotificationSender>, task: Task) {
     loop {
-        shared.tell_all(&task).await;
+        sender.tell_all(&task).await;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Sends heartbeats and emergencies. A newer one replaces one that still waits for its notifier.
-async fn run_alerts((service, shared): (Service, LazyShared)) {
+async fn run_alerts(sender: Arc<NotificationSender>) {
     let (mut alone, mut tasks, mut latest) = (Alone::default(), JoinSet::new(), BTreeMap::new());
-    while !service.context().is_stopping() {
-        for (notifier, record) in alone.alerts(&service) {
-            let (shared, name) = (Arc::clone(&shared), notifier.clone());
-            let task = tasks.spawn(async move { shared.alert(&name, &record).await });
+    while !sender.service.context().is_stopping() {
+        for (notifier, record) in alone.alerts(&sender.service) {
+            let (sender, name) = (Arc::clone(&sender), notifier.clone());
+            let task = tasks.spawn(async move { sender.alert(&name, &record).await });
             if let Some(before) = latest.insert(notifier, task) {
                 before.abort();
             }
@@ -166,7 +150,7 @@ fn trial(record: &Record) -> Option<u64> {
     (record.news.kind == NewsKind::Test).then_some(record.number)
 }
 
-impl Shared {
+impl NotificationSender {
     /// Tells a notifier all that it has to hear, in order, until nothing is left.
     async fn tell_all(&self, (notifier, of): &Task) {
         let (mut pause, mut progress) = (PAUSE_MIN, Progress::default());

@@ -4,6 +4,7 @@
 mod client;
 
 use std::error::Error;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,22 +23,24 @@ const AGENT: &str = concat!("millrace/", env!("CARGO_PKG_VERSION"));
 /// Posts to the endpoints that the guard allows. Redirects are not followed.
 #[derive(Clone, Debug)]
 pub(crate) struct Poster {
-    client: Client,
+    /// Opened at the first request, because the system's certificates take a moment to read.
+    client: Arc<OnceLock<Client>>,
     route: Route,
 }
 
 impl Poster {
     /// Trusts the authorities of the system.
     pub(crate) fn new(route: Route) -> Self {
-        let client = client::open(&route, None);
+        let client = Arc::default();
         Self { client, route }
     }
 
     /// A poster that trusts only the certificates of a PEM text. It has connections of its own, so
     /// no other queue uses one that it would not have trusted.
     pub(crate) fn trusting(&self, pem: &str) -> Result<Self, String> {
+        let client = client::open(&self.route, Some(&ClientTls::from_pem(pem)?));
         Ok(Self {
-            client: client::open(&self.route, Some(&ClientTls::from_pem(pem)?)),
+            client: Arc::new(client.into()),
             route: self.route.clone(),
         })
     }
@@ -56,6 +59,7 @@ impl Poster {
     ) -> Result<Response<Incoming>, String> {
         let allowed = self.route.guard.check(url);
         allowed.map_err(|closed| closed.to_string())?;
+        let client = self.client.get_or_init(|| client::open(&self.route, None));
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = method;
         *request.uri_mut() = url.clone();
@@ -63,9 +67,9 @@ impl Poster {
         let agent = HeaderValue::from_static(AGENT);
         request.headers_mut().entry(USER_AGENT).or_insert(agent);
         let answer = async {
-            match self.client.request(request.clone()).await {
+            match client.request(request.clone()).await {
                 // The endpoint has closed a connection that was kept, as it may at any time.
-                Err(error) if was_cut(&error) => self.client.request(request).await,
+                Err(error) if was_cut(&error) => client.request(request).await,
                 answer => answer,
             }
         };

@@ -1,7 +1,7 @@
 //! Runs one task for each push queue whose group this node leads.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
@@ -24,11 +24,7 @@ const STOP_MAX: Duration = Duration::from_secs(5);
 const RESERVED_BYTES: usize = 256 * 1024 * 1024;
 
 /// Pushes the messages of the queues whose group this node leads.
-pub struct Pusher {
-    service: Service,
-    outgoing: Outgoing,
-    metrics: Arc<Metrics>,
-}
+pub struct Pusher(Arc<Shared>);
 
 impl Pusher {
     /// A pusher that is not running yet. Queues whose endpoints keep failing are noted in
@@ -36,20 +32,21 @@ impl Pusher {
     #[must_use]
     pub fn new(
         service: &Service,
-        outgoing: Outgoing,
+        outgoing: &Outgoing,
         failing: Arc<FailingPushes>,
         registry: &mut Registry,
     ) -> Self {
-        Self {
+        Self(Arc::new(Shared {
             service: service.isolated(limit::PUSH_BYTES_IN_FLIGHT_MAX + RESERVED_BYTES),
-            outgoing,
+            poster: Poster::new(outgoing.route()),
+            origin: handshake::origin(outgoing.public_url.as_deref()),
             metrics: Arc::new(Metrics::new(failing, registry)),
-        }
+        }))
     }
 
     /// Pushes until the service stops.
     pub fn run(self, supervisor: &Supervisor) {
-        let gauge = self.metrics.queues.clone();
+        let gauge = self.0.metrics.queues.clone();
         let wanted = move |leadership: &Leadership| {
             let wanted: BTreeMap<_, _> = leadership
                 .tended_queues()
@@ -65,16 +62,7 @@ impl Pusher {
             gauge.set(i64::try_from(wanted.len()).unwrap_or(i64::MAX));
             wanted
         };
-        // Lazy, because the system's certificates take a moment to read.
-        let shared = LazyLock::new(move || {
-            Arc::new(Shared {
-                poster: Poster::new(self.outgoing.route()),
-                origin: handshake::origin(self.outgoing.public_url.as_deref()),
-                service: self.service,
-                metrics: self.metrics,
-            })
-        });
-        let run = move |queue, task| push(Arc::clone(&shared), queue, task);
+        let run = move |queue, task| push(Arc::clone(&self.0), queue, task);
         supervisor.spawn_each("push", Stop::Graceful(STOP_MAX), wanted, run);
     }
 }

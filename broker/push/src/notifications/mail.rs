@@ -3,14 +3,14 @@
 use millrace_model::alarm::{Email, Record};
 
 use super::progress::Progress;
-use super::{Failure, Shared, form, trial};
+use super::{Failure, NotificationSender, form, trial};
 use crate::health::Blame;
 use crate::mailer::Scope;
 
 /// After this many failures of the server, the remaining addresses wait for the next round.
 const SERVER_FAILURES_MAX: u32 = 2;
 
-impl Shared {
+impl NotificationSender {
     /// Sends an e-mail to the addresses that lack it, one after the other. It counts as delivered
     /// if some got it and the others are refused for good. A test must reach every address.
     pub(super) async fn write_to(

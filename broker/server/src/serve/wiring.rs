@@ -221,7 +221,7 @@ fn front(
         &mut registry,
     );
     let notifications = NotificationSender::new(&service, &outgoing, mailer, &mut registry);
-    let pusher = Pusher::new(&service, outgoing, failing, &mut registry);
+    let pusher = Pusher::new(&service, &outgoing, failing, &mut registry);
     let supervisor = Supervisor::new(service.context(), &mut registry);
     let defaults = GatewayConfig::default();
     let ports = 1 + usize::from(config.other_apis_listen.is_some());
