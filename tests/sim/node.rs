@@ -140,13 +140,13 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
 /// Starts the background work: the jobs that stop with the clients, and the pushes, which drain.
 fn supervise(service: &Service) -> (Supervisor, Supervisor) {
     let registry = &mut Registry::default();
-    let jobs = Supervisor::new(service.context(), registry);
+    let jobs = Supervisor::new(service.context(), registry).without_restarts();
     let renewal = |it: Service| async move { it.auth().run_lease_renewal().await };
     jobs.spawn("access_lease", service.clone(), renewal);
     service.jobs().run_schedules(&jobs);
     service.jobs().run_cursors(&jobs);
     service.rollout().run_redos(&jobs);
-    let pushes = Supervisor::new(service.context(), registry);
+    let pushes = Supervisor::new(service.context(), registry).without_restarts();
     Pusher::new(service, &Outgoing::default(), Arc::default(), registry).run(&pushes);
     (jobs, pushes)
 }

@@ -33,6 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub struct Supervisor {
     leadership: Arc<dyn Fn() -> Leadership + Send + Sync>,
     panics: Family<[(&'static str, &'static str); 1], Counter>,
+    restarts: bool,
     /// Every task holds a receiver, so the channel closes when the last task has ended.
     shutdown: watch::Sender<bool>,
 }
@@ -55,8 +56,17 @@ impl Supervisor {
         Self {
             leadership: Arc::new(leadership),
             panics,
+            restarts: true,
             shutdown: watch::Sender::new(false),
         }
+    }
+
+    /// Passes a task's panic on to the runtime instead of restarting the task. The simulation uses
+    /// this, so that a panic fails its seed.
+    #[must_use]
+    pub fn without_restarts(mut self) -> Self {
+        self.restarts = false;
+        self
     }
 
     /// Keeps one task running for each key that `wanted` returns; `run` gets the key's value.
@@ -124,7 +134,7 @@ impl Supervisor {
     fn root(&self, job: &'static str) -> Task {
         // Prometheus uses the label `job` for scrape targets.
         let panics = self.panics.get_or_create(&[("task", job)]).clone();
-        Task::root(job, panics, self.shutdown.subscribe())
+        Task::root(job, panics, self.restarts, self.shutdown.subscribe())
     }
 }
 

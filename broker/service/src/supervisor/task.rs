@@ -36,6 +36,7 @@ pub struct Task {
     key: Option<Arc<str>>,
     mode: Stop,
     panics: Counter,
+    restarts: bool,
     stop: watch::Receiver<bool>,
     shutdown: watch::Receiver<bool>,
 }
@@ -45,6 +46,7 @@ impl Task {
     pub(super) fn root(
         job: &'static str,
         panics: Counter,
+        restarts: bool,
         shutdown: watch::Receiver<bool>,
     ) -> Self {
         Self {
@@ -52,6 +54,7 @@ impl Task {
             key: None,
             mode: Stop::Cancel,
             panics,
+            restarts,
             stop: shutdown.clone(),
             shutdown,
         }
@@ -104,8 +107,7 @@ impl Task {
                 () = self.cancelled() => return,
                 result = work => match result {
                     Ok(()) => return,
-                    // A panic must fail the seed.
-                    Err(panic) if cfg!(simulation) => resume_unwind(panic),
+                    Err(panic) if !self.restarts => resume_unwind(panic),
                     Err(panic) => self.report(&*panic),
                 },
             }

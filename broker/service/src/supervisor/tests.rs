@@ -146,6 +146,19 @@ async fn backoff_resets_after_a_long_run() {
     node.assert_panics("loop", 2);
 }
 
+#[tokio::test(start_paused = true)]
+async fn without_restarts_a_panic_is_not_handled() {
+    let mut node = Node::new();
+    node.supervisor = node.supervisor.without_restarts();
+    let task = |events: Events| async move {
+        events.push("start");
+        panic!("planted");
+    };
+    node.supervisor.spawn("loop", node.events.clone(), task);
+    assert_eq!(node.events_after(100).await, ["0 start"]);
+    node.assert_panics("loop", 0);
+}
+
 #[test]
 fn a_new_catalog_is_a_change_even_at_the_same_revision() {
     let (mut leadership, mut seen) = (Leadership::default(), None);
