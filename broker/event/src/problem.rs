@@ -30,6 +30,18 @@ impl Problem {
     }
 }
 
+/// A problem for each `(pointer, value, least, most)` whose value is outside its range.
+pub fn out_of_range<'a>(
+    checks: impl IntoIterator<Item = (&'a str, u64, u64, u64)>,
+) -> impl Iterator<Item = Problem> {
+    let checks = checks.into_iter();
+    let wrong = checks.filter(|(_, value, least, most)| value < least || value > most);
+    wrong.map(|(pointer, value, least, most)| {
+        let detail = format!("must be {least} to {most}, got {value}");
+        Problem::new(pointer, "out_of_range", detail)
+    })
+}
+
 /// Shortens text that may quote input to [`QUOTED_BYTES_MAX`]. The middle is left out, since the
 /// cause of an error often follows the quote.
 pub fn excerpt(text: impl AsRef<str> + Into<String>) -> String {

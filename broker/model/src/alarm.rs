@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 use crate::limit;
 use crate::metric::{Figures, Kind, Object};
 use crate::name::{Name, fits};
-use crate::problem::Problem;
+use crate::problem::{Problem, out_of_range};
 use crate::with_figures;
 
 pub use email::{Email, MailAddress};
@@ -305,7 +305,7 @@ impl AlarmConfig {
         let except = self.except.as_ref().map_or(1, String::len) as u64;
         let (name, note) = (limit::NAME_BYTES_MAX as u64, self.note.len() as u64);
         let period = self.period_seconds;
-        let mut wrong: Vec<_> = [
+        let checks = [
             ("/match", text, 1, name),
             ("/except", except, 1, name),
             ("/period_seconds", period, SAMPLE_SECONDS, 86_400),
@@ -318,14 +318,8 @@ impl AlarmConfig {
             ),
             ("/notify", notify, 0, limit::ALARM_NOTIFIERS_MAX),
             ("/note", note, 0, limit::ALARM_NOTE_BYTES_MAX),
-        ]
-        .into_iter()
-        .filter(|(_, value, least, most)| !(least..=most).contains(&value))
-        .map(|(pointer, value, least, most)| {
-            let detail = format!("must be {least} to {most}, got {value}");
-            Problem::new(pointer, "out_of_range", detail)
-        })
-        .collect();
+        ];
+        let mut wrong: Vec<_> = out_of_range(checks).collect();
         if !period.is_multiple_of(SAMPLE_SECONDS) {
             let detail = "must be a multiple of 10, the sampling interval";
             wrong.push(Problem::new("/period_seconds", "out_of_range", detail));

@@ -14,7 +14,7 @@ use utoipa::openapi::schema::{ObjectBuilder, Type};
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
-use crate::problem::Problem;
+use crate::problem::{Problem, out_of_range};
 use crate::{digest, limit};
 pub use headers::Headers;
 
@@ -143,32 +143,26 @@ impl Push {
         let secrets = self.secrets.as_ref().map_or(0, Vec::len) as u64;
         let checks = [
             (
-                "max_in_flight",
+                "/push/max_in_flight",
                 u64::from(self.max_in_flight),
                 1,
                 limit::PUSHES_IN_FLIGHT_MAX.into(),
             ),
             (
-                "max_per_second",
+                "/push/max_per_second",
                 self.max_per_second.unwrap_or(1).into(),
                 1,
                 limit::EVENTS_PER_SECOND_MAX.into(),
             ),
             (
-                "timeout_seconds",
+                "/push/timeout_seconds",
                 self.timeout_seconds.into(),
                 1,
                 limit::PUSH_TIMEOUT_SECONDS_MAX.into(),
             ),
-            ("secrets", secrets, 0, limit::PUSH_SECRETS_MAX as u64),
+            ("/push/secrets", secrets, 0, limit::PUSH_SECRETS_MAX as u64),
         ];
-        let wrong = checks
-            .into_iter()
-            .filter(|(_, value, least, most)| value < least || value > most);
-        let wrong = wrong.map(|(field, value, least, most)| {
-            let detail = format!("must be {least} to {most}, got {value}");
-            Problem::new(format!("/push/{field}"), "out_of_range", detail)
-        });
+        let wrong = out_of_range(checks);
         let url = (!is_endpoint(&self.url))
             .then(|| Problem::new("/push/url", "invalid_url", NO_ENDPOINT));
         let headers = self.headers.iter().flat_map(Headers::problems);

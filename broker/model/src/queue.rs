@@ -9,7 +9,7 @@ use crate::kind::QueueKind;
 use crate::labels::Labels;
 use crate::limit;
 use crate::name::Name;
-use crate::problem::Problem;
+use crate::problem::{Problem, out_of_range};
 use crate::push::Push;
 use crate::transaction::Transactions;
 
@@ -205,19 +205,7 @@ impl QueueConfig {
     /// What is wrong with the configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        let wrong = self
-            .ranges()
-            .into_iter()
-            .chain(self.flow_ranges())
-            .filter(|(_, value, least, most)| value < least || value > most);
-        wrong
-            .map(|(pointer, value, least, most)| {
-                Problem::new(
-                    pointer,
-                    "out_of_range",
-                    format!("must be {least} to {most}, got {value}"),
-                )
-            })
+        out_of_range(self.ranges().into_iter().chain(self.flow_ranges()))
             .chain(self.too_many())
             .chain(self.conflict())
             .chain(self.endless())

@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use crate::decimal::Decimal;
 use crate::id::SubscriptionId;
-use crate::problem::Problem;
+use crate::problem::{Problem, out_of_range};
 use crate::report::Counts;
 
 /// Compared events before a guard judges, when it does not say so: one bad event must not end a
@@ -75,14 +75,7 @@ impl Guard {
                 SECONDS_MAX.into(),
             ),
         ];
-        let wrong = checks
-            .into_iter()
-            .filter(|(_, value, least, most)| !(least..=most).contains(&value));
-        let problem = |(pointer, value, least, most): (&str, u64, u64, u64)| {
-            let detail = format!("must be {least} to {most}, got {value}");
-            Problem::new(pointer, "out_of_range", detail)
-        };
-        wrong.map(problem).collect()
+        out_of_range(checks).collect()
     }
 
     /// Whether there are enough events to judge by.

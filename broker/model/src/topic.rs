@@ -1,14 +1,12 @@
 //! Topics: where producers publish.
 
-use std::ops::RangeInclusive;
-
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::document::JsonDocument;
 use crate::labels::Labels;
 use crate::limit;
-use crate::problem::Problem;
+use crate::problem::{Problem, out_of_range};
 use crate::subscription::PluginBinding;
 
 /// The configuration of a topic (`docs/reference/api.md`, Topics).
@@ -152,19 +150,12 @@ impl TopicConfig {
                 1..=u64::from(limit::EVENTS_PER_SECOND_MAX),
             ),
         ];
-        let wrong = checks
-            .iter()
-            .filter(|(_, value, range)| !range.contains(value));
-        let problem = |(pointer, value, range): &(&str, u64, RangeInclusive<u64>)| {
-            let (least, most) = (range.start(), range.end());
-            let detail = format!("must be {least} to {most}, got {value}");
-            Problem::new(*pointer, "out_of_range", detail)
-        };
+        let checks = checks.map(|(at, value, range)| (at, value, *range.start(), *range.end()));
         let admission = self.admission.iter();
         let admission = admission.filter_map(|it| it.plugin.problem("/admission/plugin"));
         let schema = self.schema.iter();
         let schema = schema.filter_map(|it| it.depth_problem("/schema"));
-        let found = wrong.map(problem).chain(schema).chain(admission);
+        let found = out_of_range(checks).chain(schema).chain(admission);
         found.chain(self.labels.problems()).collect()
     }
 

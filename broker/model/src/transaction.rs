@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::limit;
-use crate::problem::Problem;
+use crate::problem::{Problem, out_of_range};
 
 /// The transaction settings of a queue (`docs/guides/transactions.md`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -50,23 +50,17 @@ impl Transactions {
     pub fn problems(&self) -> Vec<Problem> {
         let checks = [
             (
-                "first_query_seconds",
+                "/transactions/first_query_seconds",
                 self.first_query_seconds,
                 limit::FIRST_QUERY_SECONDS_MAX,
             ),
             (
-                "max_queries",
+                "/transactions/max_queries",
                 self.max_queries,
                 limit::DEAD_LETTER_RECEIVES_MAX,
             ),
         ];
-        let wrong = checks
-            .into_iter()
-            .filter(|(_, value, most)| !(1..=*most).contains(value));
-        let problem = |(field, value, most)| {
-            let detail = format!("must be 1 to {most}, got {value}");
-            Problem::new(format!("/transactions/{field}"), "out_of_range", detail)
-        };
-        wrong.map(problem).collect()
+        let checks = checks.map(|(at, value, most)| (at, value.into(), 1, most.into()));
+        out_of_range(checks).collect()
     }
 }
