@@ -219,17 +219,6 @@ pub fn revive(node: u64) {
     (disk.dead, disk.fuse) = (false, None);
 }
 
-/// Empties the disk of `node`.
-pub fn wipe(node: u64) {
-    let mut world = world();
-    let life = world.disk(node).life + 1;
-    let disk = Disk {
-        life,
-        ..Disk::default()
-    };
-    world.disks.insert(node, disk);
-}
-
 /// How many changes were made to the disk of `node`, for a trace.
 pub fn changes(node: u64) -> u64 {
     world().disk(node).changes
