@@ -58,7 +58,7 @@ pub(crate) async fn take(node: &Arc<Node>) -> Result<Box<dyn Pieces>, Unavailabl
             return Ok(Box::new(send(views)));
         }
         if Instant::now() >= deadline {
-            let reason = "the catalog changes too often for a backup: try again in a moment";
+            let reason = "the catalog changes too often for a backup: retry shortly";
             return Err(Unavailable::NotReady(reason.to_owned()));
         }
         tokio::time::sleep(RETRY).await;

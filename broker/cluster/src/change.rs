@@ -65,7 +65,7 @@ pub(crate) async fn change_members(node: &Node, change: MemberChange) -> Result<
             groups.retain(|one| group.is_none_or(|group| one.id() == group));
             if groups.is_empty() {
                 return Err(ChangeError::Conflict(
-                    "there is no such group: `millrace cluster status` lists all".to_owned(),
+                    "there is no such group: `millrace cluster status` lists the groups".to_owned(),
                 ));
             }
             GroupChange::Transfer(node)
