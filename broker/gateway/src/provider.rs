@@ -4,6 +4,7 @@
 //! can impersonate anybody and make the broker send requests to any URL, so only the operator of
 //! the machine may do that. The catalog has the policies that the tokens give.
 
+mod claims;
 mod config;
 mod keys;
 mod logins;
@@ -14,7 +15,6 @@ use std::pin::pin;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use futures::future::{join_all, pending, select};
-use millrace_model::access::policies_of;
 use millrace_model::{Timestamp, digest};
 use millrace_service::{Identity, Login, LoginId, Service, Subject};
 use millrace_trust::Proxy;
@@ -126,7 +126,7 @@ impl Providers {
         let claims = provider.claims(token).await?;
         let subject = Subject {
             name: format!("{}/{}", provider.config.name, claims.subject),
-            policies: policies_of(&provider.config.rules, &claims.all),
+            policies: claims::policies_of(&provider.config.rules, &claims.all),
         };
         if subject.policies.is_empty() {
             // Some providers have tokens for everybody in the world, who stay unauthenticated

@@ -1,6 +1,5 @@
 //! Access control: actions, things, and the policies that allow or deny actions on things.
 
-mod claims;
 pub mod clouds;
 mod pattern;
 mod policy;
@@ -16,7 +15,6 @@ use std::net::IpAddr;
 
 use crate::account::Account;
 
-pub use claims::{ClaimRule, policies_of};
 pub use pattern::{ActionPattern, ResourcePattern, TextPattern};
 pub use policy::{Effect, PolicyConfig, Statement, allows};
 pub use resource_policy::{

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use http::Uri;
 use millrace_model::Name;
-use millrace_model::access::ClaimRule;
 use serde::Deserialize;
+
+use super::claims::ClaimRule;
 
 /// Most providers of a node.
 const PROVIDERS_MAX: usize = 16;

@@ -1,26 +1,25 @@
-//! Rights of users whom an identity provider knows: the claims of their tokens give them policies.
+//! Rules that map the claims in an identity provider's tokens to policies.
 
+use millrace_model::Name;
+use millrace_model::access::TextPattern;
+use millrace_model::document::JsonDocument;
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
-use super::TextPattern;
-use crate::document::JsonDocument;
-use crate::name::Name;
-
 /// Gives policies to whoever has a claim with one of some values.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ClaimRule {
+pub(super) struct ClaimRule {
     /// The name of the claim, as in `groups`; with a `/` in front a JSON Pointer, as in
     /// `/realm_access/roles`.
-    pub claim: String,
+    pub(super) claim: String,
     /// Its values; `*` stands for any text. Of a list, one value is enough. Booleans and numbers
     /// are compared by their JSON text.
     #[serde(deserialize_with = "patterns")]
-    pub values: Vec<TextPattern>,
+    pub(super) values: Vec<TextPattern>,
     /// The names of the policies.
-    pub policies: Vec<Name>,
+    pub(super) policies: Vec<Name>,
 }
 
 impl ClaimRule {
@@ -68,8 +67,7 @@ fn patterns<'de, D: Deserializer<'de>>(reader: D) -> Result<Vec<TextPattern>, D:
 }
 
 /// The policies that the rules give to whoever has these claims.
-#[must_use]
-pub fn policies_of(rules: &[ClaimRule], claims: &Map<String, Value>) -> Vec<Name> {
+pub(super) fn policies_of(rules: &[ClaimRule], claims: &Map<String, Value>) -> Vec<Name> {
     let rules = rules.iter().filter(|rule| rule.matches(claims));
     let mut policies: Vec<_> = rules.flat_map(|rule| rule.policies.clone()).collect();
     policies.sort();
