@@ -1,6 +1,5 @@
 //! Access control: actions, things, and the policies that allow or deny actions on things.
 
-pub mod clouds;
 mod pattern;
 mod policy;
 mod resource_policy;
@@ -18,7 +17,7 @@ use crate::account::Account;
 pub use pattern::{ActionPattern, ResourcePattern, TextPattern};
 pub use policy::{Effect, PolicyConfig, Statement, allows};
 pub use resource_policy::{
-    Asker, PolicyOwner, ResourcePolicyConfig, ResourceStatement, decide, decide_across,
+    ALL_TOPICS, Asker, PolicyOwner, ResourcePolicyConfig, ResourceStatement, decide, decide_across,
 };
 pub use shipped::shipped;
 

@@ -43,6 +43,7 @@ pub use admin::members::NODE_MAX;
 pub use auth::Auth;
 pub use auth::access::{Principal, Signer, Who};
 pub use auth::changes::CatalogEntry;
+pub use auth::cloud_policies;
 pub use auth::logins::{Identity, LoggedIn, Login, LoginId, Subject};
 pub use auth::users::{Me, NewKey};
 pub use base::clock::Clock;

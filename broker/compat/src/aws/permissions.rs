@@ -1,13 +1,13 @@
 //! The policy of a queue or topic as clients of AWS have it: the attribute `Policy`, to which
 //! `AddPermission` adds statements.
 //!
-//! The broker follows what the document says (`millrace_model::access::clouds`), and keeps the text
-//! for its clients to read again.
+//! The broker follows what the document says ([`cloud_policies`]), and keeps the text for its
+//! clients to read again.
 
-use millrace_model::access::{PolicyOwner, ResourcePolicyConfig, clouds};
+use millrace_model::access::{PolicyOwner, ResourcePolicyConfig};
 use millrace_model::catalog::ResourcePolicy;
 use millrace_model::{document, limit};
-use millrace_service::Precondition;
+use millrace_service::{Precondition, cloud_policies};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -86,7 +86,7 @@ impl Guarded<'_> {
         let document =
             document::value(text.as_bytes()).map_err(|_| wrong("failed to parse JSON"))?;
         let account = &self.call.settings.account;
-        let statements = clouds::resource_statements(&document, &self.owner, account);
+        let statements = cloud_policies::resource_statements(&document, &self.owner, account);
         let config = ResourcePolicyConfig {
             statements: statements.map_err(|why| wrong(&why))?,
             document: Some(text),
@@ -126,7 +126,8 @@ impl Guarded<'_> {
         let text = config.document.clone()?;
         let document = document::value(text.as_bytes()).ok()?;
         let account = &self.call.settings.account;
-        clouds::is_source_of(&document, &self.owner, account, &config.statements).then_some(text)
+        cloud_policies::is_source_of(&document, &self.owner, account, &config.statements)
+            .then_some(text)
     }
 
     /// `AddPermission`.

@@ -14,7 +14,7 @@ use crate::name::Name;
 use crate::problem::Problem;
 
 /// In a deny and in `except`: the topics of all accounts.
-pub(super) const ALL_TOPICS: &str = "topic/*:*";
+pub const ALL_TOPICS: &str = "topic/*:*";
 
 /// The policy of a queue or topic (`docs/operate/security.md`). Its statements are evaluated
 /// together with those of user policies: a deny overrides any allow.
@@ -94,7 +94,8 @@ impl PolicyOwner {
     }
 
     /// What the actions of the policy can be about.
-    pub(super) const fn kinds(&self) -> &'static [Kind] {
+    #[must_use]
+    pub const fn kinds(&self) -> &'static [Kind] {
         match self {
             Self::Queue(_) => &[Kind::Queue],
             Self::Topic(_) => &[Kind::Topic, Kind::Subscription],

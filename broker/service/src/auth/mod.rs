@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod accounts;
 pub(crate) mod audit;
 pub(crate) mod changes;
+pub mod cloud_policies;
 pub(crate) mod logins;
 pub(crate) mod redact;
 pub(crate) mod resource_policies;

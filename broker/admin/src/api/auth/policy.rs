@@ -5,11 +5,11 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_gateway::problem::Failure;
 use millrace_gateway::response::Response;
-use millrace_model::access::{PolicyConfig, clouds};
+use millrace_model::access::PolicyConfig;
 use millrace_model::catalog::Policy;
 use millrace_model::document::JsonDocument;
 use millrace_model::limit;
-use millrace_service::ServiceError;
+use millrace_service::{ServiceError, cloud_policies};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -46,11 +46,11 @@ pub(crate) async fn convert(mut call: Call) -> Result<Response, Failure> {
     call.query()?;
     let body = json::read_up_to(&mut call, limit::RESOURCE_POLICY_BYTES_MAX).await?;
     let body: ConvertBody = json::parse(&body)?;
-    let accounts = clouds::Accounts {
+    let accounts = cloud_policies::Accounts {
         own: body.own_account.as_deref(),
         known: &|number| call.service().auth().other_account(number),
     };
-    let policy = clouds::policy(&body.document.0, &accounts);
+    let policy = cloud_policies::policy(&body.document.0, &accounts);
     let policy = policy.map_err(|why| ServiceError::problem("/document", "invalid_value", why))?;
     Ok(json::answer(StatusCode::OK, &policy))
 }

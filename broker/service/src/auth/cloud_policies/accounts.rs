@@ -1,6 +1,6 @@
 //! Which accounts in the policy of a cloud are not the user's own.
 
-use crate::account::Account;
+use millrace_model::account::Account;
 
 /// How the accounts in resource names are read. A resource of another account keeps its number, and
 /// one of the user's own account loses it.

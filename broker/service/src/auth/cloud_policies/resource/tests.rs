@@ -2,10 +2,10 @@
 
 #![allow(clippy::unwrap_used)]
 
+use millrace_model::name::Name;
 use serde_json::json;
 
 use super::*;
-use crate::name::Name;
 
 const OWN: &str = "000000000000";
 

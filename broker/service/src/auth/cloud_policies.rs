@@ -13,12 +13,12 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use ipnet::IpNet;
+use millrace_model::access::{Effect, PolicyConfig, Statement};
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::{Effect, PolicyConfig, Statement};
 use actions::actions;
 
 pub use accounts::Accounts;

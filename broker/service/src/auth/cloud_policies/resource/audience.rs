@@ -5,15 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use millrace_model::access::{ALL_TOPICS, Effect};
+use millrace_model::account::Account;
+use millrace_model::limit;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use crate::access::Effect;
-use crate::access::clouds::List;
-use crate::access::clouds::actions::is_like;
-use crate::access::resource_policy::ALL_TOPICS;
-use crate::account::Account;
-use crate::limit;
+use crate::auth::cloud_policies::List;
+use crate::auth::cloud_policies::actions::is_like;
 
 /// The service principal under which topics deliver.
 pub(super) const SNS: &str = "sns.amazonaws.com";

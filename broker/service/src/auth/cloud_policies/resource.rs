@@ -6,12 +6,12 @@ mod scope;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millrace_model::access::{Effect, PolicyOwner, ResourceStatement};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::actions::{actions, is_inert, is_like, touched, whole_actions};
 use super::{Document, List, effect, parsed, refused};
-use crate::access::{Effect, PolicyOwner, ResourceStatement};
 use audience::Audience;
 use condition::Condition;
 use scope::Scope;

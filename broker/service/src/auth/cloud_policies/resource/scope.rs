@@ -1,11 +1,11 @@
 //! The requests that a statement applies to, as its conditions narrow them.
 
 use ipnet::IpNet;
+use millrace_model::access::Effect;
 
 use super::audience::{Audience, Group, Pattern, SNS};
 use super::condition::{Comparison, Condition, Identifier};
-use crate::access::Effect;
-use crate::access::clouds::{List, networks};
+use crate::auth::cloud_policies::{List, networks};
 
 /// The value of a condition key in the requests of users, or in the deliveries of topics.
 #[derive(Clone, Copy)]

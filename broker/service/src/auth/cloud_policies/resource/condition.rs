@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use millrace_model::access::Effect;
+use millrace_model::limit;
 use serde_json::Value;
 
 use super::audience::Pattern;
-use crate::access::Effect;
-use crate::access::clouds::actions::is_like;
-use crate::access::clouds::no_condition;
-use crate::limit;
+use crate::auth::cloud_policies::actions::is_like;
+use crate::auth::cloud_policies::no_condition;
 
 /// How an operator compares, apart from its negation and its qualifiers.
 #[derive(Clone, Copy, PartialEq, Eq)]
