@@ -17,6 +17,7 @@ use crate::aws::call::{Call, Input, Place};
 use crate::aws::fault::{Fault, Kind};
 use crate::aws::xml::Lists;
 use crate::aws::{form, identity, plain, xml};
+use crate::caller::Caller;
 use crate::cmq;
 use crate::event_grid;
 use crate::recognise::{self, Api, Asked, queue_of_path};
@@ -156,12 +157,8 @@ async fn respond(settings: Arc<Settings>, mut visit: AdapterRequest) -> AdapterR
             return write(&form, None, Err(denied.into()), &request);
         }
     };
-    let ParsedRequest {
-        form,
-        action,
-        input,
-    } = found;
-    let action = match action {
+    let (form, input) = (found.form, found.input);
+    let action = match found.action {
         Ok(action) => action,
         Err(fault) => return write(&form, None, Err(fault), &request),
     };
@@ -184,11 +181,10 @@ async fn respond(settings: Arc<Settings>, mut visit: AdapterRequest) -> AdapterR
             drop(body);
             let asked = Place::new(&settings, &visit);
             visit.forget_head();
+            let caller = Caller::new(settings, visit, principal.via(action.name));
             let call = Call {
-                settings: settings.within(visit.service().context().account()),
-                visit,
+                caller,
                 asked,
-                principal: principal.via(action.name),
                 input,
             };
             (action.run)(&call).await
@@ -215,13 +211,9 @@ fn account_of_link(settings: &Settings, input: &Input) -> Option<Account> {
 /// Finds the action of a request and reads its parameters.
 fn find(head: &Parts, body: &Bytes) -> ParsedRequest {
     let form = form_of(head);
-    let parameters = parameters(&form, head, body);
-    let parameters = match parameters {
+    let parameters = match parameters(&form, head, body) {
         Ok(parameters) => parameters,
-        Err(why) => {
-            let fault = Fault::new(&Kind::MALFORMED, why);
-            return unknown(form, fault);
-        }
+        Err(why) => return unknown(form, Fault::new(&Kind::MALFORMED, why)),
     };
     let text = |name: &str| parameters.get(name).and_then(Value::as_str);
     let (name, version) = (text("Action").unwrap_or(""), text("Version"));

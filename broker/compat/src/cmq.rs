@@ -35,6 +35,7 @@ use call::{Action, Api, Call, Output};
 use fault::{Fault, Kind};
 use parameters::Parameters;
 
+use crate::caller::Caller;
 use crate::settings::Settings;
 
 /// The path of the older API. Newer SDKs ask for it at `/`.
@@ -183,16 +184,10 @@ pub(crate) async fn answer(
         Ok(body) => Asked::read(&visit.head, body),
         Err(denied) => Err(denied.clone().into()),
     };
-    let api = api_of(
-        &visit.head,
-        asked.as_ref().ok().map(|asked| &asked.parameters),
-    );
-    let Asked { parameters, name } = match asked {
-        Ok(asked) => asked,
-        Err(fault) => return answer::write(api, None, Err(fault), &id),
-    };
-    let action = match find(api, &name) {
-        Ok(action) => action,
+    let api = api_of(&visit.head, asked.as_ref().ok().map(|it| &it.parameters));
+    let found = asked.and_then(|it| Ok((find(api, &it.name)?, it.parameters)));
+    let (action, parameters) = match found {
+        Ok(found) => found,
         Err(fault) => return answer::write(api, None, Err(fault), &id),
     };
     let body = read.unwrap_or_default();
@@ -200,9 +195,7 @@ pub(crate) async fn answer(
         Ok(principal) => {
             drop(body);
             let call = Call {
-                settings: settings.within(visit.service().context().account()),
-                visit,
-                principal: principal.via(action.name),
+                caller: Caller::new(settings, visit, principal.via(action.name)),
                 api,
                 parameters: match api {
                     Api::Old => parameters,
@@ -260,10 +253,8 @@ fn find(api: Api, name: &str) -> Result<&'static Action, Fault> {
     };
     // The SDK for Java sends `ClearSUbscriptionFIlterTags`.
     let is_it = |action: &&Action| {
-        action
-            .name
-            .split_once(':')
-            .is_some_and(|(_, it)| it.eq_ignore_ascii_case(name))
+        let own = action.name.split_once(':');
+        own.is_some_and(|(_, it)| it.eq_ignore_ascii_case(name))
     };
     all.iter().find(is_it).ok_or_else(|| {
         let advice = "broker/docs/migrate/cmq.md lists all actions";

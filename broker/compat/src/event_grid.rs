@@ -14,6 +14,8 @@ use millrace_gateway::{AdapterRequest, AdapterResponse, status};
 use millrace_service::{Principal, ServiceError};
 use serde_json::json;
 
+use crate::caller;
+
 /// What paths begin with, and what stands between a topic and its subscription.
 const TOPICS: &str = "/topics/";
 const SUBSCRIPTIONS: &str = "/eventsubscriptions/";
@@ -133,14 +135,7 @@ async fn publish(
         .await?;
     let place = format!("{TOPICS}{}", topic.name);
     let (events, options) = visit.events(&place).await?;
-    // Held until the events are stored.
-    let mut permit = service.context().admit()?;
-    let published = service
-        .messaging()
-        .publish(&topic, events, options, false, &mut permit);
-    let published = service
-        .messaging()
-        .redact_published(principal, &topic, published.await?);
+    let published = caller::publish(&service, principal, &topic, events, options).await?;
     let mut results = published.events().map(|(_, event)| &event.result);
     match results.find_map(|result| result.as_ref().err()) {
         Some(denied) => Err(denied.clone()),

@@ -11,6 +11,7 @@
 
 mod adapter;
 mod aws;
+mod caller;
 mod cmq;
 mod event_grid;
 mod precondition;

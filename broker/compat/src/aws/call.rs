@@ -1,16 +1,16 @@
 //! One request on its way to its action.
 
-use std::sync::Arc;
+use std::ops::Deref;
 
 use bytes::Bytes;
 use http::header::HOST;
 use millrace_gateway::AdapterRequest;
 use millrace_model::{DeduplicationKey, digest, document};
-use millrace_service::{Principal, Service};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::fault::{Fault, Kind};
+use crate::caller::Caller;
 use crate::recognise::{queue_of_path, region};
 use crate::settings::Settings;
 
@@ -55,12 +55,8 @@ impl Place {
         let authority = head.uri.authority().map(http::uri::Authority::as_str);
         let host = host.or(authority).unwrap_or("localhost");
         let text = |name: &str| Some(head.headers.get(name)?.to_str().ok()?.to_owned());
-        let scheme = if visit.is_encrypted() {
-            "https"
-        } else {
-            "http"
-        };
-        let base_url = || format!("{scheme}://{host}");
+        let secure = if visit.is_encrypted() { "s" } else { "" };
+        let base_url = || format!("http{secure}://{host}");
         Self {
             path: head.uri.path().to_owned(),
             base_url: settings.public_url.clone().unwrap_or_else(base_url),
@@ -73,21 +69,21 @@ impl Place {
 
 /// A request with what actions need of it.
 pub(crate) struct Call {
-    pub(crate) visit: AdapterRequest,
-    pub(crate) settings: Arc<Settings>,
+    pub(crate) caller: Caller,
     /// Where the client asks.
     pub(crate) asked: Place,
-    /// Who asks.
-    pub(crate) principal: Principal,
     pub(crate) input: Input,
 }
 
-impl Call {
-    /// The service that handles the request.
-    pub(crate) fn service(&self) -> &Service {
-        self.visit.service()
-    }
+impl Deref for Call {
+    type Target = Caller;
 
+    fn deref(&self) -> &Caller {
+        &self.caller
+    }
+}
+
+impl Call {
     /// The parameters.
     ///
     /// # Errors
@@ -121,10 +117,8 @@ impl Call {
 
     /// The ARN of a queue.
     pub(crate) fn queue_arn(&self, name: &str) -> String {
-        format!(
-            "arn:aws:sqs:{}:{}:{name}",
-            self.asked.region, self.settings.account
-        )
+        let (region, account) = (&self.asked.region, &self.settings.account);
+        format!("arn:aws:sqs:{region}:{account}:{name}")
     }
 
     /// The name of the queue in `url`. Old clients send the request to the URL of the queue

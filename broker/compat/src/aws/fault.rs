@@ -1,5 +1,7 @@
 //! Errors as AWS tells them.
 
+use std::fmt::Display;
+
 use http::StatusCode;
 use millrace_model::problem::excerpt;
 use millrace_service::ServiceError;
@@ -31,6 +33,10 @@ macro_rules! sqs {
     ($shape:literal) => {
         concat!("com.amazonaws.sqs#", $shape)
     };
+    // A kind with the same name in both protocols.
+    ($name:literal, $status:literal) => {
+        kind(sqs!($name), $name, $status)
+    };
 }
 macro_rules! coral {
     ($shape:literal) => {
@@ -41,64 +47,28 @@ macro_rules! older {
     ($code:literal) => {
         concat!("AWS.SimpleQueueService.", $code)
     };
+    ($name:literal, $status:literal) => {
+        kind(sqs!($name), older!($name), $status)
+    };
 }
 
 impl Kind {
     pub(crate) const QUEUE_MISSING: Self =
         kind(sqs!("QueueDoesNotExist"), older!("NonExistentQueue"), 400);
     pub(crate) const QUEUE_EXISTS: Self = kind(sqs!("QueueNameExists"), "QueueAlreadyExists", 400);
-    pub(crate) const PURGE_IN_PROGRESS: Self = kind(
-        sqs!("PurgeQueueInProgress"),
-        older!("PurgeQueueInProgress"),
-        403,
-    );
-    pub(crate) const DELETED_RECENTLY: Self = kind(
-        sqs!("QueueDeletedRecently"),
-        older!("QueueDeletedRecently"),
-        400,
-    );
-    pub(crate) const ATTRIBUTE_NAME: Self =
-        kind(sqs!("InvalidAttributeName"), "InvalidAttributeName", 400);
-    pub(crate) const ATTRIBUTE_VALUE: Self =
-        kind(sqs!("InvalidAttributeValue"), "InvalidAttributeValue", 400);
-    pub(crate) const CONTENTS: Self = kind(
-        sqs!("InvalidMessageContents"),
-        "InvalidMessageContents",
-        400,
-    );
-    pub(crate) const RECEIPT: Self = kind(
-        sqs!("ReceiptHandleIsInvalid"),
-        "ReceiptHandleIsInvalid",
-        404,
-    );
-    pub(crate) const OVER_LIMIT: Self = kind(sqs!("OverLimit"), "OverLimit", 403);
-    pub(crate) const EMPTY_BATCH: Self =
-        kind(sqs!("EmptyBatchRequest"), older!("EmptyBatchRequest"), 400);
-    pub(crate) const BATCH_ID: Self = kind(
-        sqs!("InvalidBatchEntryId"),
-        older!("InvalidBatchEntryId"),
-        400,
-    );
-    pub(crate) const BATCH_IDS_REPEAT: Self = kind(
-        sqs!("BatchEntryIdsNotDistinct"),
-        older!("BatchEntryIdsNotDistinct"),
-        400,
-    );
-    pub(crate) const BATCH_TOO_LONG: Self = kind(
-        sqs!("BatchRequestTooLong"),
-        older!("BatchRequestTooLong"),
-        400,
-    );
-    pub(crate) const BATCH_TOO_MANY: Self = kind(
-        sqs!("TooManyEntriesInBatchRequest"),
-        older!("TooManyEntriesInBatchRequest"),
-        400,
-    );
-    pub(crate) const NOT_FOUND: Self = kind(
-        sqs!("ResourceNotFoundException"),
-        "ResourceNotFoundException",
-        404,
-    );
+    pub(crate) const PURGE_IN_PROGRESS: Self = older!("PurgeQueueInProgress", 403);
+    pub(crate) const DELETED_RECENTLY: Self = older!("QueueDeletedRecently", 400);
+    pub(crate) const ATTRIBUTE_NAME: Self = sqs!("InvalidAttributeName", 400);
+    pub(crate) const ATTRIBUTE_VALUE: Self = sqs!("InvalidAttributeValue", 400);
+    pub(crate) const CONTENTS: Self = sqs!("InvalidMessageContents", 400);
+    pub(crate) const RECEIPT: Self = sqs!("ReceiptHandleIsInvalid", 404);
+    pub(crate) const OVER_LIMIT: Self = sqs!("OverLimit", 403);
+    pub(crate) const EMPTY_BATCH: Self = older!("EmptyBatchRequest", 400);
+    pub(crate) const BATCH_ID: Self = older!("InvalidBatchEntryId", 400);
+    pub(crate) const BATCH_IDS_REPEAT: Self = older!("BatchEntryIdsNotDistinct", 400);
+    pub(crate) const BATCH_TOO_LONG: Self = older!("BatchRequestTooLong", 400);
+    pub(crate) const BATCH_TOO_MANY: Self = older!("TooManyEntriesInBatchRequest", 400);
+    pub(crate) const NOT_FOUND: Self = sqs!("ResourceNotFoundException", 404);
     pub(crate) const PARAMETER: Self = kind(
         coral!("InvalidParameterValueException"),
         "InvalidParameterValue",
@@ -119,7 +89,7 @@ impl Kind {
         403,
     );
     const EXPIRED: Self = kind(coral!("RequestExpired"), "RequestExpired", 400);
-    const THROTTLED: Self = kind(sqs!("RequestThrottled"), "RequestThrottled", 403);
+    const THROTTLED: Self = sqs!("RequestThrottled", 403);
     const UNAVAILABLE: Self = kind(
         coral!("ServiceUnavailableException"),
         "ServiceUnavailable",
@@ -160,8 +130,8 @@ impl Fault {
         Self::new(&Kind::PARAMETER_MISSING, message)
     }
 
-    /// A parameter is out of its range.
-    pub(crate) fn out_of_range(name: &str, value: i64, reason: &str) -> Self {
+    /// A parameter has a wrong value, for this reason.
+    pub(crate) fn value(name: &str, value: impl Display, reason: &str) -> Self {
         let message = format!("Value {value} for parameter {name} is invalid. Reason: {reason}");
         Self::parameter(message)
     }

@@ -15,13 +15,12 @@ pub(crate) const ACTIONS: &[Action] = &[Action {
 #[expect(clippy::unused_async, reason = "actions wait")]
 async fn caller(call: &Call) -> Result<Output, Fault> {
     let account = &call.settings.account;
-    let me = call.service().auth().me(call.principal);
+    let me = call.auth().me(call.principal);
     let key = me.key.and_then(|key| key.access_key_id());
     let id = key.map_or_else(|| account.clone(), |id| id.to_string());
     let name = me.user.map(|user| format!("user/{}", user.name));
     let name = name.unwrap_or_else(|| "root".to_owned());
     let arn = format!("arn:aws:iam::{account}:{name}");
-    Ok(Output::of(
-        &json!({ "UserId": id, "Account": account, "Arn": arn }),
-    ))
+    let shape = json!({ "UserId": id, "Account": account, "Arn": arn });
+    Ok(Output::of(&shape))
 }

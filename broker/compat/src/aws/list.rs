@@ -1,6 +1,8 @@
 //! Reads lists and maps in requests. An empty one may arrive as an empty string, as null or as
-//! `[]`, and a list of one string as that string.
+//! `[]`, and a list of one string as that string. Also encodes the tokens of pages.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use millrace_model::document::JsonDocument;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize as _, Deserializer};
@@ -30,4 +32,14 @@ where
             })
         }
     }
+}
+
+/// The token of the page that begins after this name.
+pub(crate) fn token(name: &str) -> String {
+    URL_SAFE_NO_PAD.encode(name)
+}
+
+/// The name in a token.
+pub(crate) fn after(token: &str) -> Option<String> {
+    String::from_utf8(URL_SAFE_NO_PAD.decode(token).ok()?).ok()
 }

@@ -187,7 +187,7 @@ pub(super) fn queue_id(queue: &Queue) -> String {
 pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Value {
     let (config, settings) = (&queue.settings.config, &queue.settings);
     let age = counters.oldest_ready_age_seconds;
-    let now = seconds(call.service().context().clock().now());
+    let now = seconds(call.now());
     json!({
         "queueId": queue_id(queue),
         "queueName": queue.name,

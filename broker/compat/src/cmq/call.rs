@@ -1,16 +1,15 @@
 //! One request on its way to its action, and what the action answers.
 
-use std::sync::Arc;
+use std::ops::Deref;
 
 use bytes::Bytes;
-use millrace_gateway::AdapterRequest;
 use millrace_model::{BoxFuture, Name, Timestamp};
-use millrace_service::{Charge, Principal, Service, Who};
+use millrace_service::Charge;
 use serde::Serialize;
 
 use super::fault::{Fault, Kind};
 use super::parameters::Parameters;
-use crate::settings::Settings;
+use crate::caller::Caller;
 
 /// Longest name of a queue, a topic or a subscription, in bytes.
 const NAME_BYTES_MAX: usize = 64;
@@ -74,20 +73,20 @@ impl Output {
 
 /// A request with what actions need of it.
 pub(super) struct Call {
-    pub(super) visit: AdapterRequest,
-    pub(super) settings: Arc<Settings>,
-    /// Who asks.
-    pub(super) principal: Principal,
+    pub(super) caller: Caller,
     pub(super) api: Api,
     pub(super) parameters: Parameters,
 }
 
-impl Call {
-    /// The service that handles the request.
-    pub(super) fn service(&self) -> &Service {
-        self.visit.service()
-    }
+impl Deref for Call {
+    type Target = Caller;
 
+    fn deref(&self) -> &Caller {
+        &self.caller
+    }
+}
+
+impl Call {
     /// A time as the client wants it.
     pub(super) fn time(&self, time: Timestamp) -> u64 {
         match self.api {
@@ -101,12 +100,10 @@ impl Call {
         self.settings.account.parse().unwrap_or_default()
     }
 
-    /// The name of the user who asks.
-    pub(super) fn user(&self) -> Option<Name> {
-        match self.principal.who {
-            Who::Key(_) => Some(self.service().auth().me(self.principal).user?.name.clone()),
-            _ => None,
-        }
+    /// The name in a parameter; an invalid one is a fault of this kind.
+    pub(super) fn name(&self, parameter: &str, kind: &'static Kind) -> Result<Name, Fault> {
+        let name = Name::new(self.parameters.required(parameter)?);
+        name.map_err(|error| Fault::new(kind, error.to_string()))
     }
 
     /// The name of something that is to be created.

@@ -45,8 +45,8 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
 async fn settled(call: &Call, handles: &[&str]) -> Result<Vec<(u32, Refusal)>, Fault> {
     let queue = call.parameters.required("queueName")?;
     let receipts = handles.iter().map(|handle| handle.parse::<Receipt>().ok());
-    let (service, receipts) = (call.service(), receipts.collect());
-    let settled = service
+    let receipts = receipts.collect();
+    let settled = call
         .messaging()
         .settle(call.principal, queue, receipts, SettleAction::ACK);
     Ok(settled.await?.failed)

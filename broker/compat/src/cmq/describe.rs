@@ -1,7 +1,6 @@
 //! What the newer API tells of queues, topics and subscriptions: everything at once.
 
 use millrace_model::Name;
-use millrace_service::CountedQueue;
 use serde_json::{Value, json};
 
 use super::attributes::{self, queue_id};
@@ -18,9 +17,8 @@ pub(super) async fn queues(call: &Call) -> Result<Output, Fault> {
         items.push(described(call, queue.name.as_str()).await?);
     }
     let name = list_name(call, "queue");
-    Ok(Output::of(
-        &json!({ "totalCount": page.total, name: items }),
-    ))
+    let shape = json!({ "totalCount": page.total, name: items });
+    Ok(Output::of(&shape))
 }
 
 /// `DescribeCmqQueueDetail`.
@@ -31,40 +29,23 @@ pub(super) async fn queue(call: &Call) -> Result<Output, Fault> {
 }
 
 async fn described(call: &Call, name: &str) -> Result<Value, Fault> {
-    let service = call.service();
-    let CountedQueue {
-        queue, counters, ..
-    } = service
-        .catalog()
-        .counted_queue(call.principal, name)
-        .await?;
-    let mut shown = attributes::of(call, &queue, &counters);
-    let sources = service
-        .catalog()
-        .dead_letter_sources(call.principal, name)
-        .await?;
-    let sources = service.auth().visible_queues(call.principal, sources);
+    let counted = call.catalog().counted_queue(call.principal, name).await?;
+    let mut shown = attributes::of(call, &counted.queue, &counted.counters);
+    let sources = call.source_queues(name).await?;
     shown["deadLetterSource"] = sources.iter().map(|name| source(call, name)).collect();
     Ok(shown)
 }
 
 /// A queue whose dead letters go to another one.
 fn source(call: &Call, name: &Name) -> Value {
-    let queue = call.service().context().known_queue(name.as_str());
+    let queue = call.known_queue(name.as_str());
     json!({ "queueId": queue.map(|queue| queue_id(&queue)), "queueName": name })
 }
 
 /// `DescribeDeadLetterSourceQueues`.
 pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
     let name = call.parameters.required("deadLetterQueueName")?;
-    let sources = call
-        .service()
-        .catalog()
-        .dead_letter_sources(call.principal, name);
-    let sources = call
-        .service()
-        .auth()
-        .visible_queues(call.principal, sources.await?);
+    let sources = call.source_queues(name).await?;
     let page = Page::of(call, ("sourceQueueName", PAGE_MAX), sources, Name::as_str)?;
     Ok(page.told("queueSet", |name| source(call, name)))
 }

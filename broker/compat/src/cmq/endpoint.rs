@@ -168,7 +168,7 @@ pub(super) fn behind(call: &Call, subscription: &Subscription) -> Option<Arc<Que
     let topic = Name::new(call.parameters.text("topicName")?).ok()?;
     let own = queue_name(&topic, &subscription.name)?;
     let name = destination(&subscription.settings.config).filter(|name| **name == own)?;
-    let queue = call.service().context().known_queue(name.as_str())?;
+    let queue = call.known_queue(name.as_str())?;
     is_one(&queue.settings.config).then_some(queue)
 }
 

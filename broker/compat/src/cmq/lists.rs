@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, Subscription, Topic};
-use millrace_service::Span;
 use serde_json::{Value, json};
 
 use super::attributes::queue_id;
@@ -12,6 +11,7 @@ use super::endpoint;
 use super::fault::Fault;
 use super::subscriptions::subscription_id;
 use super::topics::topic_id;
+use crate::caller::ALL;
 
 /// Items of a page when the request names no limit.
 const PAGE_DEFAULT: usize = 20;
@@ -19,13 +19,6 @@ const PAGE_DEFAULT: usize = 20;
 /// Most queues, topics or sources of a page, and most subscriptions.
 pub(super) const PAGE_MAX: u64 = 50;
 pub(super) const SUBSCRIPTIONS_MAX: u64 = 100;
-
-/// The whole list: its length is told beside each page.
-const ALL: Span<'_> = Span {
-    prefix: "",
-    after: "",
-    limit: u32::MAX - 1,
-};
 
 /// A part of a list, and how long the list is.
 pub(super) struct Page<T> {
@@ -81,36 +74,27 @@ impl<T> Page<T> {
 
 /// The page of queues that a request asks for, without those behind HTTP endpoints.
 pub(super) async fn queue_page(call: &Call) -> Result<Page<Arc<Queue>>, Fault> {
-    let catalog = call.service().catalog();
-    let mut all = catalog.list::<Queue>(call.principal, ALL).await?;
+    let mut all = call.catalog().list::<Queue>(call.principal, ALL).await?;
     all.retain(|queue| !endpoint::is_one(&queue.settings.config));
     if let Some(key) = call.parameters.text("tagKey") {
         all.retain(|queue| queue.settings.config.labels.get(key).is_some());
     }
-    Page::of(call, ("queueName", PAGE_MAX), all, |queue| {
-        queue.name.as_str()
-    })
+    Page::of(call, ("queueName", PAGE_MAX), all, |it| it.name.as_str())
 }
 
 /// The page of topics that a request asks for.
 pub(super) async fn topic_page(call: &Call) -> Result<Page<Arc<Topic>>, Fault> {
-    let catalog = call.service().catalog();
-    let mut all = catalog.list::<Topic>(call.principal, ALL).await?;
+    let mut all = call.catalog().list::<Topic>(call.principal, ALL).await?;
     if let Some(key) = call.parameters.text("tagKey") {
         all.retain(|topic| topic.settings.config.labels.get(key).is_some());
     }
-    Page::of(call, ("topicName", PAGE_MAX), all, |topic| {
-        topic.name.as_str()
-    })
+    Page::of(call, ("topicName", PAGE_MAX), all, |it| it.name.as_str())
 }
 
 /// The page of subscriptions that a request asks for.
 pub(super) async fn subscription_page(call: &Call) -> Result<Page<Arc<Subscription>>, Fault> {
     let topic = call.parameters.required("topicName")?;
-    let all = call
-        .service()
-        .catalog()
-        .subscriptions(call.principal, topic, ALL);
+    let all = call.catalog().subscriptions(call.principal, topic, ALL);
     let kind = ("subscriptionName", SUBSCRIPTIONS_MAX);
     let all = all.await?.into_iter().map(|(_, subscription)| subscription);
     Page::of(call, kind, all.collect(), |it| it.name.as_str())

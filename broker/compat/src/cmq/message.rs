@@ -1,6 +1,5 @@
 //! Messages of CMQ as events, and back.
 
-use millrace_model::Event;
 use millrace_model::event::{Attribute, is_extension};
 use millrace_model::limit;
 use millrace_service::Incoming;
@@ -87,25 +86,18 @@ pub(super) fn incoming(
         let advice = format!("the message has {bytes} bytes; the limit is {bytes_max}");
         return Err(Fault::new(&Kind::SIZE, advice));
     }
-    let service = call.service();
     // Clients keep ids as numbers, some of them in 64 bits with a sign.
-    let id = (service.context().entropy().number() >> 1).to_string();
-    let now = service.context().clock().now();
+    let id = (call.context().entropy().number() >> 1).to_string();
+    let now = call.now();
     let (source, body) = (place.to_owned(), body.to_owned());
-    let mut event = message::event(service.context().format(), id, source, now, body);
-    let user = call.user().map(|name| ("authid", name.to_string()));
+    let mut event = message::event(call.context().format(), id, source, now, body);
+    let user = call.user().map(|name| ("authid", name));
     let marks = marks.iter().cloned().chain(user);
     event.extensions = marks
         .map(|(name, value)| (name.to_owned(), Attribute::Text(value)))
         .collect();
     // The body alone counts.
     Ok(Incoming::of_size(event, bytes))
-}
-
-/// The id by which clients know a message: that of its event, which stays the same from topic to
-/// queue, as a dead letter, and when it comes back.
-pub(super) fn id(event: &Event) -> &str {
-    &event.id
 }
 
 /// Checks the tags of a message or of a filter.

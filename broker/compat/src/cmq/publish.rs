@@ -8,6 +8,7 @@ use super::fault::{Fault, Kind};
 use super::message;
 use super::send::{ids, told_all, told_one};
 use super::topics::{Filtering, filtering};
+use crate::caller;
 
 /// `PublishMessage`.
 pub(super) async fn publish(call: &Call) -> Result<Output, Fault> {
@@ -23,28 +24,18 @@ pub(super) async fn publish_batch(call: &Call) -> Result<Output, Fault> {
 
 /// Publishes messages, and gives their ids.
 async fn published(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
-    let (name, service) = (call.parameters.required("topicName")?, call.service());
-    let topic = service
+    let name = call.parameters.required("topicName")?;
+    let topic = call
         .messaging()
         .topic_for_events(call.principal, name)
         .await?;
     let marks = marks(call, &topic)?;
     let place = format!("/topics/{name}");
     let place = (place.as_str(), topic.settings.config.event_bytes_max());
-    let events = bodies
-        .into_iter()
-        .map(|body| message::incoming(call, place, &marks, body));
-    let events = events.collect::<Result<Vec<_>, _>>()?;
-    let events = events.into_iter().map(Ok).collect();
-    // Held until the messages are stored.
-    let mut permit = service.context().admit()?;
-    let published =
-        service
-            .messaging()
-            .publish(&topic, events, Options::default(), false, &mut permit);
-    let published = service
-        .messaging()
-        .redact_published(call.principal, &topic, published.await?);
+    let event = |body| message::incoming(call, place, &marks, body).map(Ok);
+    let events = bodies.into_iter().map(event).collect::<Result<_, _>>()?;
+    let (service, options) = (call.service(), Options::default());
+    let published = caller::publish(service, call.principal, &topic, events, options).await?;
     let ids = ids(published.events())?;
     let is_kept = |event: &EventResult| {
         let deliveries = event.result.as_ref().map_or(0, |it| it.deliveries);
@@ -53,14 +44,11 @@ async fn published(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault>
     if published.events().any(|(_, event)| is_kept(event)) {
         return Ok(ids);
     }
-    let (kind, advice) = match service.catalog().has_subscriptions(&topic) {
-        false => (&Kind::NO_SUBSCRIPTION, ""),
-        true => (
-            &Kind::NO_MATCH,
-            "the message was not delivered to any queue",
-        ),
-    };
-    Err(Fault::new(kind, advice))
+    if !call.catalog().has_subscriptions(&topic) {
+        return Err(Fault::new(&Kind::NO_SUBSCRIPTION, ""));
+    }
+    let advice = "the message was not delivered to any queue";
+    Err(Fault::new(&Kind::NO_MATCH, advice))
 }
 
 /// The extensions that filters match on: the tags and the routing key.

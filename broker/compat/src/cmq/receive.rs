@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::call::{Call, Output, seconds};
 use super::fault::{Fault, Kind};
-use super::message::{self, BATCH_MAX};
+use super::message::BATCH_MAX;
 
 /// A message as its consumer gets it. Times are seconds since 1970.
 #[derive(Serialize)]
@@ -65,7 +65,6 @@ async fn received(call: &Call, max: u32) -> Result<(Vec<Message>, Received), Fau
     let begun = Instant::now();
     let left = || call.visit.left(begun);
     let received = call
-        .service()
         .messaging()
         .receive(&call.principal, queue, request, left);
     let mut received = received.await?;
@@ -83,7 +82,8 @@ fn told(leased: &Leased) -> Message {
     let tags = tags.split(',').filter(|tag| !tag.is_empty());
     Message {
         msg_body: event.message_text(),
-        msg_id: message::id(&event).to_owned(),
+        // The id of the event stays the same from topic to queue, and as a dead letter.
+        msg_id: event.id.clone(),
         receipt_handle: lease.receipt.to_string(),
         enqueue_time: seconds(lease.enqueued_at),
         first_dequeue_time: seconds(lease.first_received_at),

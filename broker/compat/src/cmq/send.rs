@@ -39,9 +39,9 @@ pub(super) fn told_all(ids: &[String]) -> Output {
 
 /// Sends messages, and gives their ids. When one of them is refused, so is the request.
 async fn sent(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
-    let (given, service) = (&call.parameters, call.service());
+    let given = &call.parameters;
     let name = given.required("queueName")?;
-    let queue = service
+    let queue = call
         .messaging()
         .queue_for_events(call.principal, name)
         .await?;
@@ -49,18 +49,15 @@ async fn sent(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
     let delay = delay.map_err(|fault| fault.with_kind(&Kind::DELAY))?;
     let place = format!("/queues/{name}");
     let place = (place.as_str(), queue.settings.config.event_bytes_max());
-    let events = bodies
-        .into_iter()
-        .map(|body| message::incoming(call, place, &[], body));
-    let events = events.collect::<Result<Vec<_>, _>>()?;
+    let event = |body| message::incoming(call, place, &[], body).map(Ok);
+    let events = bodies.into_iter().map(event).collect::<Result<_, _>>()?;
     let options = Options {
         delay_ms: delay.map(|seconds| seconds * 1_000),
         ..Options::default()
     };
     // Held until the messages are stored.
-    let _permit = service.context().admit()?;
-    let events = events.into_iter().map(Ok).collect();
-    let published = service.messaging().send(&queue, events, options).await?;
+    let _permit = call.context().admit()?;
+    let published = call.messaging().send(&queue, events, options).await?;
     ids(published.events())
 }
 

@@ -13,9 +13,8 @@ use super::call::{Call, Output};
 use super::endpoint::{self, Content, Strategy};
 use super::fault::{Fault, Kind};
 use super::message::{TAGS_MAX, check_key, check_tags};
-use super::queues;
 use super::topics::{Filtering, filtering, topic};
-use crate::precondition::{absent, retry_conflicts, unchanged};
+use crate::precondition::{retry_conflicts, unchanged};
 
 /// The label with the strategy of a subscription to a queue, which has no use for one.
 const STRATEGY: &str = "notifyStrategy";
@@ -73,17 +72,12 @@ async fn put_new(
     name: Name,
     config: SubscriptionConfig,
 ) -> Result<Arc<Subscription>, Fault> {
-    let (service, topic, absent) = (call.service(), topic.name.clone(), absent());
-    let put = service
-        .catalog()
-        .put_subscription(call.principal, topic, name, config, &absent);
-    put.await
-        .map(|put| put.thing)
-        .map_err(|denied| match denied.code() {
-            "precondition_failed" => exists(),
-            "limit_reached" => Fault::from(denied).with_kind(&Kind::SUBSCRIPTIONS),
-            _ => denied.into(),
-        })
+    let created = call.subscribe(topic, name, config).await;
+    created.map_err(|denied| match denied.code() {
+        "precondition_failed" => exists(),
+        "limit_reached" => Fault::from(denied).with_kind(&Kind::SUBSCRIPTIONS),
+        _ => denied.into(),
+    })
 }
 
 fn exists() -> Fault {
@@ -104,10 +98,7 @@ async fn create_endpoint(
     let queue = queue.ok_or_else(|| Fault::new(&Kind::SUBSCRIPTION_NAME, "use a shorter name"))?;
     let mut behind = QueueConfig::default();
     endpoint::set(&mut behind, url, content, strategy)?;
-    let (service, principal, absent) = (call.service(), call.principal, absent());
-    let put = service
-        .catalog()
-        .put::<Queue>(principal, queue.clone(), behind, &absent);
+    let put = call.create::<Queue>(queue.clone(), behind);
     put.await.map_err(|denied| match denied.code() {
         "precondition_failed" => exists(),
         _ => denied.into(),
@@ -115,7 +106,7 @@ async fn create_endpoint(
     let created = put_new(call, topic, name, config(&queue, filter.as_ref(), None)).await;
     if created.is_err() {
         let any = Precondition::default();
-        let deleted = service.catalog().delete::<Queue>(principal, queue, &any);
+        let deleted = call.catalog().delete::<Queue>(call.principal, queue, &any);
         // The client is told why there is no subscription, whatever comes of the deletion.
         drop(deleted.await);
     }
@@ -133,15 +124,9 @@ pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
 
 async fn subscription(call: &Call) -> Result<Arc<Subscription>, Fault> {
     let given = &call.parameters;
-    let (topic, name) = (
-        given.required("topicName")?,
-        given.required("subscriptionName")?,
-    );
-    let subscription = call
-        .service()
-        .catalog()
-        .subscription(call.principal, topic, name);
-    Ok(subscription.await?)
+    let topic = given.required("topicName")?;
+    let name = given.required("subscriptionName")?;
+    Ok(call.subscription(topic, name).await?)
 }
 
 /// All attributes of a subscription.
@@ -155,7 +140,6 @@ pub(super) async fn of(call: &Call, subscription: &Subscription) -> Result<Value
         .unwrap_or(Strategy::Decay.text());
     if let Some(queue) = endpoint::behind(call, subscription) {
         let counted = call
-            .service()
             .catalog()
             .counted_queue(call.principal, queue.name.as_str());
         waiting = counted.await?.counters.entries();
@@ -207,21 +191,17 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
     put(call, &topic.name, &subscription, config).await
 }
 
-async fn change_endpoint(call: &Call, queue: &millrace_model::catalog::Queue) -> Result<(), Fault> {
+async fn change_endpoint(call: &Call, queue: &Queue) -> Result<(), Fault> {
     let mut config = queue.settings.config.clone();
-    let own = config
-        .push
-        .as_ref()
-        .map(|push| push.url.clone())
-        .unwrap_or_default();
+    let own = config.push.as_ref().map(|push| push.url.clone());
+    let own = own.unwrap_or_default();
     let url = call.parameters.text("endpoint").unwrap_or(&own);
     let content = content(call)?.or(endpoint::content(&config));
     let strategy = strategy(call)?.unwrap_or(endpoint::strategy(&config));
     endpoint::set(&mut config, url, content.unwrap_or(Content::Json), strategy)?;
-    if config == queue.settings.config {
-        return Ok(());
+    if config != queue.settings.config {
+        call.update(queue, config).await?;
     }
-    queues::put(call, queue, config).await?;
     Ok(())
 }
 
@@ -246,9 +226,7 @@ async fn put(
 ) -> Result<Output, Fault> {
     let (topic, name) = (topic.clone(), subscription.name.clone());
     let unchanged = unchanged(subscription.settings.version);
-    let service = call.service();
-    service
-        .catalog()
+    call.catalog()
         .put_subscription(call.principal, topic, name, config, &unchanged)
         .await?;
     Ok(Output::nothing())
@@ -257,11 +235,10 @@ async fn put(
 /// `Unsubscribe`. What waits for an endpoint is dropped.
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let subscription = subscription(call).await?;
-    let (service, principal) = (call.service(), call.principal);
+    let (catalog, principal) = (call.catalog(), call.principal);
     if let Some(queue) = endpoint::behind(call, &subscription) {
         // The subscription goes with the queue, as do all others that lead only there.
-        service
-            .catalog()
+        catalog
             .delete_used_queue(principal, queue.name.clone())
             .await?;
         return Ok(Output::nothing());
@@ -270,10 +247,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let topic =
         topic.map_err(|error| ServiceError::problem("topic", "invalid_name", error.to_string()))?;
     let any = Precondition::default();
-    let deleted =
-        service
-            .catalog()
-            .delete_subscription(principal, topic, subscription.name.clone(), &any);
+    let deleted = catalog.delete_subscription(principal, topic, subscription.name.clone(), &any);
     deleted.await?;
     Ok(Output::nothing())
 }

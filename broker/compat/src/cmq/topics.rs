@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::Topic;
-use millrace_model::{Name, TopicConfig, limit};
+use millrace_model::{TopicConfig, limit};
 use millrace_service::Precondition;
 use serde_json::{Value, json};
 
 use super::attributes::{QPS, SIZE_DEFAULT, SIZE_MIN, label, set_labels, tags, trace};
 use super::call::{Call, Output};
 use super::fault::{Fault, Kind};
-use crate::precondition::{absent, retry_conflicts, unchanged};
+use crate::precondition::retry_conflicts;
 
 /// The label that says what the subscriptions of a topic filter by.
 const FILTER_TYPE: &str = "filterType";
@@ -53,12 +53,8 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         let labels = &mut config.labels.0;
         labels.insert(label(FILTER_TYPE), "2".to_owned());
     }
-    let (service, absent) = (call.service(), absent());
-    let put = service
-        .catalog()
-        .put::<Topic>(call.principal, name, config, &absent);
-    match put.await {
-        Ok(put) => Ok(Output::of(&json!({ "topicId": topic_id(&put.thing) }))),
+    match call.create::<Topic>(name, config).await {
+        Ok(topic) => Ok(Output::of(&json!({ "topicId": topic_id(&topic) }))),
         Err(denied) => Err(match denied.code() {
             "precondition_failed" => {
                 Fault::new(&Kind::TOPIC_EXISTS, "use SetTopicAttributes to change it")
@@ -83,11 +79,7 @@ fn set(call: &Call, config: &mut TopicConfig) -> Result<(), Fault> {
 /// The topic that a request names.
 pub(super) async fn topic(call: &Call) -> Result<Arc<Topic>, Fault> {
     let name = call.parameters.required("topicName")?;
-    Ok(call
-        .service()
-        .catalog()
-        .get::<Topic>(call.principal, name)
-        .await?)
+    Ok(call.get::<Topic>(name).await?)
 }
 
 /// `SetTopicAttributes`.
@@ -99,12 +91,7 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
     let topic = topic(call).await?;
     let mut config = topic.settings.config.clone();
     set(call, &mut config)?;
-    let (service, name) = (call.service(), topic.name.clone());
-    let unchanged = unchanged(topic.settings.version);
-    service
-        .catalog()
-        .put::<Topic>(call.principal, name, config, &unchanged)
-        .await?;
+    call.update(&*topic, config).await?;
     Ok(Output::nothing())
 }
 
@@ -140,13 +127,9 @@ pub(super) fn of(call: &Call, topic: &Topic) -> Value {
 
 /// `DeleteTopic`. Refused while the topic has subscriptions.
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
-    let name = Name::new(call.parameters.required("topicName")?);
-    let name = name.map_err(|error| Fault::new(&Kind::TOPIC_NAME, error.to_string()))?;
+    let name = call.name("topicName", &Kind::TOPIC_NAME)?;
     let any = Precondition::default();
-    let deleted = call
-        .service()
-        .catalog()
-        .delete::<Topic>(call.principal, name, &any);
+    let deleted = call.catalog().delete::<Topic>(call.principal, name, &any);
     match deleted.await {
         Ok(()) => Ok(Output::nothing()),
         Err(denied) if denied.code() == "in_use" => {

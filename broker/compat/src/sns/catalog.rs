@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::{Name, TopicConfig, digest};
-use millrace_service::{Principal, Span};
+use millrace_service::Principal;
 
 use super::fault;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
-use crate::precondition::{retry_conflicts, unchanged};
+use crate::caller::ALL;
+use crate::precondition::retry_conflicts;
 
 /// The name of a subscription: a digest of topic, protocol and consumer. So concurrent requests to
 /// subscribe one consumer create only one subscription.
@@ -30,15 +31,7 @@ pub(super) async fn subscriptions(
     call: &Call,
     topic: &str,
 ) -> Result<Vec<Arc<Subscription>>, Fault> {
-    let all = Span {
-        prefix: "",
-        after: "",
-        limit: u32::MAX - 1,
-    };
-    let found = call
-        .service()
-        .catalog()
-        .subscriptions(Principal::BROKER, topic, all);
+    let found = call.catalog().subscriptions(Principal::BROKER, topic, ALL);
     Ok(found.await?.into_iter().map(|(_, found)| found).collect())
 }
 
@@ -48,17 +41,11 @@ pub(super) async fn edit_topic(
     name: &str,
     change: impl Fn(&mut TopicConfig) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    let service = call.service();
     retry_conflicts(|| async {
-        let topic = service.catalog().get::<Topic>(call.principal, name).await?;
+        let topic = call.get::<Topic>(name).await?;
         let mut config = topic.settings.config.clone();
         change(&mut config)?;
-        let unchanged = unchanged(topic.settings.version);
-        let put =
-            service
-                .catalog()
-                .put::<Topic>(call.principal, topic.name.clone(), config, &unchanged);
-        put.await?;
+        call.update(&*topic, config).await?;
         Ok(())
     })
     .await

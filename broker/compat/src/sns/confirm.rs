@@ -61,9 +61,8 @@ pub(super) async fn unsubscribe(call: &Call) -> Result<Output, Fault> {
         None => end(call, call.principal, &names).await,
     };
     match done {
-        Err(fault) if is_gone(&fault) => Ok(Output::nothing()),
-        Err(fault) => Err(fault),
-        Ok(()) => Ok(Output::nothing()),
+        Err(fault) if !is_gone(&fault) => Err(fault),
+        _ => Ok(Output::nothing()),
     }
 }
 
@@ -77,7 +76,6 @@ async fn end(call: &Call, principal: Principal, names: &(Name, Name)) -> Result<
     let (topic, name) = names.clone();
     let any = Precondition::default();
     let deleted = call
-        .service()
         .catalog()
         .delete_subscription(principal, topic, name, &any);
     if let Err(fault) = deleted.await.map_err(subscriptions::gone)
@@ -93,7 +91,7 @@ async fn end(call: &Call, principal: Principal, names: &(Name, Name)) -> Result<
 async fn by_link(call: &Call, names: &(Name, Name), token: &str) -> Result<(), Fault> {
     let (topic, name) = names;
     let text = unsubscribe_text(topic.as_str(), name.as_str());
-    if !call.service().auth().is_stamped(&text, token) {
+    if !call.auth().is_stamped(&text, token) {
         return Err(fault::parameter("Token"));
     }
     let principal = call.principal.with_broker_rights();

@@ -23,6 +23,7 @@ use super::credentials::EndpointUrl;
 use super::{catalog, certificate, delivery, fault, settings};
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
+use crate::caller::ALL;
 use crate::precondition::{absent, retry_conflicts, unchanged};
 
 /// The prefix of the names of these queues.
@@ -57,11 +58,8 @@ pub(super) fn has_own_queue(call: &Call, topic: &Topic, subscription: &Subscript
 /// The certificate of the endpoint with this id.
 pub(super) async fn certificate_pem(service: &Service, id: Uuid) -> Option<String> {
     let name = format!("{QUEUE}{id}");
-    let queue = service
-        .catalog()
-        .get::<Queue>(Principal::BROKER, &name)
-        .await
-        .ok()?;
+    let queue = service.catalog().get::<Queue>(Principal::BROKER, &name);
+    let queue = queue.await.ok()?;
     let key = queue.settings.config.push.as_ref()?.signing_key.as_ref()?;
     let sealing = service.auth().sealing_keys();
     let key = sealing.iter().find_map(|own| open(own, &key.bytes()))?;
@@ -98,12 +96,7 @@ pub(super) async fn create(
         push.signing_key = new_key(call.service()).await;
         set_authorization(call.service(), push, authorization);
     }
-    let (own, absent) = (queue_name(name)?, absent());
-    let put = call
-        .service()
-        .catalog()
-        .put::<Queue>(call.principal, own, queue, &absent);
-    match put.await {
+    match call.create::<Queue>(queue_name(name)?, queue).await {
         Ok(_) => Ok(()),
         Err(denied) if denied.code() == "precondition_failed" => Ok(()),
         Err(denied) if denied.code() == "invalid_url" => {
@@ -127,8 +120,7 @@ pub(super) async fn change(
 /// Applies the `DeliveryPolicy` of a topic to the queues of its endpoints. The right to change the
 /// topic covers that, except where changing a queue is explicitly denied.
 pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), Fault> {
-    let service = call.service();
-    let topic = service
+    let topic = call
         .catalog()
         .get::<Topic>(Principal::BROKER, topic)
         .await?;
@@ -139,22 +131,13 @@ pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), F
         }
         let own = queue_name(&subscription.name)?;
         let resource = Resource::Queue(own.as_str());
-        if service
-            .auth()
-            .check_not_denied(call.principal, Action::Put, resource)
-            .is_err()
-        {
+        if is_denied(call, Action::Put, resource) {
             continue;
         }
         let policy = settings::delivery_policy(&topic, &subscription.settings.config);
         let apply = |queue: &mut QueueConfig| set_delivery(&policy, queue);
-        edit(
-            call,
-            call.principal.with_broker_rights(),
-            &subscription.name,
-            apply,
-        )
-        .await?;
+        let principal = call.principal.with_broker_rights();
+        edit(call, principal, &subscription.name, apply).await?;
     }
     Ok(())
 }
@@ -183,9 +166,9 @@ async fn edit(
     subscription: &Name,
     change: impl Fn(&mut QueueConfig),
 ) -> Result<(), Fault> {
-    let (service, own) = (call.service(), queue_name(subscription)?);
+    let own = queue_name(subscription)?;
     retry_conflicts(|| async {
-        let (present, unchanged) = match service.context().known_queue(own.as_str()) {
+        let (present, unchanged) = match call.known_queue(own.as_str()) {
             Some(queue) => (
                 queue.settings.config.clone(),
                 unchanged(queue.settings.version),
@@ -197,7 +180,7 @@ async fn edit(
         if config == present {
             return Ok(());
         }
-        let put = service
+        let put = call
             .catalog()
             .put::<Queue>(principal, own.clone(), config, &unchanged);
         put.await?;
@@ -245,7 +228,7 @@ fn set_delivery(policy: &delivery::Policy, queue: &mut QueueConfig) {
 /// have deleted the subscription.
 pub(super) async fn remove(call: &Call, topic: &Name, subscription: &Name) -> Result<(), Fault> {
     let own = [QUEUE, subscription.as_str()].concat();
-    match call.service().context().known_queue(&own) {
+    match call.known_queue(&own) {
         Some(queue) => remove_queue(call, topic, &queue).await,
         None => Ok(()),
     }
@@ -255,15 +238,9 @@ pub(super) async fn remove(call: &Call, topic: &Name, subscription: &Name) -> Re
 pub(super) async fn remove_all(call: &Call, topic: &Name) -> Result<(), Fault> {
     let all = Span {
         prefix: QUEUE,
-        after: "",
-        limit: u32::MAX - 1,
+        ..ALL
     };
-    for queue in call
-        .service()
-        .catalog()
-        .list::<Queue>(Principal::BROKER, all)
-        .await?
-    {
+    for queue in call.catalog().list::<Queue>(Principal::BROKER, all).await? {
         remove_queue(call, topic, &queue).await?;
     }
     Ok(())
@@ -275,21 +252,24 @@ async fn remove_queue(call: &Call, topic: &Name, queue: &Queue) -> Result<(), Fa
         return Ok(());
     }
     // The right to end the subscription covers its queue, unless that is explicitly denied.
-    let (service, resource) = (call.service(), Resource::Queue(queue.name.as_str()));
-    let denial = service
-        .auth()
-        .check_not_denied(call.principal, Action::Delete, resource);
-    if denial.is_err() {
+    let resource = Resource::Queue(queue.name.as_str());
+    if is_denied(call, Action::Delete, resource) {
         return Ok(());
     }
     let principal = call.principal.with_broker_rights();
-    let deleted = service
+    let deleted = call
         .catalog()
         .delete_used_queue(principal, queue.name.clone());
     match deleted.await {
         Err(denied) if denied.code() != "queue_not_found" => Err(denied.into()),
         _ => Ok(()),
     }
+}
+
+/// Whether a policy explicitly denies an action to the caller.
+fn is_denied(call: &Call, action: Action, resource: Resource<'_>) -> bool {
+    let (auth, principal) = (call.auth(), call.principal);
+    auth.check_not_denied(principal, action, resource).is_err()
 }
 
 /// Whether a queue is that of a subscription of the topic: its name and its ARN say the same.
@@ -303,7 +283,7 @@ fn is_of(queue: &Queue, topic: &Name) -> bool {
 
 /// Deletes the subscriptions of a topic that nobody confirmed in time.
 pub(super) async fn remove_unconfirmed(call: &Call, topic: &Topic) -> Result<(), Fault> {
-    let now = call.service().context().clock().now();
+    let now = call.now();
     for subscription in catalog::subscriptions(call, topic.name.as_str()).await? {
         let settings = &subscription.settings;
         let until = settings.updated_at.plus_ms(CONFIRM_MS);
@@ -321,15 +301,14 @@ pub(super) async fn ask(
     name: &Name,
     question: Question,
 ) -> Result<(), Fault> {
-    let service = call.service();
     let token = token(call, topic.name.as_str(), name)?;
     let event = event(call, (topic, name), (question, &token));
     let own = queue_name(name)?;
-    let queue: Arc<Queue> = service
+    let queue: Arc<Queue> = call
         .messaging()
         .queue_for_events(Principal::BROKER, own.as_str())
         .await?;
-    let sent = service
+    let sent = call
         .messaging()
         .send(&queue, vec![Ok(Incoming::new(event))], Options::default());
     for (_, result) in sent.await?.events() {
@@ -345,9 +324,8 @@ fn event(
     (topic, name): (&Topic, &Name),
     (question, token): (Question, &str),
 ) -> Event {
-    let service = call.service();
-    let now = service.context().clock().now();
-    let id = service.context().entropy().uuid(now).to_string();
+    let now = call.now();
+    let id = call.context().entropy().uuid(now).to_string();
     let topic_name = topic.name.as_str();
     let arn = call.topic_arn(topic_name);
     let base = &call.asked.base_url;
@@ -394,9 +372,8 @@ fn event(
 
 /// A token that names the subscription to confirm and its own expiry time.
 fn token(call: &Call, topic: &str, name: &Name) -> Result<String, Fault> {
-    let service = call.service();
-    let until = service.context().clock().now().plus_ms(CONFIRM_MS);
-    let stamp = &service
+    let until = call.now().plus_ms(CONFIRM_MS);
+    let stamp = &call
         .auth()
         .stamp(&ConfirmToken::text(topic, name.as_str(), until))?;
     let id = &name.as_str().replace('-', "");
@@ -413,13 +390,7 @@ pub(super) fn confirmed(call: &Call, topic: &str, token: &str) -> Result<Name, F
     let wrong = || fault::parameter("Token");
     let id = Uuid::parse_str(id).map_err(|_| wrong())?;
     let name = Name::new(&id.to_string()).map_err(|_| wrong())?;
-    let service = call.service();
-    let is_good = until >= service.context().clock().now()
-        && service
-            .auth()
-            .is_stamped(&ConfirmToken::text(topic, name.as_str(), until), stamp);
-    match is_good {
-        true => Ok(name),
-        false => Err(wrong()),
-    }
+    let text = ConfirmToken::text(topic, name.as_str(), until);
+    let is_good = until >= call.now() && call.auth().is_stamped(&text, stamp);
+    is_good.then_some(name).ok_or_else(wrong)
 }

@@ -22,11 +22,11 @@ const DENIED: &Kind = &kind("AuthorizationError", 403);
 const THROTTLED: &Kind = &kind("Throttled", 429);
 const FAILURE: &Kind = &kind("InternalError", 500);
 const TAGS: &Kind = &kind("TagLimitExceeded", 400);
-const BATCH_EMPTY: &Kind = &kind("EmptyBatchRequest", 400);
+pub(super) const BATCH_EMPTY: &Kind = &kind("EmptyBatchRequest", 400);
 const BATCH_ID: &Kind = &kind("InvalidBatchEntryId", 400);
-const BATCH_REPEATS: &Kind = &kind("BatchEntryIdsNotDistinct", 400);
-const BATCH_TOO_LONG: &Kind = &kind("BatchRequestTooLong", 400);
-const BATCH_TOO_MANY: &Kind = &kind("TooManyEntriesInBatchRequest", 400);
+pub(super) const BATCH_REPEATS: &Kind = &kind("BatchEntryIdsNotDistinct", 400);
+pub(super) const BATCH_TOO_LONG: &Kind = &kind("BatchRequestTooLong", 400);
+pub(super) const BATCH_TOO_MANY: &Kind = &kind("TooManyEntriesInBatchRequest", 400);
 
 /// A parameter is wrong.
 pub(super) fn parameter(what: impl AsRef<str>) -> Fault {
@@ -109,31 +109,7 @@ pub(super) fn too_many_tags() -> Fault {
     Fault::new(TAGS, message)
 }
 
-/// The batch is empty. Like the errors below, this one fails the whole batch.
-pub(super) fn batch_is_empty() -> Fault {
-    let message = "The batch request doesn't contain any entries.";
-    Fault::new(BATCH_EMPTY, message)
-}
-
-/// See [`batch_is_empty`].
-pub(super) fn batch_has_too_many() -> Fault {
-    let message = "The batch request contains more entries than permissible.";
-    Fault::new(BATCH_TOO_MANY, message)
-}
-
-/// See [`batch_is_empty`].
-pub(super) fn batch_is_too_long() -> Fault {
-    let message = "The length of all the messages put together is more than the limit.";
-    Fault::new(BATCH_TOO_LONG, message)
-}
-
-/// See [`batch_is_empty`].
-pub(super) fn batch_repeats() -> Fault {
-    let message = "Two or more batch entries in the request have the same Id.";
-    Fault::new(BATCH_REPEATS, message)
-}
-
-/// See [`batch_is_empty`].
+/// An entry has an invalid id, which fails the whole batch.
 pub(super) fn batch_has_wrong_id(id: &str) -> Fault {
     let why = match id.len() {
         0 => "is empty",

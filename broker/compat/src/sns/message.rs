@@ -8,7 +8,6 @@ use millrace_model::event::Attribute as Extension;
 use millrace_model::event::message::{SEQUENCE, TEXTS};
 use millrace_model::problem::excerpt;
 use millrace_model::{Event, document, limit};
-use millrace_service::Who;
 use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -134,9 +133,8 @@ impl Message {
     /// `InvalidParameter` when it should have texts for several protocols, and has none, or
     /// when its group or deduplication id does not suit the topic.
     pub(super) fn event(self, call: &Call, topic: &Topic) -> Result<Event, Fault> {
-        let service = call.service();
-        let now = service.context().clock().now();
-        let id = service.context().entropy().uuid(now).to_string();
+        let now = call.now();
+        let id = call.context().entropy().uuid(now).to_string();
         let config = &topic.settings.config;
         let structure = self.message_structure.as_deref();
         let structured = structure.map(|it| texts(&self.message, it)).transpose()?;
@@ -146,12 +144,9 @@ impl Message {
         let is_fifo = config.key_required;
         let known = self.message_deduplication_id;
         let known = known.or_else(|| is_fifo.then(content));
-        let sender = match call.principal.who {
-            Who::Key(_) => service.auth().me(call.principal).user,
-            _ => None,
-        };
+
         let source = ["/topics/", topic.name.as_str()].concat();
-        let mut event = message::event(service.context().format(), id, source, now, text);
+        let mut event = message::event(call.context().format(), id, source, now, text);
         event.subject = self.subject;
         for (name, value) in [
             (TEXTS, texts),
@@ -159,18 +154,14 @@ impl Message {
             ("partitionkey", self.message_group_id),
             ("deduplicationid", known),
             ("awstraceheader", call.asked.trace.clone()),
-            ("authid", sender.map(|user| user.name.to_string())),
+            ("authid", call.user()),
         ] {
             if let Some(value) = value {
                 let extension = (name.to_owned(), Extension::Text(value));
                 event.extensions.push(extension);
             }
         }
-        message::put(
-            service.context().format(),
-            &mut event,
-            self.message_attributes,
-        );
+        message::put(call.context().format(), &mut event, self.message_attributes);
         Ok(event)
     }
 }

@@ -14,6 +14,7 @@ use crate::aws::action::Output;
 use crate::aws::batch::{ENTRIES_MAX, is_id};
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
+use crate::caller;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -84,10 +85,7 @@ pub(super) async fn publish(call: &Call) -> Result<Output, Fault> {
 
 async fn topic(call: &Call, arn: Option<&str>) -> Result<Arc<Topic>, Fault> {
     let name = call.topic_of("TopicArn", arn)?;
-    let topic = call
-        .service()
-        .messaging()
-        .topic_for_events(call.principal, name);
+    let topic = call.messaging().topic_for_events(call.principal, name);
     Ok(topic.await?)
 }
 
@@ -131,23 +129,27 @@ pub(super) async fn publish_batch(call: &Call) -> Result<Output, Fault> {
 
 fn check_batch(topic: &Topic, entries: &[Message]) -> Result<(), Fault> {
     if entries.is_empty() {
-        return Err(fault::batch_is_empty());
+        let message = "The batch request doesn't contain any entries.";
+        return Err(Fault::new(fault::BATCH_EMPTY, message));
     }
     if entries.len() > ENTRIES_MAX {
-        return Err(fault::batch_has_too_many());
+        let message = "The batch request contains more entries than permissible.";
+        return Err(Fault::new(fault::BATCH_TOO_MANY, message));
     }
     if let Some(entry) = entries.iter().find(|it| !is_id(&it.id)) {
         return Err(fault::batch_has_wrong_id(&entry.id));
     }
     let repeats = |(at, it): (usize, &Message)| entries[..at].iter().any(|own| own.id == it.id);
     if entries.iter().enumerate().any(repeats) {
-        return Err(fault::batch_repeats());
+        let message = "Two or more batch entries in the request have the same Id.";
+        return Err(Fault::new(fault::BATCH_REPEATS, message));
     }
     let bytes = entries.iter().map(Message::size).sum::<usize>();
-    match bytes > attributes::message_bytes_max(&topic.settings.config) {
-        true => Err(fault::batch_is_too_long()),
-        false => Ok(()),
+    if bytes > attributes::message_bytes_max(&topic.settings.config) {
+        let message = "The length of all the messages put together is more than the limit.";
+        return Err(Fault::new(fault::BATCH_TOO_LONG, message));
     }
+    Ok(())
 }
 
 /// Publishes events, each with the bytes that count: one result for each of them.
@@ -156,7 +158,6 @@ async fn send(
     topic: &Arc<Topic>,
     events: Vec<(Event, usize)>,
 ) -> Result<Vec<Result<Published, Fault>>, Fault> {
-    let service = call.service();
     let own: Vec<_> = events.iter().map(|(event, _)| published(event)).collect();
     let events = events.into_iter();
     let events = events.map(|(event, bytes)| Ok(Incoming::of_size(event, bytes)));
@@ -165,14 +166,8 @@ async fn send(
         deduplication: knows_retries.then(|| call.once(0)).flatten(),
         ..Options::default()
     };
-    // Held until the events are stored.
-    let mut permit = service.context().admit()?;
-    let done = service
-        .messaging()
-        .publish(topic, events.collect(), options, false, &mut permit);
-    let done = service
-        .messaging()
-        .redact_published(call.principal, topic, done.await?);
+    let events = events.collect();
+    let done = caller::publish(call.service(), call.principal, topic, events, options).await?;
     let mut results = Vec::new();
     for ((_, result), own) in done.events().zip(own) {
         results.push(told(call, topic, result, own).await);
@@ -202,7 +197,6 @@ async fn told(
     }
     let name = topic.name.as_str();
     let first = call
-        .service()
         .messaging()
         .topic_event(Principal::BROKER, name, accepted.sequence);
     let first = first.await.ok();

@@ -73,7 +73,6 @@ fn notification(call: &Call, topic: &Topic, name: &Name, protocol: &str) -> Noti
     let link = format!("{base}/?Action=Unsubscribe&SubscriptionArn={arn}");
     // Where the nodes share no secret, only a signed request ends the subscription.
     let stamp = call
-        .service()
         .auth()
         .stamp(&unsubscribe_text(topic_name, name.as_str()));
     let link = match stamp {

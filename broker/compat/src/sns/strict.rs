@@ -8,10 +8,7 @@ use millrace_model::problem::excerpt;
 use super::fault;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
-
-/// Longest key and longest value of a tag, in characters.
-const TAG_KEY_MAX: usize = 128;
-const TAG_VALUE_MAX: usize = 256;
+use crate::aws::tags::{TAG_KEY_MAX, TAG_VALUE_MAX, has_long_tag};
 
 /// Attributes of topics that have a fixed set of values.
 const CHOICES: [(&str, [&str; 2]); 3] = [
@@ -47,10 +44,7 @@ pub(super) fn attribute_problem(
 
 /// Refuses tags that are too long.
 pub(super) fn tags(call: &Call, tags: &BTreeMap<String, String>) -> Result<(), Fault> {
-    let is_too_long = |(key, value): (&String, &String)| {
-        key.chars().count() > TAG_KEY_MAX || value.chars().count() > TAG_VALUE_MAX
-    };
-    if call.settings.is_strict && tags.iter().any(is_too_long) {
+    if call.settings.is_strict && has_long_tag(tags) {
         return Err(fault::parameter(format!(
             "Tags Reason: a key may have at most {TAG_KEY_MAX} characters, and a value at most \
              {TAG_VALUE_MAX}"

@@ -20,7 +20,6 @@ use super::{catalog, fault, list, phones};
 use crate::aws::action::Output;
 use crate::aws::call::{Call, any_queue_of_arn};
 use crate::aws::fault::Fault;
-use crate::precondition::absent;
 
 /// Protocols of SNS to which the broker does not deliver.
 const NOT_SERVED: [&str; 6] = [
@@ -48,8 +47,7 @@ pub(super) async fn subscribe(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let wants_arn = optional_flag("ReturnSubscriptionArn", &request.return_subscription_arn)?;
     let topic = call.topic_of("TopicArn", request.topic_arn.as_deref())?;
-    let catalog = call.service().catalog();
-    let topic = catalog.get::<Topic>(call.principal, topic).await?;
+    let topic = call.get::<Topic>(topic).await?;
     let protocol = request.protocol.as_str();
     let subscription = match protocol {
         QUEUES => subscribe_queue(call, &topic, &request).await?,
@@ -113,12 +111,11 @@ async fn known_queue(
     topic: &Topic,
     queue: &Name,
 ) -> Result<Option<Arc<Queue>>, Fault> {
-    let (service, to) = (call.service(), DestinationRef::Queue(queue));
-    service
-        .auth()
+    let to = DestinationRef::Queue(queue);
+    call.auth()
         .authorize_delivery(call.principal, topic.name.as_str(), to)
         .await?;
-    Ok(service.context().known_queue(queue.as_str()))
+    Ok(call.known_queue(queue.as_str()))
 }
 
 fn queue_config(
@@ -143,24 +140,18 @@ async fn subscribe_abroad(
     (account, queue): (&str, &Name),
 ) -> Result<Arc<Subscription>, Fault> {
     let name = catalog::subscription_name(topic, QUEUES, &request.endpoint)?;
-    let (own, service) = (topic.name.clone(), call.service());
-    let present = service
-        .catalog()
-        .subscription(call.principal, own.as_str(), name.as_str());
-    if present
-        .await
-        .is_ok_and(|it| it.settings.config.is_pending())
-    {
+    let own = topic.name.clone();
+    let present = call.subscription(own.as_str(), name.as_str()).await;
+    if present.is_ok_and(|it| it.settings.config.is_pending()) {
         let any = Precondition::default();
-        service
-            .catalog()
+        call.catalog()
             .delete_subscription(call.principal, own, name.clone(), &any)
             .await?;
     }
     // AWS clients may know the default account by another number. Its native number then names no
     // other account.
     if let Ok(full) = Name::new(&format!("{account}:{queue}"))
-        && full.account() != Some(service.context().account())
+        && full.account() != Some(call.context().account())
     {
         let config = queue_config(call, (topic, &name), request, full)?;
         match put(call, (topic, &name), config, request).await {
@@ -193,13 +184,10 @@ async fn subscribe_endpoint(
     let name = catalog::subscription_name(topic, protocol, &url)?;
     let resource = Resource::Subscription(topic.name.as_str(), name.as_str());
     // Authorize first: the next step deletes expired subscriptions that others have made.
-    call.service()
-        .auth()
-        .authorize(call.principal, Action::Put, resource)
-        .await?;
+    call.authorize(Action::Put, resource).await?;
     endpoint::remove_unconfirmed(call, topic).await?;
     let own = endpoint::queue_name(&name)?;
-    if given.is_masked() && call.service().context().known_queue(own.as_str()).is_none() {
+    if given.is_masked() && call.known_queue(own.as_str()).is_none() {
         let what = "Endpoint Reason: the password is masked: provide the actual password";
         return Err(fault::parameter(what));
     }
@@ -226,19 +214,11 @@ async fn put(
     config: SubscriptionConfig,
     request: &Request,
 ) -> Result<Arc<Subscription>, Fault> {
-    let service = call.service();
-    let (own, new) = ((topic.name.clone(), name.clone()), absent());
-    let put = service
-        .catalog()
-        .put_subscription(call.principal, own.0, own.1, config, &new);
-    match put.await {
-        Ok(put) => Ok(put.thing),
+    match call.subscribe(topic, name.clone(), config).await {
+        Ok(created) => Ok(created),
         Err(denied) if denied.code() == "precondition_failed" => {
             let (own, name_text) = (topic.name.as_str(), name.as_str());
-            let present = service
-                .catalog()
-                .subscription(call.principal, own, name_text)
-                .await?;
+            let present = call.subscription(own, name_text).await?;
             let mut config = present.settings.config.clone();
             let attributes = (By::Create, &request.attributes);
             settings::set(call, (topic, name), &mut config, attributes)?;

@@ -14,6 +14,7 @@ use super::{endpoint, fault, list, settings};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
+use crate::caller::ALL;
 use crate::precondition::{retry_conflicts, unchanged};
 
 #[derive(Default, Deserialize)]
@@ -53,13 +54,12 @@ pub(super) async fn find(
     topic: &Name,
     name: &Name,
 ) -> Result<(Arc<Topic>, Arc<Subscription>), Fault> {
-    let service = call.service();
-    let subscription = service
+    let subscription = call
         .catalog()
         .subscription(principal, topic.as_str(), name.as_str());
     let subscription = subscription.await.map_err(gone)?;
     // The settings of its topic hold for the subscription.
-    let topic = service
+    let topic = call
         .catalog()
         .get::<Topic>(Principal::BROKER, topic.as_str());
     Ok((topic.await.map_err(gone)?, subscription))
@@ -94,11 +94,8 @@ pub(super) async fn edit(
         let mut config = subscription.settings.config.clone();
         change(&found, &mut config)?;
         let unchanged = unchanged(subscription.settings.version);
-        let (own, service) = (topic.clone(), call.service());
-        let put =
-            service
-                .catalog()
-                .put_subscription(principal, own, name.clone(), config, &unchanged);
+        let (catalog, topic, name) = (call.catalog(), topic.clone(), name.clone());
+        let put = catalog.put_subscription(principal, topic, name, config, &unchanged);
         Ok((found, put.await.map_err(gone)?.thing))
     })
     .await
@@ -126,15 +123,8 @@ async fn of_topic(
     topic: &str,
     after: &str,
 ) -> Result<Vec<(String, Arc<Subscription>)>, Fault> {
-    let span = Span {
-        prefix: "",
-        after,
-        limit: u32::try_from(list::PAGE).unwrap_or(u32::MAX),
-    };
-    let found = call
-        .service()
-        .catalog()
-        .subscriptions(call.principal, topic, span);
+    let span = list::span(after);
+    let found = call.catalog().subscriptions(call.principal, topic, span);
     let found = found.await?.into_iter();
     Ok(found.map(|(_, it)| (topic.to_owned(), it)).collect())
 }
@@ -170,16 +160,12 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         topic => of_topic(call, topic, name).await.unwrap_or_default(),
     };
     let span = Span {
-        prefix: "",
         after: topic,
-        limit: u32::MAX - 1,
+        ..ALL
     };
-    let catalog = call.service().catalog();
+    let catalog = call.catalog();
     let topics = catalog.list::<Topic>(call.principal, span).await?;
-    let topics = topics
-        .iter()
-        .filter(|topic| call.service().catalog().has_subscriptions(topic));
-    for topic in topics {
+    for topic in topics.iter().filter(|it| catalog.has_subscriptions(it)) {
         if found.len() > list::PAGE {
             break;
         }

@@ -58,8 +58,7 @@ pub(super) fn put(config: &mut TopicConfig, tags: BTreeMap<String, String>) -> R
 pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
-    let catalog = call.service().catalog();
-    let topic = catalog.get::<Topic>(call.principal, name).await;
+    let topic = call.get::<Topic>(name).await;
     let topic = topic.map_err(|denied| untold(denied.into()))?;
     let labels = topic.settings.config.labels.0.iter();
     let tags = labels.filter(|(key, _)| !is_reserved(key));

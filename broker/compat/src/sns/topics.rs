@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_model::catalog::Topic;
 use millrace_model::{Name, TopicConfig, document};
-use millrace_service::{Precondition, Span};
+use millrace_service::Precondition;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -14,7 +14,6 @@ use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 use crate::aws::permissions::POLICY;
-use crate::precondition::absent;
 
 /// The suffix of the names of FIFO topics.
 const FIFO: &str = ".fifo";
@@ -64,21 +63,14 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         Some(text) => Some(guarded.read(text).await?),
         None => None,
     };
-    let (service, new) = (call.service(), absent());
-    let put = service
-        .catalog()
-        .put::<Topic>(call.principal, name.clone(), config, &new);
-    match put.await {
+    match call.create::<Topic>(name.clone(), config).await {
         Ok(_) => {
             if let Some(policy) = policy {
                 guarded.set(policy).await?;
             }
         }
         Err(denied) if denied.code() == "precondition_failed" => {
-            let present = service
-                .catalog()
-                .get::<Topic>(call.principal, name.as_str())
-                .await?;
+            let present = call.get::<Topic>(name.as_str()).await?;
             check_same(call, &present, is_fifo, &request)?;
         }
         Err(denied) => return Err(denied.into()),
@@ -126,8 +118,7 @@ fn check_same(call: &Call, topic: &Topic, is_fifo: bool, request: &Request) -> R
 pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
-    let catalog = call.service().catalog();
-    let topic = catalog.get::<Topic>(call.principal, name).await?;
+    let topic = call.get::<Topic>(name).await?;
     let subscriptions = catalog::subscriptions(call, name).await?;
     let shown = attributes::of(call, &topic, &subscriptions);
     Ok(Output::of(&json!({ "Attributes": shown })))
@@ -162,13 +153,8 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let after = list::after(request.next_token.as_deref())?;
-    let span = Span {
-        prefix: "",
-        after: &after,
-        limit: u32::try_from(list::PAGE).unwrap_or(u32::MAX),
-    };
-    let catalog = call.service().catalog();
-    let topics = catalog.list::<Topic>(call.principal, span).await?;
+    let span = list::span(&after);
+    let topics = call.catalog().list::<Topic>(call.principal, span).await?;
     let shown = topics.iter().take(list::PAGE).map(|topic| {
         let arn = call.topic_arn(topic.name.as_str());
         json!({ "TopicArn": arn })
@@ -189,10 +175,9 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
         return Ok(Output::nothing());
     };
     let any = Precondition::default();
-    let deleted =
-        call.service()
-            .catalog()
-            .delete_topic_cascading(call.principal, name.clone(), &any);
+    let deleted = call
+        .catalog()
+        .delete_topic_cascading(call.principal, name.clone(), &any);
     if let Err(denied) = deleted.await
         && denied.code() != "topic_not_found"
     {

@@ -41,14 +41,19 @@ const SSE: &str = "SqsManagedSseEnabled";
 /// The [`SCOPE`] in which each group of messages has ids of its own.
 const BY_GROUP: &str = "messageGroup";
 
+/// Attributes with long names.
+const DELAYED: &str = "ApproximateNumberOfMessagesDelayed";
+const NOT_VISIBLE: &str = "ApproximateNumberOfMessagesNotVisible";
+const WAIT: &str = "ReceiveMessageWaitTimeSeconds";
+
 /// The default of [`LIMIT`].
 const PER_QUEUE: &str = "perQueue";
 
 /// Attributes that only the broker sets.
 const TOLD_NAMES: [&str; 6] = [
     "ApproximateNumberOfMessages",
-    "ApproximateNumberOfMessagesDelayed",
-    "ApproximateNumberOfMessagesNotVisible",
+    DELAYED,
+    NOT_VISIBLE,
     "CreatedTimestamp",
     "LastModifiedTimestamp",
     "QueueArn",
@@ -63,7 +68,7 @@ const SET_NAMES: [&str; 11] = [
     "MaximumMessageSize",
     "MessageRetentionPeriod",
     POLICY,
-    "ReceiveMessageWaitTimeSeconds",
+    WAIT,
     policy::ALLOW,
     policy::REDRIVE,
     "VisibilityTimeout",
@@ -114,10 +119,8 @@ fn check_encryption(config: &mut QueueConfig, attributes: &Attributes) -> Result
     if config.labels.get(&label(KMS_KEY)).is_none() || !kept_flag(config, SSE) {
         return Ok(());
     }
-    let replaced = match (
-        attributes.contains_key(KMS_KEY),
-        attributes.contains_key(SSE),
-    ) {
+    let is_set = |name: &str| attributes.contains_key(name);
+    let replaced = match (is_set(KMS_KEY), is_set(SSE)) {
         (true, false) => SSE,
         (false, true) => KMS_KEY,
         (false, false) => return Ok(()),
@@ -180,7 +183,7 @@ fn set_one(
         "MessageRetentionPeriod" => {
             config.retention_seconds = Some(number(given, 60, 1_209_600)?);
         }
-        "ReceiveMessageWaitTimeSeconds" => config.wait_seconds = number(given, 0, 20)?,
+        WAIT => config.wait_seconds = number(given, 0, 20)?,
         "MaximumMessageSize" => {
             let most: u64 = number(given, 1_024, 1_048_576)?;
             // The limit in force is not stored again, so a repeated `CreateQueue` may name the
@@ -303,19 +306,12 @@ pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Vec<(S
         "queue"
     };
     let deduplicates = config.content_deduplication.to_string();
+    let number = |it: u64| Some(it.to_string());
+    let name = queue.name.as_str();
     let all = [
-        (
-            "ApproximateNumberOfMessages",
-            Some(counters.ready.to_string()),
-        ),
-        (
-            "ApproximateNumberOfMessagesDelayed",
-            Some(counters.delayed.to_string()),
-        ),
-        (
-            "ApproximateNumberOfMessagesNotVisible",
-            Some(counters.leased.to_string()),
-        ),
+        ("ApproximateNumberOfMessages", number(counters.ready)),
+        (DELAYED, number(counters.delayed)),
+        (NOT_VISIBLE, number(counters.leased)),
         ("ContentBasedDeduplication", is_fifo.then_some(deduplicates)),
         ("CreatedTimestamp", Some(seconds(settings.created_at))),
         (SCOPE, is_fifo.then(|| scope.to_owned())),
@@ -328,24 +324,18 @@ pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Vec<(S
         ("LastModifiedTimestamp", Some(seconds(settings.updated_at))),
         (
             "MaximumMessageSize",
-            Some(config.event_bytes_max().to_string()),
+            number(config.event_bytes_max() as u64),
         ),
         ("MessageRetentionPeriod", retention),
         (POLICY, document(call, queue)),
-        ("QueueArn", Some(call.queue_arn(queue.name.as_str()))),
-        (
-            "ReceiveMessageWaitTimeSeconds",
-            Some(config.wait_seconds.to_string()),
-        ),
+        ("QueueArn", Some(call.queue_arn(name))),
+        (WAIT, number(config.wait_seconds.into())),
         (policy::ALLOW, policy::allow(call, config)),
-        (
-            policy::REDRIVE,
-            policy::redrive(call, queue.name.as_str(), config),
-        ),
+        (policy::REDRIVE, policy::redrive(call, name, config)),
         (SSE, Some(kept_flag(config, SSE).to_string())),
         (
             "VisibilityTimeout",
-            Some(config.visibility_seconds.to_string()),
+            number(config.visibility_seconds.into()),
         ),
     ];
     let all = all.into_iter();

@@ -77,12 +77,8 @@ pub(crate) fn check(entry: &str, ids: &[&str]) -> Result<(), Fault> {
         return Err(Fault::new(&Kind::BATCH_TOO_MANY, message));
     }
     // The search takes quadratic time, so the length is checked first.
-    let repeated = ids
-        .iter()
-        .enumerate()
-        .find(|(at, id)| ids[..*at].contains(id));
-    if let Some((_, id)) = repeated {
-        let message = format!("Id {id} repeated.");
+    if let Some(at) = (0..ids.len()).find(|at| ids[..*at].contains(&ids[*at])) {
+        let message = format!("Id {} repeated.", ids[at]);
         return Err(Fault::new(&Kind::BATCH_IDS_REPEAT, message));
     }
     Ok(())

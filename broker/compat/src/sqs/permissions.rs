@@ -47,12 +47,10 @@ const WORDS: &Words = &Words {
         } else {
             "Please refer to the appropriate WSDL for a list of valid actions."
         };
-        Fault::parameter(format!(
-            "Value SQS:{action} for parameter ActionName is invalid. Reason: {reason}"
-        ))
+        Fault::value("ActionName", format!("SQS:{action}"), reason)
     },
-    exists: |label| wrong_label(label, "Already exists."),
-    missing: Some(|label| wrong_label(label, "can't find label on existing policy.")),
+    exists: |label| Fault::value("Label", label, "Already exists."),
+    missing: Some(|label| Fault::value("Label", label, "can't find label on existing policy.")),
     wrong: |why| {
         let message = format!("Invalid value for the parameter Policy. Reason: {why}");
         Fault::new(&Kind::ATTRIBUTE_VALUE, message)
@@ -62,11 +60,6 @@ const WORDS: &Words = &Words {
         json!({ "Version": "2008-10-17", "Id": id, "Statement": [] })
     },
 };
-
-fn wrong_label(label: &str, reason: &str) -> Fault {
-    let message = format!("Value {label} for parameter Label is invalid. Reason: {reason}");
-    Fault::parameter(message)
-}
 
 /// The policy of a queue.
 pub(super) fn of(call: &Call, name: Name) -> Guarded<'_> {
@@ -96,14 +89,12 @@ pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn remove(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let guarded = asked(call, &request)?;
-    let (service, principal) = (call.service(), call.principal);
-    if let Err(denied) = service
-        .auth()
-        .resource_policy(principal, &guarded.owner)
+    let policy = call.auth().resource_policy(call.principal, &guarded.owner);
+    if policy
         .await
-        && denied.code() == "policy_not_found"
+        .is_err_and(|it| it.code() == "policy_not_found")
     {
-        return Err(wrong_label(&request.label, "can't find label."));
+        return Err(Fault::value("Label", &request.label, "can't find label."));
     }
     guarded.remove(&request).await?;
     Ok(Output::nothing())

@@ -52,16 +52,9 @@ struct Allow {
     source_queue_arns: Option<Vec<String>>,
 }
 
-/// The refusal of `text` as the value of a policy.
-pub(super) fn invalid(attribute: &str, text: &str, reason: &str) -> Fault {
-    Fault::parameter(format!(
-        "Value {text} for parameter {attribute} is invalid. Reason: {reason}"
-    ))
-}
-
 impl Redrive {
     fn parse(call: &Call, text: &str) -> Result<Self, Fault> {
-        let wrong = |reason: &str| invalid(REDRIVE, text, reason);
+        let wrong = |reason: &str| Fault::value(REDRIVE, text, reason);
         let missing = |name: &str| {
             wrong(&format!(
                 "Redrive policy does not contain mandatory attribute: {name}."
@@ -112,7 +105,11 @@ pub(super) fn set_redrive(
     }
     let policy = Redrive::parse(call, text)?;
     if is_former_source(call, queue, &policy.target) {
-        return Err(invalid(REDRIVE, text, &not_allowed(policy.target.as_str())));
+        return Err(Fault::value(
+            REDRIVE,
+            text,
+            &not_allowed(policy.target.as_str()),
+        ));
     }
     // A queue that is its own dead-letter queue keeps its messages, like one without any.
     if policy.target.as_str() != queue {
@@ -136,15 +133,11 @@ pub(super) fn not_allowed(target: &str) -> String {
 
 /// Whether `queue` was exempt from the policy of `target`, and has left that target since.
 fn is_former_source(call: &Call, queue: &str, target: &Name) -> bool {
-    let service = call.service();
-    let is_exempt = service
-        .context()
-        .known_queue(target.as_str())
-        .is_some_and(|target| {
-            let config = &target.settings.config;
-            stored_allow(call, config).is_some() && exempt(config).any(|name| name == queue)
-        });
-    let is_source = service.context().known_queue(queue).is_some_and(|source| {
+    let is_exempt = call.known_queue(target.as_str()).is_some_and(|target| {
+        let config = &target.settings.config;
+        stored_allow(call, config).is_some() && exempt(config).any(|name| name == queue)
+    });
+    let is_source = call.known_queue(queue).is_some_and(|source| {
         let dead_letter = source.settings.config.dead_letter.as_ref();
         dead_letter.is_some_and(|it| it.queue == *target)
     });
@@ -175,7 +168,7 @@ pub(super) fn targets_itself(call: &Call, queue: &str, config: &QueueConfig) -> 
 
 /// The source queues that a `RedriveAllowPolicy` allows; `None` means all.
 fn parse_allow(call: &Call, text: &str) -> Result<Option<Vec<Name>>, Fault> {
-    let wrong = |reason: &str| invalid(ALLOW, text, reason);
+    let wrong = |reason: &str| Fault::value(ALLOW, text, reason);
     let policy: Allow = serde_json::from_str(text).map_err(|_| {
         wrong("It must be a JSON map with redrivePermission and, optionally, sourceQueueArns.")
     })?;
@@ -204,7 +197,7 @@ pub(super) fn set_allow(call: &Call, config: &mut QueueConfig, text: &str) -> Re
     }
     config.dead_letter_sources = parse_allow(call, text)?;
     let compact = document::parameter(text.as_bytes())
-        .map_err(|error| invalid(ALLOW, text, &error.to_string()))?
+        .map_err(|error| Fault::value(ALLOW, text, &error.to_string()))?
         .to_string();
     if allow(call, config).as_ref() != Some(&compact) {
         config.labels.0.insert(label(ALLOW), compact);

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use millrace_model::access::ResourcePolicyConfig;
 use millrace_model::catalog::Queue;
 use millrace_model::document;
@@ -21,7 +19,7 @@ use crate::aws::call::{Call, missing_queue};
 use crate::aws::fault::{Fault, Kind};
 use crate::aws::permissions::POLICY;
 use crate::aws::{list, number};
-use crate::precondition::{absent, retry_conflicts, unchanged};
+use crate::precondition::retry_conflicts;
 
 /// Longest name of a queue, in bytes.
 const NAME_BYTES_MAX: usize = 80;
@@ -63,25 +61,16 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     attributes::set_tags(given, &mut config, &request.tags)?;
     let policy = read_policy(call, &name, &request.attributes).await?;
     strict::create(call, &name).await?;
-    let service = call.service();
-    let absent = absent();
-    let put = service
-        .catalog()
-        .put::<Queue>(call.principal, name.clone(), config, &absent);
-    match put.await {
+    match call.create::<Queue>(name.clone(), config).await {
         Ok(_) => set_policy(call, &name, policy).await?,
         Err(denied) if denied.code() == "precondition_failed" => {
-            let present = service
-                .catalog()
-                .get::<Queue>(call.principal, name.as_str())
-                .await?;
+            let present = call.get::<Queue>(name.as_str()).await?;
             check_same(call, &present, &request.attributes)?;
         }
         Err(denied) => return Err(config_fault(denied, given, &request.attributes)),
     }
-    Ok(Output::of(
-        &json!({ "QueueUrl": call.queue_url(name.as_str()) }),
-    ))
+    let shape = json!({ "QueueUrl": call.queue_url(name.as_str()) });
+    Ok(Output::of(&shape))
 }
 
 /// Reads the policy among the attributes of a queue before anything is changed.
@@ -90,14 +79,11 @@ async fn read_policy(
     name: &Name,
     attributes: &Attributes,
 ) -> Result<Option<ResourcePolicyConfig>, Fault> {
-    let given = attributes.iter().find(|(name, _)| name.trim() == POLICY);
-    match given {
-        Some((_, text)) => permissions::of(call, name.clone())
-            .read(text)
-            .await
-            .map(Some),
-        None => Ok(None),
-    }
+    let Some((_, text)) = attributes.iter().find(|(name, _)| name.trim() == POLICY) else {
+        return Ok(None);
+    };
+    let guarded = permissions::of(call, name.clone());
+    guarded.read(text).await.map(Some)
 }
 
 async fn set_policy(
@@ -184,24 +170,20 @@ fn config_fault(denied: ServiceError, queue: &str, attributes: &Attributes) -> F
         _ => return denied.into(),
     };
     let text = attributes.get(attribute).map_or("", String::as_str);
-    policy::invalid(attribute, text, &reason)
+    Fault::value(attribute, text, &reason)
 }
 
 /// `GetQueueUrl`.
 pub(super) async fn find(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    let name = request
-        .queue_name
-        .ok_or_else(|| Fault::missing("QueueName"))?;
+    let name = request.queue_name;
+    let name = name.ok_or_else(|| Fault::missing("QueueName"))?;
     if request.owner.is_some_and(|it| it != call.settings.account) {
         return Err(missing_queue());
     }
-    let catalog = call.service().catalog();
-    let queue = catalog.get::<Queue>(call.principal, &name).await;
-    let queue = queue.map_err(unnamed)?;
-    Ok(Output::of(
-        &json!({ "QueueUrl": call.queue_url(queue.name.as_str()) }),
-    ))
+    let queue = call.get::<Queue>(&name).await.map_err(unnamed)?;
+    let shape = json!({ "QueueUrl": call.queue_url(queue.name.as_str()) });
+    Ok(Output::of(&shape))
 }
 
 /// Reports an invalid name as a missing queue.
@@ -216,11 +198,7 @@ fn unnamed(denied: ServiceError) -> Fault {
 pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
-    let counted = call
-        .service()
-        .catalog()
-        .counted_queue(call.principal, name)
-        .await;
+    let counted = call.catalog().counted_queue(call.principal, name).await;
     let counted = counted.map_err(unnamed)?;
     attributes::check_names(&request.attribute_names)?;
     let config = &counted.queue.settings.config;
@@ -245,7 +223,7 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
     let own = Name::new(name).map_err(|_| missing_queue())?;
     let policy = read_policy(call, &own, &request.attributes).await?;
     let sources = if request.attributes.contains_key(ALLOW) {
-        source_queues(call, name).await?
+        call.source_queues(name).await.map_err(unnamed)?
     } else {
         Vec::new()
     };
@@ -268,24 +246,12 @@ pub(super) async fn edit(
     attributes: &Attributes,
     change: impl Fn(&mut QueueConfig) -> Result<(), Fault>,
 ) -> Result<Arc<Queue>, Fault> {
-    let service = call.service();
     retry_conflicts(|| async {
-        let queue = service
-            .catalog()
-            .get::<Queue>(call.principal, name)
-            .await
-            .map_err(unnamed)?;
+        let queue = call.get::<Queue>(name).await.map_err(unnamed)?;
         let mut config = queue.settings.config.clone();
         change(&mut config)?;
-        let unchanged = unchanged(queue.settings.version);
-        let put =
-            service
-                .catalog()
-                .put::<Queue>(call.principal, queue.name.clone(), config, &unchanged);
-        let put = put
-            .await
-            .map_err(|error| config_fault(error, name, attributes));
-        Ok(put?.thing)
+        let put = call.update(&*queue, config).await;
+        put.map_err(|error| config_fault(error, name, attributes))
     })
     .await
 }
@@ -293,36 +259,22 @@ pub(super) async fn edit(
 /// `ListQueues`.
 pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    let all = |after: String| {
-        let prefix = request.queue_name_prefix.clone().unwrap_or_default();
-        async move {
-            let span = Span {
-                prefix: &prefix,
-                after: &after,
-                limit: limit_of(None),
-            };
-            call.service()
-                .catalog()
-                .list::<Queue>(call.principal, span)
-                .await
-        }
-    };
     let max = request.max_results;
     check_page(max)?;
     let after = after(request.next_token.as_deref())?;
-    let mut queues = all(after).await?;
+    let prefix = request.queue_name_prefix.unwrap_or_default();
+    let span = Span {
+        prefix: &prefix,
+        after: &after,
+        limit: limit_of(None),
+    };
+    let mut queues = call.catalog().list::<Queue>(call.principal, span).await?;
     let page = limit_of(max) as usize;
     let next = (queues.len() > page).then(|| queues[page - 1].name.to_string());
     queues.truncate(page);
-    let urls: Vec<_> = queues
-        .iter()
-        .map(|queue| call.queue_url(queue.name.as_str()))
-        .collect();
-    Ok(Output::of(&page_of(
-        "QueueUrls",
-        urls,
-        next.filter(|_| max.is_some()),
-    )))
+    let urls = queues.iter().map(|it| call.queue_url(it.name.as_str()));
+    let next = next.filter(|_| max.is_some());
+    Ok(Output::of(&page_of("QueueUrls", urls.collect(), next)))
 }
 
 fn check_page(max: Option<i64>) -> Result<(), Fault> {
@@ -330,7 +282,7 @@ fn check_page(max: Option<i64>) -> Result<(), Fault> {
         return Ok(());
     };
     let reason = format!("MaxResults must be between 1 and {PAGE_MAX}.");
-    Err(Fault::out_of_range("MaxResults", max, &reason))
+    Err(Fault::value("MaxResults", max, &reason))
 }
 
 fn limit_of(max: Option<i64>) -> u32 {
@@ -342,11 +294,7 @@ fn after(token: Option<&str>) -> Result<String, Fault> {
     let Some(token) = token else {
         return Ok(String::new());
     };
-    let name = URL_SAFE_NO_PAD
-        .decode(token)
-        .ok()
-        .and_then(|it| String::from_utf8(it).ok());
-    name.ok_or_else(|| Fault::parameter("Invalid or expired next token."))
+    list::after(token).ok_or_else(|| Fault::parameter("Invalid or expired next token."))
 }
 
 /// A page of URLs. An empty list and a missing token are left out.
@@ -356,52 +304,34 @@ fn page_of(name: &str, urls: Vec<String>, next: Option<String>) -> Value {
         page[name] = urls.into();
     }
     if let Some(next) = next {
-        page["NextToken"] = URL_SAFE_NO_PAD.encode(next).into();
+        page["NextToken"] = list::token(&next).into();
     }
     page
-}
-
-/// The queues whose `RedrivePolicy` names the queue `name`, as far as the caller may see them.
-async fn source_queues(call: &Call, name: &str) -> Result<Vec<Name>, Fault> {
-    let service = call.service();
-    let sources = service
-        .catalog()
-        .dead_letter_sources(call.principal, name)
-        .await;
-    Ok(service
-        .auth()
-        .visible_queues(call.principal, sources.map_err(unnamed)?))
 }
 
 /// `ListDeadLetterSourceQueues`.
 pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
-    let mut sources = source_queues(call, name).await?;
+    let mut sources = call.source_queues(name).await.map_err(unnamed)?;
     if call.settings.is_strict {
         check_page(request.max_results)?;
     }
-    if let Some(queue) = call.service().context().known_queue(name)
+    if let Some(queue) = call.known_queue(name)
         && policy::targets_itself(call, name, &queue.settings.config)
     {
         sources.push(queue.name.clone());
         sources.sort();
     }
     let after = after(request.next_token.as_deref())?;
-    let mut sources = sources
-        .into_iter()
-        .filter(|source| source.as_str() > after.as_str());
+    sources.retain(|source| source.as_str() > after.as_str());
     let page = limit_of(request.max_results) as usize;
-    let found: Vec<_> = sources.by_ref().take(page).collect();
-    let next = sources
-        .next()
-        .and_then(|_| found.last().map(Name::to_string));
-    let urls: Vec<_> = found
-        .iter()
-        .map(|name| call.queue_url(name.as_str()))
-        .collect();
+    let is_cut = sources.len() > page;
+    sources.truncate(page);
+    let next = sources.last().filter(|_| is_cut).map(Name::to_string);
+    let urls = sources.iter().map(|name| call.queue_url(name.as_str()));
     let mut answer = page_of("queueUrls", Vec::new(), next);
-    answer["queueUrls"] = urls.into();
+    answer["queueUrls"] = urls.collect();
     Ok(Output::of(&answer))
 }
 
@@ -410,8 +340,7 @@ pub(super) async fn purge(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
     strict::purge(call, name).await?;
-    call.service()
-        .messaging()
+    call.messaging()
         .purge(call.principal, name, None)
         .await
         .map_err(unnamed)?;
@@ -424,8 +353,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
     let name = Name::new(name).map_err(|_| missing_queue())?;
-    call.service()
-        .catalog()
+    call.catalog()
         .delete_used_queue(call.principal, name)
         .await?;
     Ok(Output::nothing())

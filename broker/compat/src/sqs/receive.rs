@@ -4,12 +4,12 @@ use std::time::Instant;
 
 use millrace_model::event::message::{IGNORED_ID, SEQUENCE};
 use millrace_model::ports::Message as Leased;
-use millrace_model::{Event, Feature, QueueId, QueueKind, Receipt, Stamp};
+use millrace_model::{Event, Feature, QueueId, Receipt, Stamp};
 use millrace_service::{Attempt, ReceiveRequest, Received};
 use serde::{Deserialize, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 
-use super::settle::visibility;
+use super::settle::{is_fifo, visibility};
 use crate::aws::action::Output;
 use crate::aws::call::{Call, Input};
 use crate::aws::fault::Fault;
@@ -116,7 +116,7 @@ fn unstamped_id(queue: QueueId, sequence: u64) -> [u8; 16] {
 /// AWS's extended clients cut a handle at its last hyphen, so handles are hex. While nodes that
 /// read only base64url may be members, any of them could get the delete: handles keep that form.
 fn receipt_handle(call: &Call, receipt: Receipt) -> String {
-    if call.service().context().format().has(Feature::HexReceipts) {
+    if call.context().format().has(Feature::HexReceipts) {
         receipt.to_hex()
     } else {
         receipt.to_string()
@@ -130,48 +130,25 @@ pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
     let request = receive.request()?;
     let begun = Instant::now();
     let left = || call.visit.left(begun);
-    let (service, who) = (call.service(), &call.principal);
-    let received = match &receive.receive_request_attempt_id {
-        None => {
-            service
-                .messaging()
-                .receive(who, queue, request, left)
-                .await?
-        }
-        Some(name) => {
-            let attempt = Attempt::new(name)?;
-            service
-                .messaging()
-                .receive_again(attempt, who, queue, request, left)
-                .await?
-        }
-    };
+    let (messaging, who) = (call.messaging(), &call.principal);
     let Received {
         messages, charge, ..
-    } = received;
+    } = match &receive.receive_request_attempt_id {
+        None => messaging.receive(who, queue, request, left).await?,
+        Some(name) => {
+            let attempt = Attempt::new(name)?;
+            let again = messaging.receive_again(attempt, who, queue, request, left);
+            again.await?
+        }
+    };
+    let mut system = receive.attribute_names;
+    system.extend(receive.message_system_attribute_names);
     let wanted = Wanted {
-        system: [
-            receive.attribute_names,
-            receive.message_system_attribute_names,
-        ]
-        .concat(),
+        system,
         own: receive.message_attribute_names,
-        is_fifo: false,
+        is_fifo: is_fifo(call, queue),
     };
-    let kind = service
-        .context()
-        .known_queue(queue)
-        .map(|queue| queue.settings.config.kind);
-    let wanted = Wanted {
-        is_fifo: kind == Some(QueueKind::Fifo),
-        ..wanted
-    };
-    let messages = messages.iter().map(|leased| {
-        let read = read(call, leased);
-        let digest = message::md5(read.1.as_bytes());
-        wanted.message(call, leased, read, digest)
-    });
-    let messages = messages.collect();
+    let messages = messages.iter().map(|it| wanted.message(call, it)).collect();
     let output = Output::of(&Messages { messages });
     Ok(match charge {
         Some(charge) => output.held(charge),
@@ -194,33 +171,26 @@ impl Receive {
         let max = self.max_number_of_messages.unwrap_or(1);
         if !(1..=MESSAGES_MAX).contains(&max) {
             let reason = format!("Must be between 1 and {MESSAGES_MAX}, if provided.");
-            return Err(Fault::out_of_range("MaxNumberOfMessages", max, &reason));
+            return Err(Fault::value("MaxNumberOfMessages", max, &reason));
         }
         if let Some(wait) = self.wait_time_seconds
             && !(0..=WAIT_SECONDS_MAX).contains(&wait)
         {
             let reason = format!("Must be >= 0 and <= {WAIT_SECONDS_MAX}, if provided.");
-            return Err(Fault::out_of_range("WaitTimeSeconds", wait, &reason));
+            return Err(Fault::value("WaitTimeSeconds", wait, &reason));
         }
-        let wait = self
-            .wait_time_seconds
-            .and_then(|wait| u32::try_from(wait).ok());
+
         Ok(ReceiveRequest {
             max: u32::try_from(max).unwrap_or(1),
-            wait_seconds: wait,
+            wait_seconds: self.wait_time_seconds.and_then(|it| it.try_into().ok()),
             visibility_seconds: self.visibility_timeout.map(visibility).transpose()?,
         })
     }
 }
 
 impl Wanted {
-    fn message(
-        &self,
-        call: &Call,
-        leased: &Leased,
-        (event, body): (Event, String),
-        digest: String,
-    ) -> Message {
+    fn message(&self, call: &Call, leased: &Leased) -> Message {
+        let (event, body) = read(call, leased);
         let receipt = leased.lease.receipt;
         let attributes = match self.own.is_empty() {
             true => Attributes::new(),
@@ -233,7 +203,7 @@ impl Wanted {
         Message {
             message_id: id_of(leased),
             receipt_handle: receipt_handle(call, receipt),
-            body_digest: digest,
+            body_digest: message::md5(body.as_bytes()),
             attributes: self.system(call, leased, &event, &body),
             body,
             attributes_digest: message::of_attributes(&attributes),
@@ -262,13 +232,9 @@ impl Wanted {
         let lease = &leased.lease;
         let letter = lease.dead_letter.as_deref();
         let receives = letter.map_or(0, |letter| letter.receive_count);
-        let sent_at = event
-            .time
-            .as_deref()
-            .and_then(millrace_model::Timestamp::read);
-        let sent_at = sent_at
-            .filter(|_| letter.is_some())
-            .unwrap_or(lease.enqueued_at);
+        let sent_at = event.time.as_deref().filter(|_| letter.is_some());
+        let sent_at = sent_at.and_then(millrace_model::Timestamp::read);
+        let sent_at = sent_at.unwrap_or(lease.enqueued_at);
         let first_received_at = letter.and_then(|letter| letter.first_received_at);
         let first_received_at = first_received_at.unwrap_or(lease.first_received_at);
         let is_wanted = |name: &str| self.system.iter().any(|own| own == name || own == "All");
@@ -284,30 +250,23 @@ impl Wanted {
         let duplicate = duplicate.or_else(|| own("deduplicationid"));
         let duplicate = duplicate.or_else(|| attribute(IGNORED_ID));
         let duplicate = duplicate.or_else(|| has_digest.then(content));
+        let count = lease.receipt.receive_count + receives;
+        let sequence = || format!("{:020}", lease.receipt.sequence);
+        let source = letter.map(|letter| call.queue_arn(&letter.name));
         let sender = || call.settings.account.clone();
         let all = [
             ("SenderId", Some(attribute("authid").unwrap_or_else(sender))),
             ("SentTimestamp", Some(sent_at.0.to_string())),
-            (
-                "ApproximateReceiveCount",
-                Some((lease.receipt.receive_count + receives).to_string()),
-            ),
+            ("ApproximateReceiveCount", Some(count.to_string())),
             (
                 "ApproximateFirstReceiveTimestamp",
                 Some(first_received_at.0.to_string()),
             ),
-            (
-                "SequenceNumber",
-                self.is_fifo
-                    .then(|| format!("{:020}", lease.receipt.sequence)),
-            ),
+            ("SequenceNumber", self.is_fifo.then(sequence)),
             ("MessageDeduplicationId", duplicate),
             ("MessageGroupId", own("partitionkey")),
             ("AWSTraceHeader", attribute("awstraceheader")),
-            (
-                "DeadLetterQueueSourceArn",
-                letter.map(|letter| call.queue_arn(&letter.name)),
-            ),
+            ("DeadLetterQueueSourceArn", source),
         ];
         let all = all.into_iter().filter(|(name, _)| is_wanted(name));
         all.filter_map(|(name, value)| Some((name, value?)))

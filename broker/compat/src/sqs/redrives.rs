@@ -49,11 +49,7 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
     let per_second = request.max_number_of_messages_per_second;
     if let Some(rate) = per_second.filter(|rate| !(1..=PER_SECOND_MAX).contains(rate)) {
         let reason = format!("Must be between 1 and {PER_SECOND_MAX}.");
-        return Err(Fault::out_of_range(
-            "MaxNumberOfMessagesPerSecond",
-            rate,
-            &reason,
-        ));
+        return Err(Fault::value("MaxNumberOfMessagesPerSecond", rate, &reason));
     }
     let to = request.destination_arn.as_deref();
     let to = match to {
@@ -66,7 +62,6 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
         max: None,
     };
     let sources = call
-        .service()
         .catalog()
         .dead_letter_sources(call.principal, queue)
         .await;
@@ -75,15 +70,13 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
             "Source queue must be configured as a Dead Letter Queue.",
         ));
     }
-    let task = call
-        .service()
-        .jobs()
+    let jobs = call.service().jobs();
+    let task = jobs
         .start_redrive(call.principal, queue, &order, None)
         .await;
     let task = task.map_err(resource)?;
-    Ok(Output::of(
-        &json!({ "TaskHandle": handle(call, queue, &task) }),
-    ))
+    let shape = json!({ "TaskHandle": handle(call, queue, &task) });
+    Ok(Output::of(&shape))
 }
 
 /// `ListMessageMoveTasks`, the newest first.
@@ -93,11 +86,10 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let most = request.max_results.unwrap_or(1);
     if !(1..=TASKS_MAX).contains(&most) {
         let reason = format!("Must be between 1 and {TASKS_MAX}.");
-        return Err(Fault::out_of_range("MaxResults", most, &reason));
+        return Err(Fault::value("MaxResults", most, &reason));
     }
-    let tasks = call
-        .service()
-        .jobs()
+    let jobs = call.service().jobs();
+    let tasks = jobs
         .redrives(call.principal, queue)
         .await
         .map_err(resource)?;
@@ -119,15 +111,11 @@ pub(super) async fn cancel(call: &Call) -> Result<Output, Fault> {
     let queue = name(call, &handle.source_arn)?;
     // An id that is not a number becomes 0, which no task has.
     let id = handle.task_id.parse().unwrap_or(0);
-    let task = call
-        .service()
-        .jobs()
-        .stop_redrive(call.principal, queue, id)
-        .await;
+    let jobs = call.service().jobs();
+    let task = jobs.stop_redrive(call.principal, queue, id).await;
     let moved = task.map_err(resource)?.moved;
-    Ok(Output::of(
-        &json!({ "ApproximateNumberOfMessagesMoved": moved }),
-    ))
+    let shape = json!({ "ApproximateNumberOfMessagesMoved": moved });
+    Ok(Output::of(&shape))
 }
 
 impl Request {
@@ -144,17 +132,11 @@ fn name<'a>(call: &Call, arn: &'a str) -> Result<&'a str, Fault> {
 async fn destination(call: &Call, arn: &str) -> Result<Name, Fault> {
     let missing = || not_found("DestinationArn");
     let name = call.queue_of_arn(arn).ok_or_else(missing)?;
-    let (service, resource) = (call.service(), Resource::Queue(name));
+    let resource = Resource::Queue(name);
     // Whoever may send nothing there does not learn whether there is such a queue.
-    service
-        .auth()
-        .authorize(call.principal, Action::Send, resource)
-        .await?;
-    match service
-        .catalog()
-        .get::<Queue>(Principal::BROKER, name)
-        .await
-    {
+    call.authorize(Action::Send, resource).await?;
+    let queue = call.catalog().get::<Queue>(Principal::BROKER, name);
+    match queue.await {
         Ok(queue) => Ok(queue.name.clone()),
         Err(denied) => Err(match denied.code() {
             "queue_not_found" | "invalid_name" => missing(),
@@ -219,8 +201,7 @@ fn shown(call: &Call, queue: &str, task: &RedriveTask) -> Value {
     }
     if task.state == JobState::Failed {
         let to = task.to.as_ref();
-        let is_there =
-            to.map(|(_, to)| call.service().context().known_queue(to.as_str()).is_some());
+        let is_there = to.map(|(_, to)| call.known_queue(to.as_str()).is_some());
         let why = match is_there {
             // The message was sent directly to the dead-letter queue, or its source queue is gone.
             None => "CouldNotDetermineMessageSource",

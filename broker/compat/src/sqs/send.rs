@@ -7,7 +7,7 @@ use millrace_model::catalog::Queue;
 use millrace_model::event::Attribute as Extension;
 use millrace_model::event::message::IGNORED_ID;
 use millrace_model::{QueueKind, limit};
-use millrace_service::{EventResult, Incoming, Options, Who};
+use millrace_service::{EventResult, Incoming, Options};
 use serde::{Deserialize, Serialize};
 
 use super::attributes;
@@ -97,14 +97,10 @@ pub(super) async fn send(call: &Call) -> Result<Output, Fault> {
     let message: Message = call.input()?;
     let queue = queue(call, message.queue_url.as_deref()).await?;
     message.check(&queue)?;
-    let digest = message::md5(message.body().as_bytes());
-    let going = message.going(call, &queue, (sender(call).as_deref(), digest));
+    let going = message.going(call, &queue, call.user().as_deref());
     let mut sent = sent(call, &queue, vec![going]).await;
     let sent = sent.pop().ok_or_else(|| Fault::missing("MessageBody"))?;
-    match sent {
-        Ok(sent) => Ok(Output::of(&sent)),
-        Err((_, fault)) => Err(fault),
-    }
+    Ok(Output::of(&sent.map_err(|(_, fault)| fault)?))
 }
 
 /// `SendMessageBatch`.
@@ -126,13 +122,11 @@ pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
         // SQS has this code for batches, whatever it has for a single message.
         order.map_err(|fault| Fault::parameter(fault.message))?;
     }
-    let sender = sender(call);
+    let sender = call.user();
     let (mut going, mut results) = (Vec::new(), Vec::new());
-    let bodies = several.entries.iter().map(|it| it.body().as_bytes());
-    let digests: Vec<_> = bodies.map(message::md5).collect();
-    for (message, digest) in several.entries.into_iter().zip(digests) {
+    for message in several.entries {
         match message.check(&queue) {
-            Ok(()) => going.push(message.going(call, &queue, (sender.as_deref(), digest))),
+            Ok(()) => going.push(message.going(call, &queue, sender.as_deref())),
             Err(fault) => results.push(Err(Failed::new(message.id().to_owned(), fault))),
         }
     }
@@ -141,22 +135,10 @@ pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
     Ok(Output::of(&batch::done(results)))
 }
 
-/// The name of the sender, if the sender is a user.
-fn sender(call: &Call) -> Option<String> {
-    let user = match call.principal.who {
-        Who::Key(_) => call.service().auth().me(call.principal).user,
-        _ => None,
-    };
-    user.map(|user| user.name.to_string())
-}
-
 async fn queue(call: &Call, url: Option<&str>) -> Result<std::sync::Arc<Queue>, Fault> {
     let name = call.queue_name(url)?;
-    Ok(call
-        .service()
-        .messaging()
-        .queue_for_events(call.principal, name)
-        .await?)
+    let queue = call.messaging().queue_for_events(call.principal, name);
+    Ok(queue.await?)
 }
 
 /// Sends messages: one command for those with the same delay, so nearly always one.
@@ -180,14 +162,9 @@ async fn sent(call: &Call, queue: &Queue, all: Vec<Going>) -> Vec<Result<Sent, (
             ..Options::default()
         };
         // Held until the messages are stored.
-        let permit = call.service().context().admit();
+        let permit = call.context().admit();
         let published = match &permit {
-            Ok(_) => {
-                call.service()
-                    .messaging()
-                    .send(queue, events, options)
-                    .await
-            }
+            Ok(_) => call.messaging().send(queue, events, options).await,
             Err(denied) => Err(denied.clone()),
         };
         match published {
@@ -236,22 +213,21 @@ impl Message {
     }
 
     /// The message, which was checked, as an event.
-    fn going(self, call: &Call, queue: &Queue, (sender, digest): (Option<&str>, String)) -> Going {
+    fn going(self, call: &Call, queue: &Queue, sender: Option<&str>) -> Going {
         let bytes = self.size();
-        let service = call.service();
-        let now = service.context().clock().now();
-        let id = service.context().entropy().uuid(now).to_string();
+        let now = call.now();
+        let id = call.context().entropy().uuid(now).to_string();
         let body = self.message_body.unwrap_or_default();
         let sent = Sent {
             id: self.id,
             message_id: String::new(),
-            body: digest,
+            body: message::md5(body.as_bytes()),
             attributes: message::of_attributes(&self.message_attributes),
             system_attributes: message::of_attributes(&self.message_system_attributes),
             sequence_number: None,
         };
         let source = ["/queues/", queue.name.as_str()].concat();
-        let mut event = message::event(service.context().format(), id, source, now, body);
+        let mut event = message::event(call.context().format(), id, source, now, body);
         let trace = self.message_system_attributes.get(TRACE);
         let trace = trace.and_then(|trace| trace.string_value.clone());
         let trace = trace.or_else(|| call.asked.trace.clone());
@@ -276,11 +252,7 @@ impl Message {
                     .push((name.to_owned(), Extension::Text(value)));
             }
         }
-        message::put(
-            service.context().format(),
-            &mut event,
-            self.message_attributes,
-        );
+        message::put(call.context().format(), &mut event, self.message_attributes);
         Going {
             event,
             bytes,
@@ -337,11 +309,8 @@ impl Message {
         if let Some(problem) = problems.next() {
             return Err(Fault::parameter(problem));
         }
-        match self
-            .message_system_attributes
-            .keys()
-            .find(|name| *name != TRACE)
-        {
+        let mut names = self.message_system_attributes.keys();
+        match names.find(|name| *name != TRACE) {
             Some(name) => Err(Fault::parameter(format!(
                 "Message system attribute name '{name}' is invalid."
             ))),
@@ -371,9 +340,7 @@ impl Message {
             && config.kind == QueueKind::Standard
             && self.id.is_none()
         {
-            return Err(Fault::parameter(format!(
-                "Value {id} for parameter MessageDeduplicationId is invalid. Reason: {NOT_HERE}"
-            )));
+            return Err(Fault::value("MessageDeduplicationId", id, NOT_HERE));
         }
         if config.kind != QueueKind::Fifo {
             return Ok(());
@@ -393,10 +360,10 @@ impl Message {
         let seconds = self.delay_seconds.unwrap_or(0);
         if !(0..=DELAY_SECONDS_MAX).contains(&seconds) {
             let reason = format!("DelaySeconds must be >= 0 and <= {DELAY_SECONDS_MAX}.");
-            return Err(Fault::out_of_range("DelaySeconds", seconds, &reason));
+            return Err(Fault::value("DelaySeconds", seconds, &reason));
         }
         if seconds > 0 && queue.settings.config.kind == QueueKind::Fifo {
-            return Err(Fault::out_of_range("DelaySeconds", seconds, NOT_HERE));
+            return Err(Fault::value("DelaySeconds", seconds, NOT_HERE));
         }
         Ok(())
     }

@@ -62,8 +62,7 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
     let queue = call.queue_name(several.queue_url.as_deref())?;
     let receipts = several.entries.iter().map(|entry| entry.receipt().ok());
     let settling = SettleAction::Ack { is_late: true };
-    let service = call.service();
-    let settled = service
+    let settled = call
         .messaging()
         .settle(call.principal, queue, receipts.collect(), settling)
         .await?;
@@ -96,10 +95,10 @@ pub(super) async fn extend_batch(call: &Call) -> Result<Output, Fault> {
     }
     for (seconds, entries) in by_seconds {
         let receipts = entries.iter().map(|(_, entry)| entry.receipt().ok());
-        let (service, receipts) = (call.service(), receipts.collect());
+        let receipts = receipts.collect();
         let is_late = true;
         let settling = SettleAction::Extend { seconds, is_late };
-        let settled = service
+        let settled = call
             .messaging()
             .settle(call.principal, queue, receipts, settling);
         for (at, refusal) in settled.await?.failed {
@@ -154,18 +153,15 @@ impl Entry {
 
     /// Deletes the message, or keeps it for so many seconds.
     async fn settle(&self, call: &Call, queue: &str, seconds: Option<u32>) -> Result<(), Fault> {
+        let is_late = true;
         let settling = match seconds {
-            None => SettleAction::Ack { is_late: true },
-            Some(seconds) => SettleAction::Extend {
-                seconds,
-                is_late: true,
-            },
+            None => SettleAction::Ack { is_late },
+            Some(seconds) => SettleAction::Extend { seconds, is_late },
         };
         let receipt = self.receipt();
         let receipts = vec![receipt.as_ref().ok().copied()];
         // Called even with an invalid receipt: an unknown queue is reported first.
-        let service = call.service();
-        let settled = service
+        let settled = call
             .messaging()
             .settle(call.principal, queue, receipts, settling)
             .await?;
@@ -191,9 +187,7 @@ impl Entry {
 
     fn invalid(&self, reason: &str) -> Fault {
         let handle = self.receipt_handle.as_deref().unwrap_or_default();
-        Fault::parameter(format!(
-            "Value {handle} for parameter ReceiptHandle is invalid. Reason: {reason}."
-        ))
+        Fault::value("ReceiptHandle", handle, &format!("{reason}."))
     }
 
     fn failed(self, denied: ServiceError) -> Failed {
@@ -211,8 +205,8 @@ fn not_a_handle(handle: &str) -> String {
 }
 
 /// Whether the queue is a FIFO queue, whose receipts expire with their lease.
-fn is_fifo(call: &Call, queue: &str) -> bool {
-    let queue = call.service().context().known_queue(queue);
+pub(super) fn is_fifo(call: &Call, queue: &str) -> bool {
+    let queue = call.known_queue(queue);
     queue.is_some_and(|queue| queue.settings.config.kind == QueueKind::Fifo)
 }
 
@@ -222,6 +216,6 @@ pub(super) fn visibility(seconds: i64) -> Result<u32, Fault> {
     let seconds_or_none = u32::try_from(seconds).ok().filter(|it| *it <= most);
     seconds_or_none.ok_or_else(|| {
         let reason = format!("VisibilityTimeout must be >= 0 and <= {most}.");
-        Fault::out_of_range("VisibilityTimeout", seconds, &reason)
+        Fault::value("VisibilityTimeout", seconds, &reason)
     })
 }

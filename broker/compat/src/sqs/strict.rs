@@ -12,16 +12,11 @@ use super::attributes::{Attributes, LIMIT, unknown};
 use super::label::label;
 use crate::aws::call::Call;
 use crate::aws::fault::{Fault, Kind};
+use crate::aws::tags::{TAG_KEY_MAX, TAG_VALUE_MAX, has_long_tag};
 use crate::precondition::unchanged;
 
 /// Attributes that standard queues of SQS do not have, not even as `false`.
 const FIFO_NAMES: [&str; 2] = ["FifoQueue", "ContentBasedDeduplication"];
-
-/// Longest key of a tag, in characters.
-const TAG_KEY_CHARS_MAX: usize = 128;
-
-/// Longest value of a tag, in characters.
-const TAG_VALUE_CHARS_MAX: usize = 256;
 
 /// How long a purge blocks the next purge, and a deletion blocks the name, in milliseconds.
 const PAUSE_MS: u64 = 60_000;
@@ -77,12 +72,9 @@ pub(super) fn check_attributes(
 /// # Errors
 /// `InvalidParameterValue`.
 pub(super) fn check_tags(call: &Call, tags: &BTreeMap<String, String>) -> Result<(), Fault> {
-    let is_long = |(key, value): (&String, &String)| {
-        key.chars().count() > TAG_KEY_CHARS_MAX || value.chars().count() > TAG_VALUE_CHARS_MAX
-    };
-    if call.settings.is_strict && tags.iter().any(is_long) {
+    if call.settings.is_strict && has_long_tag(tags) {
         return Err(Fault::parameter(format!(
-            "Tag keys may have {TAG_KEY_CHARS_MAX} characters, and values {TAG_VALUE_CHARS_MAX}."
+            "Tag keys may have {TAG_KEY_MAX} characters, and values {TAG_VALUE_MAX}."
         )));
     }
     Ok(())
@@ -96,20 +88,9 @@ pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
     if !call.settings.is_strict {
         return Ok(());
     }
-    let service = call.service();
-    let resource = Resource::Queue(name);
-    service
-        .auth()
-        .authorize(call.principal, Action::Purge, resource)
-        .await?;
-    let queue = service
-        .catalog()
-        .get::<Queue>(Principal::BROKER, name)
-        .await?;
-    let (mut config, now) = (
-        queue.settings.config.clone(),
-        service.context().clock().now(),
-    );
+    call.authorize(Action::Purge, Resource::Queue(name)).await?;
+    let queue = call.catalog().get::<Queue>(Principal::BROKER, name).await?;
+    let (mut config, now) = (queue.settings.config.clone(), call.now());
     let last = config.labels.get(&label(PURGED_AT));
     let last = last.and_then(|text| text.parse().ok()).map(Timestamp);
     let refused = || {
@@ -123,7 +104,7 @@ pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
     config.labels.0.insert(label(PURGED_AT), now.0.to_string());
     let unchanged = unchanged(queue.settings.version);
     let principal = call.principal.with_broker_rights();
-    let put = service
+    let put = call
         .catalog()
         .put::<Queue>(principal, queue.name.clone(), config, &unchanged);
     match put.await {
@@ -139,27 +120,19 @@ pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
 /// # Errors
 /// `QueueDeletedRecently`.
 pub(super) async fn create(call: &Call, name: &Name) -> Result<(), Fault> {
-    let service = call.service();
     if !call.settings.is_strict {
         return Ok(());
     }
     let resource = Resource::Queue(name.as_str());
-    service
-        .auth()
-        .authorize(call.principal, Action::Put, resource)
-        .await?;
-    if service.context().known_queue(name.as_str()).is_some() {
+    call.authorize(Action::Put, resource).await?;
+    if call.known_queue(name.as_str()).is_some() {
         return Ok(());
     }
-    let changes = service
-        .auth()
-        .audit_log(Principal::BROKER, None, CHANGES)
-        .await?;
-    let (thing, now) = (format!("queue/{name}"), service.context().clock().now());
-    let mut recent = changes
-        .iter()
-        .map(|it| &it.record)
-        .take_while(|it| now.since(it.at) < PAUSE_MS);
+    let log = call.auth().audit_log(Principal::BROKER, None, CHANGES);
+    let changes = log.await?;
+    let (thing, now) = (format!("queue/{name}"), call.now());
+    let records = changes.iter().map(|it| &it.record);
+    let mut recent = records.take_while(|it| now.since(it.at) < PAUSE_MS);
     if recent.any(|it| it.action == "queue:delete" && it.resource == thing) {
         let message = "You must wait 60 seconds after deleting a queue before you can create \
                        another with the same name.";

@@ -28,8 +28,7 @@ struct Request {
 pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
-    let catalog = call.service().catalog();
-    let queue = catalog.get::<Queue>(call.principal, name).await?;
+    let queue = call.get::<Queue>(name).await?;
     let labels = queue.settings.config.labels.0.iter();
     let tags: BTreeMap<_, _> = labels.filter(|(key, _)| !is_reserved(key)).collect();
     if tags.is_empty() {
@@ -42,8 +41,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
-    let catalog = call.service().catalog();
-    let queue = catalog.get::<Queue>(call.principal, name).await?;
+    let queue = call.get::<Queue>(name).await?;
     if request.tags.is_empty() {
         return Err(Fault::missing("Tags"));
     }
@@ -59,8 +57,7 @@ pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn remove(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
-    let catalog = call.service().catalog();
-    let queue = catalog.get::<Queue>(call.principal, name).await?;
+    let queue = call.get::<Queue>(name).await?;
     if request.tag_keys.is_empty() {
         let message = "Tag keys must be between 1 and 128 characters in length.";
         return Err(Fault::parameter(message));

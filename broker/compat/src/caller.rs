@@ -1,0 +1,148 @@
+//! The authenticated side of a request, and the service operations that protocols share.
+
+use std::sync::Arc;
+
+use millrace_gateway::AdapterRequest;
+use millrace_model::access::{Action, Resource};
+use millrace_model::catalog::{Queue, Subscription, Topic};
+use millrace_model::{Name, SubscriptionConfig, Timestamp};
+use millrace_service::{
+    Auth, CatalogApi, Context, Incoming, Messaging, NamedResource, Options, Principal, Published,
+    Refused, Service, ServiceError, Span, Who,
+};
+
+use crate::precondition::{absent, unchanged};
+use crate::settings::Settings;
+
+/// The span of a whole list.
+pub(crate) const ALL: Span<'_> = Span {
+    prefix: "",
+    after: "",
+    limit: u32::MAX - 1,
+};
+
+type Found<T> = Result<Arc<T>, ServiceError>;
+
+/// An authenticated request. Its operations run with the rights of `principal`.
+pub(crate) struct Caller {
+    pub(crate) visit: AdapterRequest,
+    /// The settings within the caller's account.
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) principal: Principal,
+}
+
+impl Caller {
+    pub(crate) fn new(
+        settings: Arc<Settings>,
+        visit: AdapterRequest,
+        principal: Principal,
+    ) -> Self {
+        let settings = settings.within(visit.service().context().account());
+        Self {
+            visit,
+            settings,
+            principal,
+        }
+    }
+
+    pub(crate) fn service(&self) -> &Service {
+        self.visit.service()
+    }
+
+    pub(crate) fn context(&self) -> &Context {
+        self.service().context()
+    }
+
+    pub(crate) fn auth(&self) -> Auth<'_> {
+        self.service().auth()
+    }
+
+    pub(crate) fn catalog(&self) -> CatalogApi<'_> {
+        self.service().catalog()
+    }
+
+    pub(crate) fn messaging(&self) -> Messaging<'_> {
+        self.service().messaging()
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        self.context().clock().now()
+    }
+
+    /// A queue as this node knows it, without authorization.
+    pub(crate) fn known_queue(&self, name: &str) -> Option<Arc<Queue>> {
+        self.context().known_queue(name)
+    }
+
+    /// The name of the caller, if the caller is a user.
+    pub(crate) fn user(&self) -> Option<String> {
+        match self.principal.who {
+            Who::Key(_) => Some(self.auth().me(self.principal).user?.name.to_string()),
+            _ => None,
+        }
+    }
+
+    pub(crate) async fn authorize(
+        &self,
+        action: Action,
+        on: Resource<'_>,
+    ) -> Result<(), ServiceError> {
+        self.auth().authorize(self.principal, action, on).await
+    }
+
+    pub(crate) async fn get<R: NamedResource>(&self, name: &str) -> Found<R> {
+        self.catalog().get(self.principal, name).await
+    }
+
+    /// Creates a resource; `precondition_failed` if it exists.
+    pub(crate) async fn create<R: NamedResource>(&self, name: Name, config: R::Config) -> Found<R> {
+        let (catalog, absent) = (self.catalog(), absent());
+        let put = catalog.put::<R>(self.principal, name, config, &absent);
+        Ok(put.await?.thing)
+    }
+
+    /// Updates a resource; `precondition_failed` if it has changed since `read` was read.
+    pub(crate) async fn update<R: NamedResource>(&self, read: &R, config: R::Config) -> Found<R> {
+        let (catalog, unchanged) = (self.catalog(), unchanged(read.settings().version));
+        let put = catalog.put::<R>(self.principal, read.name().clone(), config, &unchanged);
+        Ok(put.await?.thing)
+    }
+
+    /// Creates a subscription; `precondition_failed` if it exists.
+    pub(crate) async fn subscribe(
+        &self,
+        topic: &Topic,
+        name: Name,
+        config: SubscriptionConfig,
+    ) -> Found<Subscription> {
+        let (catalog, topic, absent) = (self.catalog(), topic.name.clone(), absent());
+        let put = catalog.put_subscription(self.principal, topic, name, config, &absent);
+        Ok(put.await?.thing)
+    }
+
+    pub(crate) async fn subscription(&self, topic: &str, name: &str) -> Found<Subscription> {
+        let catalog = self.catalog();
+        catalog.subscription(self.principal, topic, name).await
+    }
+
+    /// The queues whose dead letters go to the queue `name`, as far as the caller may see them.
+    pub(crate) async fn source_queues(&self, name: &str) -> Result<Vec<Name>, ServiceError> {
+        let sources = self.catalog().dead_letter_sources(self.principal, name);
+        Ok(self.auth().visible_queues(self.principal, sources.await?))
+    }
+}
+
+/// Admits and publishes events, and returns the results that `principal` may see.
+pub(crate) async fn publish(
+    service: &Service,
+    principal: Principal,
+    topic: &Arc<Topic>,
+    events: Vec<Result<Incoming, Refused>>,
+    options: Options,
+) -> Result<Published, ServiceError> {
+    // Held until the events are stored.
+    let mut permit = service.context().admit()?;
+    let messaging = service.messaging();
+    let published = messaging.publish(topic, events, options, false, &mut permit);
+    Ok(messaging.redact_published(principal, topic, published.await?))
+}
