@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::args::BenchArgs;
-use crate::measure::Meter;
-use crate::receive::{drain, fill, fill_load};
+use crate::receive::{drain, fill, fill_load, measure};
 use crate::report::{Report, mib, per};
 use crate::stage::Stage;
 use crate::tally::Tally;
@@ -40,14 +39,14 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
         None
     };
 
-    let mut report = drain_large(args, target, &stage, filled.events, &before).await?;
+    let large = drain(args, target, &stage, filled.events);
+    let mut report = measure(args, target, &large, filled.events, &before).await?;
     report.put("entries", per(filled.events, 1.0));
     report.put("fill_events_per_second", fill_rate);
     report.put("drain_events_per_second_with_1000", small_rate);
     report.put("drain_ratio", report.events_per_second / small_rate);
     rss_full.inspect(|bytes| report.put("rss_with_backlog_mib", mib(*bytes)));
     restart.inspect(|time| report.put("restart_seconds", time.as_secs_f64()));
-    report.nodes = target.nodes().await;
     Ok(report)
 }
 
@@ -84,22 +83,4 @@ async fn drain_small_once(
     drain.progress.finish_and_clear();
     sum.add(&tally)?;
     Ok((tally.events, elapsed))
-}
-
-async fn drain_large(
-    args: &BenchArgs,
-    target: &Target,
-    stage: &Stage,
-    entries: u64,
-    before: &Tally,
-) -> Result<Report> {
-    let drain = drain(args, target, stage, entries);
-    let meter = Meter::start(&target.probe).await?;
-    let (mut tally, elapsed) = drain.run(entries).await?;
-    let mut spent = meter.stop(&target.probe).await?;
-    drain.progress.finish_and_clear();
-    spent.elapsed = elapsed;
-    tally.errors += before.errors;
-    tally.first_error = tally.first_error.or_else(|| before.first_error.clone());
-    Ok(Report::new(args, &tally, &spent))
 }

@@ -36,7 +36,6 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     if let Some(cpu) = spent.cpu_seconds {
         report.put("events_per_second_of_a_core", per(events, cpu));
     }
-    report.nodes = target.nodes().await;
     Ok(report)
 }
 

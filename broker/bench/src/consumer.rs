@@ -26,26 +26,14 @@ struct Acks {
 impl Acks {
     fn new(api: Api, authority: &str, queue_path: &str) -> Self {
         let queue = name(queue_path);
-        let (path, content_type, around) = match api {
-            Api::Own => (
-                format!("{queue_path}/ack"),
-                JSON.to_owned(),
-                ("{\"receipts\":[".to_owned(), "]}"),
-            ),
+        let (path, content_type) = route(api, queue_path, ("ack", "DeleteMessageBatch"));
+        let around = match api {
+            Api::Own => ("{\"receipts\":[".to_owned(), "]}"),
             Api::Sqs => {
                 let url = door::queue_url(authority, queue);
-                let before = format!("{{\"QueueUrl\":\"{url}\",\"Entries\":[");
-                let kind = door::sqs_type("DeleteMessageBatch");
-                ("/".to_owned(), kind, (before, "]}"))
+                (format!("{{\"QueueUrl\":\"{url}\",\"Entries\":["), "]}")
             }
-            Api::Cmq => {
-                let before = door::cmq_form(authority, "BatchDeleteMessage", queue);
-                (
-                    door::CMQ_PATH.to_owned(),
-                    door::FORM.to_owned(),
-                    (before, ""),
-                )
-            }
+            Api::Cmq => (door::cmq_form(authority, "BatchDeleteMessage", queue), ""),
         };
         Self {
             api,
@@ -71,6 +59,15 @@ impl Acks {
     }
 }
 
+/// The path and content type of an operation, given its names in the native API and in SQS.
+fn route(api: Api, queue_path: &str, (own, sqs): (&str, &str)) -> (String, String) {
+    match api {
+        Api::Own => (format!("{queue_path}/{own}"), JSON.to_owned()),
+        Api::Sqs => ("/".to_owned(), door::sqs_type(sqs)),
+        Api::Cmq => (door::CMQ_PATH.to_owned(), door::FORM.to_owned()),
+    }
+}
+
 /// The name of the queue at a path.
 fn name(queue_path: &str) -> &str {
     queue_path.rsplit('/').next().unwrap_or_default()
@@ -84,24 +81,19 @@ fn receive(
     (max, wait_seconds): (usize, u64),
 ) -> Vec<u8> {
     let queue = name(queue_path);
-    let (path, kind, body) = match api {
-        Api::Own => (
-            format!("{queue_path}/receive"),
-            JSON.to_owned(),
-            format!("{{\"max\":{max},\"wait_seconds\":{wait_seconds}}}"),
-        ),
+    let (path, kind) = route(api, queue_path, ("receive", "ReceiveMessage"));
+    let body = match api {
+        Api::Own => format!("{{\"max\":{max},\"wait_seconds\":{wait_seconds}}}"),
         Api::Sqs => {
             let url = door::queue_url(authority, queue);
-            let body = format!(
+            format!(
                 "{{\"QueueUrl\":\"{url}\",\"MaxNumberOfMessages\":{max},\
                  \"WaitTimeSeconds\":{wait_seconds}}}"
-            );
-            ("/".to_owned(), door::sqs_type("ReceiveMessage"), body)
+            )
         }
         Api::Cmq => {
             let form = door::cmq_form(authority, "BatchReceiveMessage", queue);
-            let body = format!("{form}&numOfMsg={max}&pollingWaitSeconds={wait_seconds}");
-            (door::CMQ_PATH.to_owned(), door::FORM.to_owned(), body)
+            format!("{form}&numOfMsg={max}&pollingWaitSeconds={wait_seconds}")
         }
     };
     let mut request = Vec::new();

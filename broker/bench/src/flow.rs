@@ -11,7 +11,6 @@ use anyhow::Result;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::answer;
 use crate::api::Api;
 use crate::args::BenchArgs;
 use crate::consumer::Consumer;
@@ -70,7 +69,6 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
         }
     }
     put_extras(args, &mut report, &published, spent.elapsed);
-    report.nodes = target.nodes().await;
     Ok(report)
 }
 
@@ -170,18 +168,10 @@ impl Publisher {
                 .wire
                 .exchange(self.request.stamped(self.progress.stamp(began)))
                 .await?;
-            if !tally.judge(reply) {
-                continue;
+            if tally.judge(reply) {
+                let accepted = tally.published(reply, self.events, began);
+                self.progress.published(accepted * self.queues);
             }
-            let refused = answer::refused(reply.body, self.events);
-            for _ in 0..refused {
-                tally.error(|| answer::quote(reply.body));
-            }
-            let accepted = self.events - refused.min(self.events);
-            tally.latency(began.elapsed());
-            tally.requests += 1;
-            tally.events += accepted;
-            self.progress.published(accepted * self.queues);
         }
     }
 }

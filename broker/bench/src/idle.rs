@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -49,7 +49,6 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     if let Some(cpu) = spent.cpu_seconds {
         report.put("cpu_percent", 100.0 * cpu / spent.elapsed.as_secs_f64());
     }
-    report.nodes = target.nodes().await;
     Ok(report)
 }
 

@@ -97,7 +97,7 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
         None
     };
     let mut target = Target::open(args).await?;
-    let report = match args.scenario {
+    let mut report = match args.scenario {
         Scenario::Publish => publish::run(args, &mut target).await,
         Scenario::Receive => receive::run(args, &mut target).await,
         Scenario::EndToEnd | Scenario::FanOut => flow::run(args, &mut target).await,
@@ -106,6 +106,9 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
         Scenario::Backtest => backtest::run(args, &mut target).await,
         Scenario::Floor => unreachable!("handled above"),
     };
+    if let Ok(report) = &mut report {
+        report.nodes = target.nodes().await;
+    }
     target.close().await?;
     let mut report = report?;
     if let Some(before) = before {

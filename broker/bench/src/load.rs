@@ -1,14 +1,14 @@
 //! The same request over many connections, as fast as answers come or at a fixed rate.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
-use crate::answer;
 use crate::request::Request;
 use crate::tally::Tally;
 use crate::wire::Wire;
@@ -103,13 +103,7 @@ impl Load {
         let mut tasks = JoinSet::new();
         for (index, wire) in wires.into_iter().enumerate() {
             let pace = Pace::new(self.rate, self.connections, index);
-            tasks.spawn(repeat(
-                wire,
-                self.request.clone(),
-                self.events_per_request,
-                pace,
-                window,
-            ));
+            tasks.spawn(self.sender(wire)?.repeat(pace, window));
         }
         Ok((window, tasks))
     }
@@ -125,101 +119,65 @@ impl Load {
         let mut tasks = JoinSet::new();
         for _ in 0..self.connections {
             let wire = Wire::connect(&self.authority).await?;
-            tasks.spawn(use_up(
-                wire,
-                self.request.clone(),
-                self.events_per_request,
-                left.clone(),
-                sent.clone(),
-            ));
+            tasks.spawn(self.sender(wire)?.use_up(left.clone(), sent.clone()));
         }
         Tally::sum(tasks).await
     }
-}
 
-async fn repeat(
-    mut wire: Wire,
-    mut request: Request,
-    events: u64,
-    mut pace: Pace,
-    window: Window,
-) -> Result<Tally> {
-    let mut tally = Tally::new()?;
-    loop {
-        let began = pace.turn().await;
-        if began >= window.until {
-            return Ok(tally);
-        }
-        let counts = window.contains(began);
-        if !once(
-            &mut wire,
-            request.keyed(),
-            events,
-            counts.then_some(began),
-            &mut tally,
-        )
-        .await
-        {
-            return Ok(tally);
-        }
-    }
-}
-
-async fn use_up(
-    mut wire: Wire,
-    mut request: Request,
-    events: u64,
-    left: Arc<AtomicU64>,
-    sent: Arc<dyn Fn(u64) + Send + Sync>,
-) -> Result<Tally> {
-    let mut tally = Tally::new()?;
-    while left
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
-            left.checked_sub(1)
+    fn sender(&self, wire: Wire) -> Result<Sender> {
+        Ok(Sender {
+            wire,
+            request: self.request.clone(),
+            events: self.events_per_request,
+            tally: Tally::new()?,
         })
-        .is_ok()
-    {
-        if !once(
-            &mut wire,
-            request.keyed(),
-            events,
-            Some(Instant::now()),
-            &mut tally,
-        )
-        .await
-        {
-            break;
-        }
-        sent(events);
     }
-    Ok(tally)
 }
 
-/// Sends one request, and counts it if `began` is set. Returns whether the connection still works.
-async fn once(
-    wire: &mut Wire,
-    bytes: &[u8],
+/// One connection of a load.
+struct Sender {
+    wire: Wire,
+    request: Request,
     events: u64,
-    began: Option<Instant>,
-    tally: &mut Tally,
-) -> bool {
-    let reply = match wire.exchange(bytes).await {
-        Ok(reply) => reply,
-        Err(error) => {
-            tally.error(|| error.to_string());
-            return false;
+    tally: Tally,
+}
+
+impl Sender {
+    async fn repeat(mut self, mut pace: Pace, window: Window) -> Result<Tally> {
+        loop {
+            let began = pace.turn().await;
+            if began >= window.until || !self.once(window.contains(began).then_some(began)).await {
+                return Ok(self.tally);
+            }
         }
-    };
-    if tally.judge(reply)
-        && let Some(began) = began
-    {
-        let refused = answer::refused(reply.body, events);
-        for _ in 0..refused {
-            tally.error(|| answer::quote(reply.body));
-        }
-        tally.latency(began.elapsed());
-        tally.requests += 1;
-        tally.events += events - refused.min(events);
     }
-    true
+
+    async fn use_up(
+        mut self,
+        left: Arc<AtomicU64>,
+        sent: Arc<dyn Fn(u64) + Send + Sync>,
+    ) -> Result<Tally> {
+        let claim = || left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+        while claim().is_ok() && self.once(Some(Instant::now())).await {
+            sent(self.events);
+        }
+        Ok(self.tally)
+    }
+
+    /// Sends one request, and counts it if `began` is set. Returns whether the connection works.
+    async fn once(&mut self, began: Option<Instant>) -> bool {
+        let reply = match self.wire.exchange(self.request.keyed()).await {
+            Ok(reply) => reply,
+            Err(error) => {
+                self.tally.error(|| error.to_string());
+                return false;
+            }
+        };
+        if self.tally.judge(reply)
+            && let Some(began) = began
+        {
+            self.tally.published(reply, self.events, began);
+        }
+        true
+    }
 }

@@ -41,17 +41,11 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
             report.put("plugin_call_us_per_event", time);
         }
     }
-    report.nodes = target.nodes().await;
     Ok(report)
 }
 
 /// Publishes through the API of another service, between two halves through the broker's own.
-async fn beside(
-    args: &BenchArgs,
-    target: &mut Target,
-    stage: &Stage,
-    door: Door,
-) -> Result<Report> {
+async fn beside(args: &BenchArgs, target: &Target, stage: &Stage, door: Door) -> Result<Report> {
     let (authority, events) = (target.authority(), args.events(args.batch()));
     let own = Request::publish(&authority, &door.own_path(stage), events);
     let other = door.publish(&authority, stage, events);
@@ -60,7 +54,6 @@ async fn beside(
     let mut report = send(args, target, other).await?;
     let after = send(&half, target, own).await?;
     door::put_beside(&mut report, &[before, after]);
-    report.nodes = target.nodes().await;
     Ok(report)
 }
 

@@ -31,18 +31,15 @@ const ENVELOPE_BYTES: usize = 256;
 /// door that is done through it, between two halves through the broker's own API.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
     let stage = target.stage(args, 1, args.plugin.is_some()).await?;
-    let mut report = match Api::of(args.door)? {
-        Api::Own => drained(args, target, &stage, Api::Own).await?,
-        other => {
-            let half = args.half();
-            let before = drained(&half, target, &stage, Api::Own).await?;
-            let mut report = drained(args, target, &stage, other).await?;
-            let after = drained(&half, target, &stage, Api::Own).await?;
-            door::put_beside(&mut report, &[before, after]);
-            report
-        }
-    };
-    report.nodes = target.nodes().await;
+    let api = Api::of(args.door)?;
+    if api == Api::Own {
+        return drained(args, target, &stage, api).await;
+    }
+    let half = args.half();
+    let before = drained(&half, target, &stage, Api::Own).await?;
+    let mut report = drained(args, target, &stage, api).await?;
+    let after = drained(&half, target, &stage, Api::Own).await?;
+    door::put_beside(&mut report, &[before, after]);
     Ok(report)
 }
 
@@ -54,13 +51,24 @@ async fn drained(args: &BenchArgs, target: &Target, stage: &Stage, api: Api) -> 
         api,
         ..drain(args, target, stage, filled.events)
     };
+    measure(args, target, &drain, filled.events, &filled).await
+}
+
+/// Measures a drain of `entries` entries. The report includes the errors of `before`.
+pub(crate) async fn measure(
+    args: &BenchArgs,
+    target: &Target,
+    drain: &Drain,
+    entries: u64,
+    before: &Tally,
+) -> Result<Report> {
     let meter = Meter::start(&target.probe).await?;
-    let (mut tally, elapsed) = drain.run(filled.events).await?;
+    let (mut tally, elapsed) = drain.run(entries).await?;
     let mut spent = meter.stop(&target.probe).await?;
     drain.progress.finish_and_clear();
     spent.elapsed = elapsed;
-    tally.errors += filled.errors;
-    tally.first_error = tally.first_error.or(filled.first_error);
+    tally.errors += before.errors;
+    tally.first_error = tally.first_error.or_else(|| before.first_error.clone());
     Ok(Report::new(args, &tally, &spent))
 }
 

@@ -1,8 +1,8 @@
 //! What one connection counted, and the sum of all.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
 
@@ -66,6 +66,19 @@ impl Tally {
             self.error(|| format!("status {}: {}", reply.status, answer::quote(reply.body)));
         }
         reply.status == 200
+    }
+
+    /// Counts a successful publish of `events` events, and returns how many were accepted.
+    pub(crate) fn published(&mut self, reply: Reply<'_>, events: u64, began: Instant) -> u64 {
+        let refused = answer::refused(reply.body, events);
+        for _ in 0..refused {
+            self.error(|| answer::quote(reply.body));
+        }
+        let accepted = events.saturating_sub(refused);
+        self.latency(began.elapsed());
+        self.requests += 1;
+        self.events += accepted;
+        accepted
     }
 
     /// A latency that so many percent of all stay under, in milliseconds; none if there is none.

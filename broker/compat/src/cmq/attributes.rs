@@ -10,12 +10,10 @@ use super::call::{Call, seconds};
 use super::fault::{Fault, Kind};
 use super::parameters::Parameters;
 use crate::aws::flag;
+use crate::aws::tags::is_reserved;
 
 /// Prefix of the labels that keep settings of CMQ which the broker does not follow.
 const KEPT: &str = "qcs:";
-
-/// Prefix of the labels that keep settings of AWS.
-const OF_AWS: &str = "aws:";
 
 /// Whether messages are traced. It is only stored: `millrace explain` always works.
 const TRACE: &str = "trace";
@@ -152,8 +150,8 @@ pub(super) fn set_labels(labels: &mut Labels, given: &Parameters) -> Result<(), 
         let Some(key) = text("TagKey") else {
             break;
         };
-        if !is_tag(key) {
-            let advice = format!("tags that begin with {KEPT} or {OF_AWS} are reserved");
+        if is_reserved(key) {
+            let advice = format!("tags that begin with {KEPT} or aws: are reserved");
             return Err(given.fault("tags", &Kind::RANGE, advice));
         }
         let value = text("TagValue").unwrap_or_default();
@@ -162,13 +160,9 @@ pub(super) fn set_labels(labels: &mut Labels, given: &Parameters) -> Result<(), 
     Ok(())
 }
 
-fn is_tag(key: &str) -> bool {
-    !key.starts_with(KEPT) && !key.starts_with(OF_AWS)
-}
-
 /// The tags among the labels.
 pub(super) fn tags(labels: &Labels) -> Value {
-    let tags = labels.0.iter().filter(|(key, _)| is_tag(key));
+    let tags = labels.0.iter().filter(|(key, _)| !is_reserved(key));
     let tags = tags.map(|(key, value)| json!({ "tagKey": key, "tagValue": value }));
     tags.collect()
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use millrace_gateway::AdapterRequest;
-use millrace_model::{Name, Receipt, Refusal, limit};
+use millrace_model::{Name, Refusal, limit};
 use millrace_service::{Principal, ReceiveRequest, ServiceError, SettleAction};
 use serde::Deserialize;
 use serde_json::json;
@@ -64,10 +64,8 @@ pub(super) async fn receive(
     };
     let begun = Instant::now();
     let left = || visit.left(begun);
-    let service = visit.service();
-    let received = service
-        .messaging()
-        .receive(&principal, queue.as_str(), request, left);
+    let messaging = visit.service().messaging();
+    let received = messaging.receive(&principal, queue.as_str(), request, left);
     let received = received.await?;
     let mut text = Vec::with_capacity(received.bytes);
     text.extend_from_slice(b"{\"value\":[");
@@ -120,15 +118,10 @@ pub(super) async fn settle(
             }
         }
     };
-    let receipts = lock_tokens
-        .iter()
-        .map(|token| token.parse::<Receipt>().ok());
-    let (queue, receipts) = (queue.as_str(), receipts.collect());
-    let settled = service
-        .messaging()
-        .settle(principal, queue, receipts, settling)
-        .await?;
-    Ok(told(lock_tokens, settled.failed))
+    let receipts = lock_tokens.iter().map(|it| it.parse().ok()).collect();
+    let messaging = service.messaging();
+    let settled = messaging.settle(principal, queue.as_str(), receipts, settling);
+    Ok(told(lock_tokens, settled.await?.failed))
 }
 
 /// Tells what became of each lock.

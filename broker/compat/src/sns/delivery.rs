@@ -177,10 +177,8 @@ impl Policy {
     /// What is wrong with the rate or the media type.
     pub(super) fn check_requests(&self) -> Result<(), String> {
         let most = limit::EVENTS_PER_SECOND_MAX;
-        if self
-            .per_second()
-            .is_some_and(|rate| rate == 0 || rate > most)
-        {
+        let rate = self.per_second();
+        if rate.is_some_and(|rate| rate == 0 || rate > most) {
             return Err(format!("maxReceivesPerSecond must be 1 to {most}"));
         }
         let is_header = |text: &str| {

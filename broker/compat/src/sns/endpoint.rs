@@ -4,8 +4,6 @@
 //! messages until the endpoint follows the link in the question. The link has a signed token, so
 //! the broker stores nothing about the question.
 
-use std::sync::Arc;
-
 use millrace_gateway::{rfc3339, seal_push_headers};
 use millrace_model::access::{Action, Resource};
 use millrace_model::catalog::{Queue, Subscription, Topic};
@@ -304,13 +302,10 @@ pub(super) async fn ask(
     let token = token(call, topic.name.as_str(), name)?;
     let event = event(call, (topic, name), (question, &token));
     let own = queue_name(name)?;
-    let queue: Arc<Queue> = call
-        .messaging()
-        .queue_for_events(Principal::BROKER, own.as_str())
-        .await?;
-    let sent = call
-        .messaging()
-        .send(&queue, vec![Ok(Incoming::new(event))], Options::default());
+    let (messaging, events) = (call.messaging(), vec![Ok(Incoming::new(event))]);
+    let queue = messaging.queue_for_events(Principal::BROKER, own.as_str());
+    let queue = queue.await?;
+    let sent = messaging.send(&queue, events, Options::default());
     for (_, result) in sent.await?.events() {
         if let Err(denied) = &result.result {
             return Err(denied.clone().into());
@@ -373,9 +368,8 @@ fn event(
 /// A token that names the subscription to confirm and its own expiry time.
 fn token(call: &Call, topic: &str, name: &Name) -> Result<String, Fault> {
     let until = call.now().plus_ms(CONFIRM_MS);
-    let stamp = &call
-        .auth()
-        .stamp(&ConfirmToken::text(topic, name.as_str(), until))?;
+    let text = ConfirmToken::text(topic, name.as_str(), until);
+    let stamp = &call.auth().stamp(&text)?;
     let id = &name.as_str().replace('-', "");
     Ok(ConfirmToken { id, until, stamp }.to_string())
 }

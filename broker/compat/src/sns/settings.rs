@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::cursor::Run;
+use millrace_model::filter::FilterConfig;
 use millrace_model::notification::unsubscribe_text;
 use millrace_model::subscription::{Destinations, OnFailure};
 use millrace_model::{Labels, Name, Notification, SubscriptionConfig, document};
@@ -72,10 +73,8 @@ fn notification(call: &Call, topic: &Topic, name: &Name, protocol: &str) -> Noti
     let base = &call.asked.base_url;
     let link = format!("{base}/?Action=Unsubscribe&SubscriptionArn={arn}");
     // Where the nodes share no secret, only a signed request ends the subscription.
-    let stamp = call
-        .auth()
-        .stamp(&unsubscribe_text(topic_name, name.as_str()));
-    let link = match stamp {
+    let text = unsubscribe_text(topic_name, name.as_str());
+    let link = match call.auth().stamp(&text) {
         Ok(stamp) => format!("{link}&Token={stamp}"),
         Err(_) => link,
     };
@@ -176,17 +175,10 @@ pub(super) fn have_same_attributes(one: &SubscriptionConfig, other: &Subscriptio
 }
 
 /// The filter that the labels of a subscription say.
-fn filter_of(
-    config: &SubscriptionConfig,
-) -> Result<Option<millrace_model::filter::FilterConfig>, String> {
+fn filter_of(config: &SubscriptionConfig) -> Result<Option<FilterConfig>, String> {
     let kept = |name| config.labels.get(&label(name));
-    match kept(filter::NAME) {
-        Some(policy) => {
-            let scope = kept(filter::SCOPE).unwrap_or(filter::ATTRIBUTES);
-            filter::filter(policy, scope)
-        }
-        None => Ok(None),
-    }
+    let scope = kept(filter::SCOPE).unwrap_or(filter::ATTRIBUTES);
+    kept(filter::NAME).map_or(Ok(None), |policy| filter::filter(policy, scope))
 }
 
 fn flag(value: &str) -> Result<bool, String> {
@@ -254,13 +246,13 @@ pub(super) fn of(
     let is_raw = config.notification.as_ref().is_none_or(|it| it.raw);
     let account = &call.settings.account;
     let was_signed = !is_web || is_guarded(config);
+    let arn = call.subscription_arn(topic_name, name);
+    let principal = format!("arn:aws:iam::{account}:root");
+    let effective = || delivery_policy(topic, config).shown_complete();
     let all = [
         ("ConfirmationWasAuthenticated", Some(was_signed.to_string())),
         (delivery::NAME, own_policy.map(|it| it.shown())),
-        (
-            "EffectiveDeliveryPolicy",
-            is_web.then(|| delivery_policy(topic, config).shown_complete()),
-        ),
+        ("EffectiveDeliveryPolicy", is_web.then(effective)),
         (ENDPOINT, Some(endpoint)),
         (filter::NAME, policy),
         (filter::SCOPE, scope),
@@ -269,14 +261,8 @@ pub(super) fn of(
         ("Protocol", Some(protocol)),
         (RAW, Some(is_raw.to_string())),
         (redrive::NAME, kept(redrive::NAME)),
-        (
-            "SubscriptionArn",
-            Some(call.subscription_arn(topic_name, name)),
-        ),
-        (
-            "SubscriptionPrincipal",
-            Some(format!("arn:aws:iam::{account}:root")),
-        ),
+        ("SubscriptionArn", Some(arn)),
+        ("SubscriptionPrincipal", Some(principal)),
         ("SubscriptionRoleArn", kept("SubscriptionRoleArn")),
         ("TopicArn", Some(call.topic_arn(topic_name))),
     ];

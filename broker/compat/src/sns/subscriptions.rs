@@ -54,14 +54,11 @@ pub(super) async fn find(
     topic: &Name,
     name: &Name,
 ) -> Result<(Arc<Topic>, Arc<Subscription>), Fault> {
-    let subscription = call
-        .catalog()
-        .subscription(principal, topic.as_str(), name.as_str());
+    let catalog = call.catalog();
+    let subscription = catalog.subscription(principal, topic.as_str(), name.as_str());
     let subscription = subscription.await.map_err(gone)?;
     // The settings of its topic hold for the subscription.
-    let topic = call
-        .catalog()
-        .get::<Topic>(Principal::BROKER, topic.as_str());
+    let topic = catalog.get::<Topic>(Principal::BROKER, topic.as_str());
     Ok((topic.await.map_err(gone)?, subscription))
 }
 

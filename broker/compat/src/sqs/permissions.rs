@@ -90,10 +90,8 @@ pub(super) async fn remove(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let guarded = asked(call, &request)?;
     let policy = call.auth().resource_policy(call.principal, &guarded.owner);
-    if policy
-        .await
-        .is_err_and(|it| it.code() == "policy_not_found")
-    {
+    let policy = policy.await;
+    if policy.is_err_and(|it| it.code() == "policy_not_found") {
         return Err(Fault::value("Label", &request.label, "can't find label."));
     }
     guarded.remove(&request).await?;

@@ -105,11 +105,8 @@ pub(super) fn set_redrive(
     }
     let policy = Redrive::parse(call, text)?;
     if is_former_source(call, queue, &policy.target) {
-        return Err(Fault::value(
-            REDRIVE,
-            text,
-            &not_allowed(policy.target.as_str()),
-        ));
+        let reason = not_allowed(policy.target.as_str());
+        return Err(Fault::value(REDRIVE, text, &reason));
     }
     // A queue that is its own dead-letter queue keeps its messages, like one without any.
     if policy.target.as_str() != queue {

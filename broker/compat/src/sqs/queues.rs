@@ -340,10 +340,8 @@ pub(super) async fn purge(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
     strict::purge(call, name).await?;
-    call.messaging()
-        .purge(call.principal, name, None)
-        .await
-        .map_err(unnamed)?;
+    let purged = call.messaging().purge(call.principal, name, None).await;
+    purged.map_err(unnamed)?;
     Ok(Output::nothing())
 }
 

@@ -179,7 +179,6 @@ impl Receive {
             let reason = format!("Must be >= 0 and <= {WAIT_SECONDS_MAX}, if provided.");
             return Err(Fault::value("WaitTimeSeconds", wait, &reason));
         }
-
         Ok(ReceiveRequest {
             max: u32::try_from(max).unwrap_or(1),
             wait_seconds: self.wait_time_seconds.and_then(|it| it.try_into().ok()),

@@ -62,11 +62,9 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
     let queue = call.queue_name(several.queue_url.as_deref())?;
     let receipts = several.entries.iter().map(|entry| entry.receipt().ok());
     let settling = SettleAction::Ack { is_late: true };
-    let settled = call
-        .messaging()
-        .settle(call.principal, queue, receipts.collect(), settling)
-        .await?;
-    let mut failed = settled.failed.into_iter().peekable();
+    let messaging = call.messaging();
+    let settled = messaging.settle(call.principal, queue, receipts.collect(), settling);
+    let mut failed = settled.await?.failed.into_iter().peekable();
     let results = (0..).zip(several.entries).map(|(place, entry)| {
         let failed = failed.next_if(|(at, _)| *at == place);
         match failed {
