@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use crate::args::Door;
-use crate::report::Report;
+use crate::report::{Report, mean};
 use crate::request::{Events, Request, data};
 use crate::stage::Stage;
 use crate::token;
@@ -124,13 +124,10 @@ pub(crate) fn put_beside(report: &mut Report, [before, after]: &[Report; 2]) {
     report.add_errors_of(after);
     let rate = f64::midpoint(before.events_per_second, after.events_per_second);
     report.put("own_events_per_second", rate);
-    let own = before
-        .server_cpu_us_per_event
-        .zip(after.server_cpu_us_per_event);
-    let Some((own, cpu)) = own.zip(report.server_cpu_us_per_event) else {
+    let [before, after] = [before, after].map(|it| it.server_cpu_us_per_event);
+    let Some((own, cpu)) = mean(before, after).zip(report.server_cpu_us_per_event) else {
         return;
     };
-    let own = f64::midpoint(own.0, own.1);
     report.put("own_server_cpu_us_per_event", own);
     report.put("more_server_cpu_us_per_event", cpu - own);
     if own > 0.0 {

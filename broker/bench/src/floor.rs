@@ -22,7 +22,7 @@ use millrace_cli::process::Process;
 use crate::args::BenchArgs;
 use crate::probe::Probe;
 use crate::publish::{hammer, load};
-use crate::report::Report;
+use crate::report::{Report, mean};
 use crate::request::Request;
 
 /// The command with which this program starts itself as the floor server.
@@ -60,29 +60,18 @@ pub(crate) fn put_beside(args: &BenchArgs, report: &mut Report, halves: &[Report
 }
 
 fn put_latency(report: &mut Report, [before, after]: &[Report; 2]) {
-    let percentiles = [
-        ("floor_p50_ms", before.p50_ms, after.p50_ms),
-        ("floor_p99_ms", before.p99_ms, after.p99_ms),
-    ];
-    for (name, before, after) in percentiles {
-        if let Some((before, after)) = before.zip(after) {
-            report.put(name, f64::midpoint(before, after));
-        }
-    }
+    report.put_some("floor_p50_ms", mean(before.p50_ms, after.p50_ms));
+    report.put_some("floor_p99_ms", mean(before.p99_ms, after.p99_ms));
 }
 
 fn put_rate(args: &BenchArgs, report: &mut Report, [before, after]: &[Report; 2]) {
     let floor = f64::midpoint(before.requests_per_second, after.requests_per_second);
     report.put("floor_requests_per_second", floor);
-    let cpu = before
-        .server_cpu_us_per_event
-        .zip(after.server_cpu_us_per_event);
-    if let Some((before, after)) = cpu {
-        #[expect(clippy::cast_precision_loss, reason = "a batch is at most 1000")]
-        let requests = args.batch() as f64;
-        let cpu = f64::midpoint(before, after) * requests;
-        report.put("floor_cpu_us_per_request", cpu);
-    }
+    let [before, after] = [before, after].map(|it| it.server_cpu_us_per_event);
+    #[expect(clippy::cast_precision_loss, reason = "a batch is at most 1000")]
+    let batch = args.batch() as f64;
+    let cpu = mean(before, after).map(|cpu| cpu * batch);
+    report.put_some("floor_cpu_us_per_request", cpu);
     if floor > 0.0 {
         report.put("ratio", report.requests_per_second / floor);
     }

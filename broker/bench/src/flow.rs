@@ -64,9 +64,7 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     }
     let mut report = Report::new(args, &tally, &spent);
     for (name, percent) in [("received_p50_ms", 50.0), ("received_p99_ms", 99.0)] {
-        if let Some(ms) = tally.received_percentile_ms(percent) {
-            report.put(name, ms);
-        }
+        report.put_some(name, tally.received_percentile_ms(percent));
     }
     put_extras(args, &mut report, &published, spent.elapsed);
     Ok(report)
@@ -81,9 +79,7 @@ fn put_extras(args: &BenchArgs, report: &mut Report, published: &Tally, elapsed:
         report.put("queues", per(args.queues() as u64, 1.0));
     }
     for (name, percent) in [("publish_p50_ms", 50.0), ("publish_p99_ms", 99.0)] {
-        if let Some(ms) = published.percentile_ms(percent) {
-            report.put(name, ms);
-        }
+        report.put_some(name, published.percentile_ms(percent));
     }
 }
 

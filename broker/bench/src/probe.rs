@@ -3,11 +3,10 @@
 use std::fs;
 
 use anyhow::{Context, Result};
-use hyper::Method;
 use rustix::param::{clock_ticks_per_second, page_size};
 
 use crate::token;
-use millrace_cli::client::{Endpoint, Payload};
+use millrace_cli::client::Endpoint;
 
 /// Where the usage of a server can be read.
 #[derive(Debug, Clone)]
@@ -34,15 +33,9 @@ impl Probe {
         match self {
             Self::Process(id) => of_process(*id),
             Self::Metrics(url) => {
-                let answer = token::client(url)?
-                    .send(
-                        Method::GET,
-                        Endpoint::of(["metrics"]),
-                        &[],
-                        Payload::empty(),
-                    )
-                    .await?;
-                Ok(of_metrics(&String::from_utf8_lossy(&answer.body)))
+                let mut client = token::client(url)?;
+                let text = client.get_text(Endpoint::of(["metrics"])).await?;
+                Ok(of_metrics(&text))
             }
         }
     }

@@ -30,16 +30,12 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
             "events_per_second_without_plugin",
             without.events_per_second,
         );
-        if let (Some(with), Some(without)) = (
-            report.server_cpu_us_per_event,
-            without.server_cpu_us_per_event,
-        ) {
-            report.put("plugin_cpu_us_per_event", with - without);
-        }
+        let [with, without] = [&report, &without].map(|it| it.server_cpu_us_per_event);
+        let more = with.zip(without).map(|(with, without)| with - without);
+        report.put_some("plugin_cpu_us_per_event", more);
         let metrics = target.client.get_text(Endpoint::of(["metrics"])).await?;
-        if let Some(time) = probe::call_us_per_event(&metrics, with_plugin.topic()) {
-            report.put("plugin_call_us_per_event", time);
-        }
+        let time = probe::call_us_per_event(&metrics, with_plugin.topic());
+        report.put_some("plugin_call_us_per_event", time);
     }
     Ok(report)
 }

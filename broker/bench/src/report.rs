@@ -75,6 +75,13 @@ impl Report {
         self.extra.insert(name.to_owned(), json!(rounded(value)));
     }
 
+    /// Adds a figure, if it could be measured.
+    pub(crate) fn put_some(&mut self, name: &str, value: Option<f64>) {
+        if let Some(value) = value {
+            self.put(name, value);
+        }
+    }
+
     /// Counts the failures of another run as well.
     pub(crate) fn add_errors_of(&mut self, other: &Self) {
         self.errors += other.errors;
@@ -122,6 +129,11 @@ pub(crate) fn per(count: u64, seconds: f64) -> f64 {
     } else {
         0.0
     }
+}
+
+/// The mean of two figures, if both could be measured.
+pub(crate) fn mean(one: Option<f64>, other: Option<f64>) -> Option<f64> {
+    Some(f64::midpoint(one?, other?))
 }
 
 /// Memory in MiB.

@@ -12,6 +12,7 @@ use millrace_model::{Account, BoxFuture};
 use millrace_service::{Principal, Who};
 use serde_json::{Map, Value, json};
 
+use crate::action::response;
 use crate::aws::action::{Action, Output};
 use crate::aws::call::{Call, Input, Place};
 use crate::aws::fault::{Fault, Kind};
@@ -123,15 +124,9 @@ async fn certificate(visit: &AdapterRequest) -> AdapterResponse {
 
 /// The response of SQS to a request that names no operation.
 fn unknown_operation() -> AdapterResponse {
-    let mut response = Response::new(Bytes::from_static(b"<UnknownOperationException/>\n"));
-    *response.status_mut() = StatusCode::NOT_FOUND;
-    let kind = HeaderValue::from_static("text/xml");
-    response.headers_mut().insert(CONTENT_TYPE, kind);
-    AdapterResponse {
-        action: None,
-        problem: Some("not_found".to_owned()),
-        response,
-    }
+    let body = Bytes::from_static(b"<UnknownOperationException/>\n");
+    let problem = Some("not_found".to_owned());
+    response(None, problem, StatusCode::NOT_FOUND, "text/xml", body)
 }
 
 async fn respond(settings: Arc<Settings>, mut visit: AdapterRequest) -> AdapterResponse {
@@ -359,17 +354,11 @@ fn write(
             ("application/json", text.into())
         }
     };
-    let mut response = Response::new(body);
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    let mut answer = response(action.map(|it| it.name), problem, status, media_type, body);
+    let headers = answer.response.headers_mut();
     headers.insert(REQUEST_ID, request.clone());
     if let Some(error) = error.and_then(|error| HeaderValue::try_from(error).ok()) {
         headers.insert(ERROR, error);
     }
-    AdapterResponse {
-        action: action.map(|action| action.name),
-        problem,
-        response,
-    }
+    answer
 }

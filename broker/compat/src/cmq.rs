@@ -252,10 +252,7 @@ fn find(api: Api, name: &str) -> Result<&'static Action, Fault> {
         Api::Tdmq => TDMQ,
     };
     // The SDK for Java sends `ClearSUbscriptionFIlterTags`.
-    let is_it = |action: &&Action| {
-        let own = action.name.split_once(':');
-        own.is_some_and(|(_, it)| it.eq_ignore_ascii_case(name))
-    };
+    let is_it = |action: &&Action| action.short().eq_ignore_ascii_case(name);
     all.iter().find(is_it).ok_or_else(|| {
         let advice = "broker/docs/migrate/cmq.md lists all actions";
         Fault::of(name, &Kind::ACTION, advice)

@@ -7,13 +7,13 @@
 mod consume;
 
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http::{HeaderValue, Method, Response, StatusCode};
+use http::{Method, StatusCode};
 use millrace_gateway::{AdapterRequest, AdapterResponse, status};
 use millrace_service::{Principal, ServiceError};
 use serde_json::json;
 
+use crate::action::response;
 use crate::caller;
 
 /// What paths begin with, and what stands between a topic and its subscription.
@@ -85,15 +85,8 @@ pub(crate) async fn answer(mut visit: AdapterRequest) -> AdapterResponse {
             (status(&denied), told.to_string().into())
         }
     };
-    let mut response = Response::new(body);
-    *response.status_mut() = status;
-    let media_type = HeaderValue::from_static("application/json; charset=utf-8");
-    response.headers_mut().insert(CONTENT_TYPE, media_type);
-    AdapterResponse {
-        action: asked.map(|asked| asked.action),
-        problem,
-        response,
-    }
+    let media_type = "application/json; charset=utf-8";
+    response(asked.map(|it| it.action), problem, status, media_type, body)
 }
 
 /// An error in the form of Azure. Its code is ours.
@@ -111,10 +104,8 @@ async fn run(
         return publish(visit, principal, asked.topic).await;
     }
     let (topic, subscription) = (asked.topic, asked.subscription);
-    let service = visit.service();
-    let queue = service
-        .catalog()
-        .queue_of_subscription(principal, topic, subscription);
+    let catalog = visit.service().catalog();
+    let queue = catalog.queue_of_subscription(principal, topic, subscription);
     let queue = queue.await?;
     match asked.action {
         "event-grid:receive" => consume::receive(visit, principal, &queue).await,
@@ -129,10 +120,8 @@ async fn publish(
     topic: &str,
 ) -> Result<Bytes, ServiceError> {
     let service = visit.service().clone();
-    let topic = service
-        .messaging()
-        .topic_for_events(principal, topic)
-        .await?;
+    let topic = service.messaging().topic_for_events(principal, topic);
+    let topic = topic.await?;
     let place = format!("{TOPICS}{}", topic.name);
     let (events, options) = visit.events(&place).await?;
     let published = caller::publish(&service, principal, &topic, events, options).await?;

@@ -9,6 +9,7 @@
 //! This crate only translates: handlers call [`millrace_service::Service`], as the native routes
 //! do. The supported actions and their limits are documented in `broker/docs/migrate`.
 
+mod action;
 mod adapter;
 mod aws;
 mod caller;

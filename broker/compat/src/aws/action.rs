@@ -1,7 +1,6 @@
 //! Actions, and what they answer.
 
 use bytes::Bytes;
-use millrace_model::BoxFuture;
 use millrace_service::Charge;
 use serde::Serialize;
 
@@ -9,12 +8,7 @@ use super::call::Call;
 use super::fault::Fault;
 
 /// An action of the API.
-pub(crate) struct Action {
-    /// Service and name, as metrics have them: `sqs:SendMessage`.
-    pub(crate) name: &'static str,
-    /// Handles a request.
-    pub(crate) run: for<'a> fn(&'a Call) -> BoxFuture<'a, Result<Output, Fault>>,
-}
+pub(crate) type Action = crate::action::Action<Call, Result<Output, Fault>>;
 
 /// An answer: the JSON text of its shape. Clients of the query protocol get it as XML.
 #[derive(Debug)]
@@ -38,14 +32,5 @@ impl Output {
     /// An empty answer.
     pub(crate) fn nothing() -> Self {
         Self(Bytes::from_static(b"{}"))
-    }
-}
-
-impl Action {
-    /// The name without the service.
-    pub(crate) fn short(&self) -> &'static str {
-        self.name
-            .split_once(':')
-            .map_or(self.name, |(_, name)| name)
     }
 }

@@ -19,6 +19,9 @@ pub(crate) use attribute::{Attribute, Attributes};
 pub(crate) use digest::{hex, md5, of_attributes};
 pub(crate) use millrace_model::event::message::data;
 
+/// Longest `MessageGroupId` and `MessageDeduplicationId`, in bytes.
+const ID_BYTES_MAX: usize = 128;
+
 /// Upper bound for a stored event without its data and `messageattributes`: ten extensions that
 /// escaping doubles, and the context attributes.
 const OTHER_BYTES_MAX: usize = 22 * limit::ATTRIBUTE_BYTES_MAX;
@@ -45,6 +48,16 @@ pub(crate) fn event(
         data,
         ..Event::default()
     }
+}
+
+/// The first of a message's deduplication id and group id that is invalid, with its name.
+pub(crate) fn invalid_id(ids: [&Option<String>; 2]) -> Option<(&'static str, &String)> {
+    let is_id = |id: &str| {
+        (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_graphic())
+    };
+    let names = ["MessageDeduplicationId", "MessageGroupId"];
+    let mut all = names.into_iter().zip(ids);
+    all.find_map(|(name, id)| Some((name, id.as_ref().filter(|id| !is_id(id))?)))
 }
 
 /// Adds attributes to an event that has its data.

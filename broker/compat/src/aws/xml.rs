@@ -83,10 +83,9 @@ pub(crate) fn refusal(
 
 fn member(text: &mut String, action: &str, name: &str, value: &Value) {
     let item = ITEMS.iter().find(|(own, _)| *own == name);
-    let item = item.map_or(name, |(_, item)| *item).to_owned();
     let item = match name {
         "Successful" => format!("{action}ResultEntry"),
-        _ => item,
+        _ => item.map_or(name, |(_, item)| *item).to_owned(),
     };
     match value {
         Value::Null => {}
@@ -167,15 +166,11 @@ pub(crate) fn element(text: &mut String, name: &str, value: &str) {
 }
 
 fn open(text: &mut String, name: &str) {
-    text.push('<');
-    text.push_str(name);
-    text.push('>');
+    text.extend(["<", name, ">"]);
 }
 
 fn close(text: &mut String, name: &str) {
-    text.push_str("</");
-    text.push_str(name);
-    text.push('>');
+    text.extend(["</", name, ">"]);
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! The forms of answers. Their status is always 200: SDKs take any other one for a broken network.
 
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Response};
+use http::{HeaderValue, StatusCode};
 use millrace_gateway::AdapterResponse;
 use serde_json::{Map, Value, json};
 
 use super::call::{Action, Api, Output};
 use super::fault::Fault;
+use crate::action::response;
 
 /// Answers the request of this id.
 pub(super) fn write(
@@ -18,22 +18,13 @@ pub(super) fn write(
 ) -> AdapterResponse {
     let problem = done.as_ref().err().map(|fault| fault.problem.clone());
     let id = id.to_str().unwrap_or_default();
-    let body = match api {
-        Api::Old => old(done, id),
-        Api::Cmq | Api::Tdmq => new(done, id),
-    };
-    let mut response = Response::new(body);
-    let media_type = HeaderValue::from_static(match api {
-        Api::Old => "application/json; charset=utf-8",
+    let (media_type, body) = match api {
+        Api::Old => ("application/json; charset=utf-8", old(done, id)),
         // Tencent's SDK for Python looks for an error only if the type has no parameters.
-        Api::Cmq | Api::Tdmq => "application/json",
-    });
-    response.headers_mut().insert(CONTENT_TYPE, media_type);
-    AdapterResponse {
-        action: action.map(|action| action.name),
-        problem,
-        response,
-    }
+        Api::Cmq | Api::Tdmq => ("application/json", new(done, id)),
+    };
+    let action = action.map(|action| action.name);
+    response(action, problem, StatusCode::OK, media_type, body)
 }
 
 fn old(done: Result<Output, Fault>, id: &str) -> Bytes {

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use bytes::Bytes;
-use millrace_model::{BoxFuture, Name, Timestamp};
+use millrace_model::{Name, Timestamp};
 use millrace_service::Charge;
 use serde::Serialize;
 
@@ -26,12 +26,7 @@ pub(super) enum Api {
 }
 
 /// An action of the API.
-pub(super) struct Action {
-    /// Service and name, as metrics have them: `cmq:SendMessage`.
-    pub(super) name: &'static str,
-    /// Handles a request.
-    pub(super) run: for<'a> fn(&'a Call) -> BoxFuture<'a, Result<Output, Fault>>,
-}
+pub(super) type Action = crate::action::Action<Call, Result<Output, Fault>>;
 
 /// An answer: the JSON text of an object.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use super::message::check_batch;
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let handle = call.parameters.required("receiptHandle")?;
     match settled(call, &[handle]).await?.pop() {
-        Some((_, refusal)) => Err(refused_one(refusal)),
+        Some((_, refusal)) => Err(Fault::from(ServiceError::from(refusal))),
         None => Ok(Output::nothing()),
     }
 }
@@ -29,7 +29,7 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
         _ => &Kind::SOME_FAILED,
     };
     let failed = refused.into_iter().map(|(place, refusal)| {
-        let fault = refused_one(refusal);
+        let fault = Fault::from(ServiceError::from(refusal));
         Failed {
             code: fault.kind.code,
             message: fault.message(),
@@ -45,13 +45,7 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
 async fn settled(call: &Call, handles: &[&str]) -> Result<Vec<(u32, Refusal)>, Fault> {
     let queue = call.parameters.required("queueName")?;
     let receipts = handles.iter().map(|handle| handle.parse::<Receipt>().ok());
-    let receipts = receipts.collect();
-    let settled = call
-        .messaging()
-        .settle(call.principal, queue, receipts, SettleAction::ACK);
+    let (messaging, receipts) = (call.messaging(), receipts.collect());
+    let settled = messaging.settle(call.principal, queue, receipts, SettleAction::ACK);
     Ok(settled.await?.failed)
-}
-
-fn refused_one(refusal: Refusal) -> Fault {
-    ServiceError::from(refusal).into()
 }

@@ -53,11 +53,8 @@ impl Parameters {
     pub(super) fn of_json(text: &[u8]) -> Result<Self, Fault> {
         let mut all = Self::default();
         let value = document::parameter(text).map_err(|error| {
-            Fault::of(
-                "the body",
-                &Kind::MALFORMED,
-                format!("invalid JSON: {error}"),
-            )
+            let advice = format!("invalid JSON: {error}");
+            Fault::of("the body", &Kind::MALFORMED, advice)
         })?;
         if !value.is_object() {
             let advice = "it must be a JSON object with the parameters";
@@ -104,8 +101,7 @@ impl Parameters {
 
     /// The same under the names of the older API, which begin with small letters.
     pub(super) fn small(self) -> Self {
-        let small = |(name, value): (String, String)| {
-            let mut name = name;
+        let small = |(mut name, value): (String, String)| {
             if let Some(first) = name.get_mut(..1) {
                 first.make_ascii_lowercase();
             }

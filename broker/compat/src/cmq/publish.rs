@@ -25,10 +25,8 @@ pub(super) async fn publish_batch(call: &Call) -> Result<Output, Fault> {
 /// Publishes messages, and gives their ids.
 async fn published(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
     let name = call.parameters.required("topicName")?;
-    let topic = call
-        .messaging()
-        .topic_for_events(call.principal, name)
-        .await?;
+    let topic = call.messaging().topic_for_events(call.principal, name);
+    let topic = topic.await?;
     let marks = marks(call, &topic)?;
     let place = format!("/topics/{name}");
     let place = (place.as_str(), topic.settings.config.event_bytes_max());

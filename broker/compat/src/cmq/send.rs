@@ -41,10 +41,8 @@ pub(super) fn told_all(ids: &[String]) -> Output {
 async fn sent(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
     let given = &call.parameters;
     let name = given.required("queueName")?;
-    let queue = call
-        .messaging()
-        .queue_for_events(call.principal, name)
-        .await?;
+    let queue = call.messaging().queue_for_events(call.principal, name);
+    let queue = queue.await?;
     let delay = given.number::<u64>("delaySeconds", 0, DELAY_SECONDS_MAX);
     let delay = delay.map_err(|fault| fault.with_kind(&Kind::DELAY))?;
     let place = format!("/queues/{name}");

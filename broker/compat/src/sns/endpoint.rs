@@ -4,6 +4,8 @@
 //! messages until the endpoint follows the link in the question. The link has a signed token, so
 //! the broker stores nothing about the question.
 
+use std::sync::Arc;
+
 use millrace_gateway::{rfc3339, seal_push_headers};
 use millrace_model::access::{Action, Resource};
 use millrace_model::catalog::{Queue, Subscription, Topic};
@@ -118,10 +120,7 @@ pub(super) async fn change(
 /// Applies the `DeliveryPolicy` of a topic to the queues of its endpoints. The right to change the
 /// topic covers that, except where changing a queue is explicitly denied.
 pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), Fault> {
-    let topic = call
-        .catalog()
-        .get::<Topic>(Principal::BROKER, topic)
-        .await?;
+    let topic: Arc<Topic> = call.catalog().get(Principal::BROKER, topic).await?;
     let all = catalog::subscriptions(call, topic.name.as_str()).await?;
     for subscription in all {
         if !has_own_queue(call, &topic, &subscription) {

@@ -23,9 +23,6 @@ const ATTRIBUTES_MAX: usize = 50;
 /// Longest subject, in characters.
 const SUBJECT_MAX: usize = 99;
 
-/// Longest `MessageGroupId` and `MessageDeduplicationId`, in bytes.
-const ID_BYTES_MAX: usize = 128;
-
 /// How many sequence numbers each millisecond has.
 const NUMBERS_A_MS: u64 = 1_000_000;
 
@@ -95,19 +92,12 @@ impl Message {
 
     fn check_order(&self, topic: &Topic) -> Result<(), Fault> {
         let config = &topic.settings.config;
-        for (name, id) in [
-            ("MessageDeduplicationId", &self.message_deduplication_id),
-            ("MessageGroupId", &self.message_group_id),
-        ] {
-            let is_id = |id: &String| {
-                (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_graphic())
-            };
-            if id.as_ref().is_some_and(|id| !is_id(id)) {
-                return Err(fault::parameter(format!(
-                    "The {name} parameter can only include alphanumeric and punctuation \
-                     characters. 1 to 128 in length"
-                )));
-            }
+        let ids = [&self.message_deduplication_id, &self.message_group_id];
+        if let Some((name, _)) = message::invalid_id(ids) {
+            return Err(fault::parameter(format!(
+                "The {name} parameter can only include alphanumeric and punctuation \
+                 characters. 1 to 128 in length"
+            )));
         }
         let is_known = self.message_deduplication_id.is_some();
         let what = match config.key_required {

@@ -61,11 +61,8 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
         per_second: per_second.and_then(|rate| u32::try_from(rate).ok()),
         max: None,
     };
-    let sources = call
-        .catalog()
-        .dead_letter_sources(call.principal, queue)
-        .await;
-    if sources.map_err(resource)?.is_empty() {
+    let sources = call.catalog().dead_letter_sources(call.principal, queue);
+    if sources.await.map_err(resource)?.is_empty() {
         return Err(Fault::parameter(
             "Source queue must be configured as a Dead Letter Queue.",
         ));

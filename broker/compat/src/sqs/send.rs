@@ -28,9 +28,6 @@ const NOT_HERE: &str = "The request include parameter that is not valid for this
 /// Most attributes of a message.
 const ATTRIBUTES_MAX: usize = 10;
 
-/// Longest `MessageGroupId` and `MessageDeduplicationId`, in bytes.
-const ID_BYTES_MAX: usize = 128;
-
 /// The system attribute that a sender can set.
 const TRACE: &str = "AWSTraceHeader";
 
@@ -247,9 +244,8 @@ impl Message {
             ("authid", sender.map(str::to_owned)),
         ] {
             if let Some(value) = value {
-                event
-                    .extensions
-                    .push((name.to_owned(), Extension::Text(value)));
+                let extension = (name.to_owned(), Extension::Text(value));
+                event.extensions.push(extension);
             }
         }
         message::put(call.context().format(), &mut event, self.message_attributes);
@@ -320,19 +316,12 @@ impl Message {
 
     /// Checks the group id and the deduplication id. In a batch, one error fails the request.
     fn check_order(&self, queue: &Queue) -> Result<(), Fault> {
-        for (name, id) in [
-            ("MessageDeduplicationId", &self.message_deduplication_id),
-            ("MessageGroupId", &self.message_group_id),
-        ] {
-            let is_id = |id: &String| {
-                (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_graphic())
-            };
-            if let Some(id) = id.as_ref().filter(|id| !is_id(id)) {
-                return Err(Fault::parameter(format!(
-                    "Value {id} for parameter {name} is invalid. Reason: {name} can only include \
-                     alphanumeric and punctuation characters. 1 to 128 in length."
-                )));
-            }
+        let ids = [&self.message_deduplication_id, &self.message_group_id];
+        if let Some((name, id)) = message::invalid_id(ids) {
+            return Err(Fault::parameter(format!(
+                "Value {id} for parameter {name} is invalid. Reason: {name} can only include \
+                 alphanumeric and punctuation characters. 1 to 128 in length."
+            )));
         }
         let config = &queue.settings.config;
         // In a batch, SQS ignores a deduplication id for a standard queue.

@@ -93,12 +93,10 @@ pub(super) async fn extend_batch(call: &Call) -> Result<Output, Fault> {
     }
     for (seconds, entries) in by_seconds {
         let receipts = entries.iter().map(|(_, entry)| entry.receipt().ok());
-        let receipts = receipts.collect();
+        let (messaging, receipts) = (call.messaging(), receipts.collect());
         let is_late = true;
         let settling = SettleAction::Extend { seconds, is_late };
-        let settled = call
-            .messaging()
-            .settle(call.principal, queue, receipts, settling);
+        let settled = messaging.settle(call.principal, queue, receipts, settling);
         for (at, refusal) in settled.await?.failed {
             let (place, entry) = entries[at as usize];
             let fault = match refusal {

@@ -1,0 +1,40 @@
+//! Actions and their HTTP responses, as all protocols have them.
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Response, StatusCode};
+use millrace_gateway::AdapterResponse;
+use millrace_model::BoxFuture;
+
+/// An action of an API, which turns a call `C` into a result `R`.
+pub(crate) struct Action<C, R> {
+    /// Service and name, as metrics have them: `sqs:SendMessage`.
+    pub(crate) name: &'static str,
+    pub(crate) run: for<'a> fn(&'a C) -> BoxFuture<'a, R>,
+}
+
+impl<C, R> Action<C, R> {
+    /// The name without the service.
+    pub(crate) fn short(&self) -> &'static str {
+        self.name.split_once(':').map_or(self.name, |it| it.1)
+    }
+}
+
+/// A response. `action` and `problem` label the request in metrics.
+pub(crate) fn response(
+    action: Option<&'static str>,
+    problem: Option<String>,
+    status: StatusCode,
+    media_type: &'static str,
+    body: Bytes,
+) -> AdapterResponse {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let media_type = HeaderValue::from_static(media_type);
+    response.headers_mut().insert(CONTENT_TYPE, media_type);
+    AdapterResponse {
+        action,
+        problem,
+        response,
+    }
+}
