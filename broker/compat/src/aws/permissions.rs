@@ -64,11 +64,8 @@ impl Guarded<'_> {
     /// # Errors
     /// When the caller lacks the right, or the document is invalid or has an unsupported element.
     pub(crate) async fn read(&self, text: &str) -> Result<ResourcePolicyConfig, Fault> {
-        let service = self.call.service();
-        service
-            .auth()
-            .may_put_policy(self.call.principal, &self.owner)
-            .await?;
+        let (auth, principal) = (self.call.auth(), self.call.principal);
+        auth.may_put_policy(principal, &self.owner).await?;
         if text.trim().is_empty() {
             return Ok(ResourcePolicyConfig::default());
         }
@@ -95,24 +92,20 @@ impl Guarded<'_> {
         if let Some(problem) = config.problems(&self.owner).first() {
             return Err(wrong(&problem.detail));
         }
-        self.call.service().auth().check_policy_format(&config)?;
+        self.call.auth().check_policy_format(&config)?;
         Ok(config)
     }
 
     /// Stores a policy that `read` returned. An empty one deletes the present policy.
     pub(crate) async fn set(&self, config: ResourcePolicyConfig) -> Result<(), Fault> {
-        let (service, principal) = (self.call.service(), self.call.principal);
+        let (auth, principal) = (self.call.auth(), self.call.principal);
         let (owner, any) = (self.owner.clone(), Precondition::default());
         if config != ResourcePolicyConfig::default() {
-            let put = service
-                .auth()
-                .put_resource_policy(principal, owner, config, &any);
+            let put = auth.put_resource_policy(principal, owner, config, &any);
             put.await?;
             return Ok(());
         }
-        let deleted = service
-            .auth()
-            .delete_resource_policy(principal, owner, &any);
+        let deleted = auth.delete_resource_policy(principal, owner, &any);
         match deleted.await {
             Err(denied) if denied.code() != "policy_not_found" => Err(denied.into()),
             _ => Ok(()),
@@ -166,9 +159,9 @@ impl Guarded<'_> {
         &self,
         change: impl Fn(&mut Vec<Value>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let (service, principal) = (self.call.service(), self.call.principal);
+        let (auth, principal) = (self.call.auth(), self.call.principal);
         retry_conflicts(|| async {
-            let present = match service.auth().resource_policy(principal, &self.owner).await {
+            let present = match auth.resource_policy(principal, &self.owner).await {
                 Ok(policy) => Some(policy),
                 Err(denied) if denied.code() == "policy_not_found" => None,
                 Err(denied) => return Err(denied.into()),
@@ -182,20 +175,14 @@ impl Guarded<'_> {
             let unchanged =
                 present.map_or_else(absent, |policy| unchanged(policy.settings.version));
             let owner = self.owner.clone();
-            let changed = if statements.is_empty() {
-                let deleted = service
-                    .auth()
-                    .delete_resource_policy(principal, owner, &unchanged);
-                deleted.await
-            } else {
-                document["Statement"] = statements.into();
-                let config = self.convert(document.to_string())?;
-                let put = service
-                    .auth()
-                    .put_resource_policy(principal, owner, config, &unchanged);
-                put.await.map(drop)
-            };
-            Ok(changed?)
+            if statements.is_empty() {
+                let deleted = auth.delete_resource_policy(principal, owner, &unchanged);
+                return Ok(deleted.await?);
+            }
+            document["Statement"] = statements.into();
+            let config = self.convert(document.to_string())?;
+            let put = auth.put_resource_policy(principal, owner, config, &unchanged);
+            Ok(put.await.map(drop)?)
         })
         .await
     }
