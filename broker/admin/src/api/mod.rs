@@ -5,4 +5,6 @@ pub(crate) mod catalog;
 pub(crate) mod cluster;
 pub(crate) mod jobs;
 pub(crate) mod observe;
+mod param;
+pub(crate) mod reply;
 pub(crate) mod rollout;

@@ -1,18 +1,20 @@
 //! One route as the served document shows it.
 
 use http::Method;
-use millrace_gateway::http::query::{Kind, Param};
+use millrace_gateway::http::query::{Kind, Param, SEQUENCE_MAX};
 use millrace_gateway::http::route::Route;
 use millrace_gateway::http::shape::{CloudEvent, Gives, Takes};
 use millrace_gateway::problem::{PROBLEM_JSON, ProblemDocument, codes};
 use millrace_gateway::response::{BYTES, EVENTS, JSON, WASM};
+use millrace_model::limit;
 use utoipa::openapi::path::{
     Operation, OperationBuilder, Parameter, ParameterBuilder, ParameterIn,
 };
 use utoipa::openapi::request_body::{RequestBody, RequestBodyBuilder};
 use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, SchemaType, Type};
 use utoipa::openapi::{
-    ContentBuilder, Header, HeaderBuilder, Ref, RefOr, Required, Response, ResponseBuilder, Schema,
+    Content, ContentBuilder, Header, HeaderBuilder, Ref, RefOr, Required, Response,
+    ResponseBuilder, Schema,
 };
 use utoipa::{PartialSchema as _, ToSchema as _};
 
@@ -22,16 +24,9 @@ const UNREADABLE: [u16; 4] = [401, 403, 414, 431];
 
 /// The operation of a route.
 pub(super) fn of(route: &Route) -> Operation {
-    let tag = route
-        .path
-        .trim_start_matches("/v1")
-        .split('/')
-        .nth(1)
-        .unwrap_or("");
-    let tag = if route.path.starts_with("/v1") {
-        tag
-    } else {
-        "operations"
+    let tag = match route.path.strip_prefix("/v1") {
+        Some(rest) => rest.split('/').nth(1).unwrap_or(""),
+        None => "operations",
     };
     let mut operation = OperationBuilder::new()
         .operation_id(Some(route.id))
@@ -69,16 +64,10 @@ fn parameters(route: &Route) -> Vec<Parameter> {
             .max_length(Some(255))
             .pattern(Some("^[ -~]+$"));
         let key_about = "Accepts the request once within the window.";
-        let delay = ObjectBuilder::new()
-            .schema_type(Type::Integer)
-            .minimum(Some(0));
-        let delay = delay.maximum(Some(millrace_model::limit::DURATION_SECONDS_MAX as usize));
+        let delay = integer(0, limit::DURATION_SECONDS_MAX);
+        let delay_about = "Delays the events.";
         parameters.push(header("Idempotency-Key", key_about, key));
-        parameters.push(header(
-            "Millrace-Delay-Seconds",
-            "Delays the events.",
-            delay,
-        ));
+        parameters.push(header("Millrace-Delay-Seconds", delay_about, delay));
     }
     if matches!(route.takes, Takes::Component) && route.method == Method::PUT {
         let about = "Signature of the version in base64, for brokers that require signed plugins.";
@@ -102,16 +91,8 @@ fn path_parameter(name: &str) -> Parameter {
     let schema = match name {
         "version" => text().pattern(Some("^[A-Za-z0-9._+-]{1,64}$")).into(),
         "deployment" => text().pattern(Some("^(latest|[1-9][0-9]{0,8})$")).into(),
-        "sequence" => ObjectBuilder::new()
-            .schema_type(Type::Integer)
-            .minimum(Some(0))
-            .maximum(Some(millrace_gateway::http::query::SEQUENCE_MAX as usize))
-            .into(),
-        "node" => ObjectBuilder::new()
-            .schema_type(Type::Integer)
-            .minimum(Some(1))
-            .maximum(Some(millrace_service::NODE_MAX as usize))
-            .into(),
+        "sequence" => integer(0, SEQUENCE_MAX).into(),
+        "node" => integer(1, millrace_service::NODE_MAX).into(),
         "account" => account_number().into(),
         "collaborator" => text()
             .pattern(Some("^[0-9]{12}:[A-Za-z0-9_-][A-Za-z0-9._-]{0,242}$"))
@@ -131,11 +112,7 @@ fn query_parameter(param: &Param) -> Parameter {
     let words = |words: &'static [&'static str]| text().enum_values(Some(words.iter().copied()));
     let schema: Schema = match param.kind {
         Kind::Flag => ObjectBuilder::new().schema_type(Type::Boolean).into(),
-        Kind::Number(least, most) => {
-            let number = ObjectBuilder::new().schema_type(Type::Integer);
-            let number = number.minimum(Some(least as usize));
-            number.maximum(Some(most as usize)).into()
-        }
+        Kind::Number(least, most) => integer(least, most).into(),
         Kind::Word(known) => words(known).into(),
         Kind::Words(known) => ArrayBuilder::new()
             .items(words(known))
@@ -166,13 +143,26 @@ fn text() -> ObjectBuilder {
     ObjectBuilder::new().schema_type(Type::String)
 }
 
+fn integer(least: u64, most: u64) -> ObjectBuilder {
+    let integer = ObjectBuilder::new().schema_type(Type::Integer);
+    let integer = integer.minimum(Some(least as usize));
+    integer.maximum(Some(most as usize))
+}
+
+fn object() -> ObjectBuilder {
+    ObjectBuilder::new().schema_type(Type::Object)
+}
+
+fn content(schema: impl Into<RefOr<Schema>>) -> Content {
+    ContentBuilder::new().schema(Some(schema)).build()
+}
+
 fn anything() -> ObjectBuilder {
     ObjectBuilder::new().schema_type(SchemaType::AnyValue)
 }
 
 fn body(takes: Takes) -> Option<RequestBody> {
-    let content = |schema: RefOr<Schema>| ContentBuilder::new().schema(Some(schema)).build();
-    let bytes = || content(anything().into());
+    let bytes = || content(anything());
     let event = || RefOr::from(Ref::from_schema_name(CloudEvent::name()));
     const CODINGS: &str = "It may be encoded with gzip or zstd (`Content-Encoding`).";
     let builder = RequestBodyBuilder::new().description(Some(CODINGS));
@@ -186,7 +176,7 @@ fn body(takes: Takes) -> Option<RequestBody> {
                 Required::False
             };
             builder
-                .content(JSON, content(schema.into()))
+                .content(JSON, content(schema))
                 .required(Some(required))
                 .build()
         }
@@ -200,9 +190,9 @@ fn body(takes: Takes) -> Option<RequestBody> {
                     "A CloudEvent (structured, batched, or binary with ce- headers), or a plain body. {CODINGS}"
                 )))
                 .content("application/cloudevents+json", content(event()))
-                .content("application/cloudevents-batch+json", content(batch.into()))
-                .content(JSON, content(anything().into()))
-                .content("text/plain", content(text().into()))
+                .content("application/cloudevents-batch+json", content(batch))
+                .content(JSON, content(anything()))
+                .content("text/plain", content(text()))
                 .content("application/octet-stream", bytes())
                 .build()
         }
@@ -229,40 +219,27 @@ fn responses(route: &Route) -> Vec<(u16, RefOr<Response>)> {
 }
 
 fn given(route: &Route, gives: Gives) -> Option<(u16, ResponseBuilder)> {
-    let content = |schema: RefOr<Schema>| ContentBuilder::new().schema(Some(schema)).build();
+    let json = |about: &str, body: Content| described(about).content(JSON, body);
     let (status, mut response) = match gives {
         // These are further media types of the route's JSON answer, and are added to it below.
         Gives::Component | Gives::Stream => return None,
         Gives::Nothing(status) => (status, described("Done.")),
-        Gives::Object(status) => {
-            let object = ObjectBuilder::new().schema_type(Type::Object);
-            (
-                status,
-                described("The document.").content(JSON, content(object.into())),
-            )
-        }
+        Gives::Object(status) => (status, json("The document.", content(object()))),
         Gives::Text(media_types) => (200, text_in(media_types)),
         Gives::Bytes => {
             let bytes = described("The bytes, streamed.");
-            (200, bytes.content(BYTES, content(anything().into())))
+            (200, bytes.content(BYTES, content(anything())))
         }
         Gives::Json(status, shape) => {
             let schema = Ref::from_schema_name((shape.name)());
-            (
-                status,
-                described("Done.").content(JSON, content(schema.into())),
-            )
+            (status, json("Done.", content(schema)))
         }
     };
-    if route
-        .gives
-        .iter()
-        .any(|gives| matches!(gives, Gives::Component))
-    {
-        response = response.content(WASM, content(anything().into()));
+    if route.gives.iter().any(|it| matches!(it, Gives::Component)) {
+        response = response.content(WASM, content(anything()));
     }
     if route.gives.iter().any(|it| matches!(it, Gives::Stream)) {
-        response = response.content(EVENTS, content(of_stream().into()));
+        response = response.content(EVENTS, content(of_stream()));
     }
     if route.has_version && matches!(gives, Gives::Json(..)) {
         response = response.header("ETag", told("The version."));
@@ -273,14 +250,11 @@ fn given(route: &Route, gives: Gives) -> Option<(u16, ResponseBuilder)> {
 /// The parts of each event of a stream.
 fn of_stream() -> ObjectBuilder {
     let parts = ["id", "event", "data"].into_iter();
-    let event = ObjectBuilder::new().schema_type(Type::Object);
-    parts.fold(event, |event, part| event.property(part, text()))
+    parts.fold(object(), |event, part| event.property(part, text()))
 }
 
 /// A text in any of these media types.
 fn text_in(media_types: &[&str]) -> ResponseBuilder {
-    let object = || ObjectBuilder::new().schema_type(Type::Object);
-    let content = |schema: ObjectBuilder| ContentBuilder::new().schema(Some(schema)).build();
     let both = described("The text, in the format selected by `Accept`.");
     media_types.iter().fold(both, |response, media_type| {
         let schema = match *media_type {
@@ -310,8 +284,7 @@ fn refusal(status: u16) -> ResponseBuilder {
         about.push_str(&format!("\n- `{}`: {}", code.name, code.about));
     }
     let schema = Ref::from_schema_name(ProblemDocument::name());
-    let content = ContentBuilder::new().schema(Some(schema)).build();
-    let refused = described(&about).content(PROBLEM_JSON, content);
+    let refused = described(&about).content(PROBLEM_JSON, content(schema));
     match status {
         415 => refused.header("Accept-Encoding", told("The supported request encodings.")),
         429 | 503 => refused.header("Retry-After", told("Seconds to wait before retrying.")),

@@ -6,7 +6,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::account_client::{Client, operator, user};
-use super::matrix::needed;
+use super::matrix::{deletions_last, needed};
 use super::rig::Door;
 use super::strangers::closed;
 use super::users::{EVENT, body, path};
@@ -33,11 +33,8 @@ async fn furnish(client: &Client<'_>) {
 
 /// Asks every route, what deletes last, and tells who was refused for lack of rights.
 async fn refused(client: &Client<'_>, place: impl Fn(String) -> String) -> Vec<&'static str> {
-    let (last, first): (Vec<_>, Vec<_>) = routes::all()
-        .iter()
-        .partition(|route| route.method == "DELETE");
     let mut refused = Vec::new();
-    for route in first.into_iter().chain(last) {
+    for route in deletions_last() {
         let path = place(path(route));
         let asked = client.ask(route.method.as_str(), &path, body(route));
         // A stream has no end, and a refusal comes at once.
@@ -53,10 +50,7 @@ async fn refused(client: &Client<'_>, place: impl Fn(String) -> String) -> Vec<&
 }
 
 fn all_that(needs: impl Fn(&'static str) -> bool) -> Vec<&'static str> {
-    let (last, first): (Vec<_>, Vec<_>) = routes::all()
-        .iter()
-        .partition(|route| route.method == "DELETE");
-    let all = first.into_iter().chain(last).map(|route| route.id);
+    let all = deletions_last().into_iter().map(|route| route.id);
     all.filter(|id| needs(id)).collect()
 }
 
@@ -200,8 +194,8 @@ async fn a_body_can_name_nothing_of_another_account() {
     }
     let nowhere = operator(&door, "999999999999");
     for (path, status) in [("/v1/queues/q", 404), ("/v1/users/q", 404)] {
-        let refused = nowhere.put(path, &json!({})).await.expect(status);
-        assert_eq!(refused.code(), "account_not_found");
+        let refused = nowhere.put(path, &json!({})).await;
+        refused.fails(status, "account_not_found");
     }
 }
 
@@ -307,8 +301,8 @@ async fn an_account_has_limits_and_can_be_disabled_and_deleted() {
     let limits = json!({"limits": {"queues": 1, "requests_per_second": 2}});
     broker.put(&path, &limits).await.expect(200);
     shop.put("/v1/queues/a", &json!({})).await.expect(201);
-    let more = shop.put("/v1/queues/b", &json!({})).await.expect(409);
-    assert_eq!(more.code(), "limit_reached");
+    let more = shop.put("/v1/queues/b", &json!({})).await;
+    more.fails(409, "limit_reached");
     let mut codes = Vec::new();
     for _ in 0..3 {
         codes.push(shop.get("/v1/queues").await.code());
@@ -319,19 +313,18 @@ async fn an_account_has_limits_and_can_be_disabled_and_deleted() {
     let disabled = json!({"disabled": true});
     broker.put(&path, &disabled).await.expect(200);
     shop.get("/v1/queues").await.expect(401);
-    let in_use = broker.ask("DELETE", &path, "").await.expect(409);
-    assert_eq!(in_use.code(), "in_use");
+    broker.ask("DELETE", &path, "").await.fails(409, "in_use");
     let queue = format!("/v1/queues/{SHOP}:a");
     broker.ask("DELETE", &queue, "").await.expect(204);
     broker.ask("DELETE", &path, "").await.expect(204);
     shop.get("/v1/queues").await.expect(401);
     for wrong in ["12", DEFAULT, "12345678901x"] {
         let path = format!("/v1/accounts/{wrong}");
-        let refused = broker.put(&path, &json!({})).await.expect(400);
-        assert_eq!(refused.code(), "invalid_account");
+        let refused = broker.put(&path, &json!({})).await;
+        refused.fails(400, "invalid_account");
     }
     let two = operator(&door, SHOP).get("/v1/queues/222222222222:a").await;
-    assert_eq!(two.expect(400).code(), "invalid_account");
+    two.fails(400, "invalid_account");
 }
 
 #[tokio::test(start_paused = true)]
@@ -349,7 +342,7 @@ async fn an_account_holds_as_many_bytes_as_it_may() {
     send(to_queue).await.expect(200);
     tokio::time::sleep(Duration::from_secs(1)).await;
     for path in [to_queue, to_topic] {
-        assert_eq!(send(path).await.expect(429).code(), "account_full");
+        send(path).await.fails(429, "account_full");
     }
     // What others hold does not count.
     let own = operator(&door, "");
@@ -366,7 +359,7 @@ async fn an_account_holds_as_many_bytes_as_it_may() {
 async fn no_account_has_the_number_that_others_call_the_default_one() {
     let door = Door::with(closed());
     let (broker, path) = (operator(&door, ""), format!("/v1/accounts/{SHOP}"));
-    let service = door.gateway.state.service();
+    let service = door.service();
     let [number, other] = [SHOP, "333333333333"].map(|it| it.parse().expect("a number"));
     service
         .auth()

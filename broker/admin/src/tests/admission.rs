@@ -41,21 +41,15 @@ async fn publish(door: &Door, key: &str) -> Answer {
 #[tokio::test]
 async fn the_changed_event_is_judged_by_the_topic_and_stored() {
     let door = with_gate().await;
-    door.put(TOPIC, &json!({"key_required": true}))
-        .await
-        .expect(200);
-    let refused = publish(&door, "a").await.expect(422);
-    assert_eq!(refused.code(), "missing_partition_key");
+    door.update(TOPIC, &json!({"key_required": true})).await;
+    let refused = publish(&door, "a").await;
+    refused.fails(422, "missing_partition_key");
     admits(&door, "gate", json!({})).await.expect(200);
     publish(&door, "b").await.expect(200);
     let received = door.receive().await;
     assert_eq!(received.len(), 1);
     assert_eq!(received[0]["event"]["partitionkey"], "k");
-    let kept = door
-        .get(&format!("{TOPIC}/events"))
-        .await
-        .expect(200)
-        .json();
+    let kept = door.read(&format!("{TOPIC}/events")).await;
     assert_eq!(kept["items"][0]["event"], received[0]["event"]);
 }
 
@@ -65,9 +59,8 @@ async fn a_refusal_has_the_words_of_the_plugin_and_a_failure_admits_nothing() {
     admits(&door, "gate", json!({"do": "reject"}))
         .await
         .expect(200);
-    let refused = publish(&door, "a").await.expect(422);
-    assert_eq!(refused.code(), "refused_by_admission");
-    let refused = refused.json();
+    let refused = publish(&door, "a").await;
+    let refused = refused.fails(422, "refused_by_admission").json();
     let problem =
         json!({"pointer": "/data/total", "code": "no_total", "detail": "an order has a total"});
     assert_eq!(refused["errors"], json!([problem]));
@@ -76,8 +69,7 @@ async fn a_refusal_has_the_words_of_the_plugin_and_a_failure_admits_nothing() {
     admits(&door, "gate", json!({"do": "defer"}))
         .await
         .expect(200);
-    let failed = publish(&door, "a").await.expect(503);
-    assert_eq!(failed.code(), "admission_failed");
+    let failed = publish(&door, "a").await.fails(503, "admission_failed");
     assert_eq!(failed.headers["retry-after"], "5");
     assert!(door.receive().await.is_empty());
 }
@@ -115,24 +107,23 @@ async fn what_is_wrong_with_the_plugin_is_told_with_its_place() {
             "/admission/plugin/config/do",
         ),
     ] {
-        let wrong = admits(&door, plugin, config).await.expect(status);
-        assert_eq!(wrong.code(), code);
+        let wrong = admits(&door, plugin, config).await.fails(status, code);
         assert_eq!(wrong.json()["pointer"], place);
     }
-    let missing = admits(&door, "nobody", json!({})).await.expect(404);
-    assert_eq!(missing.code(), "plugin_not_found");
+    let missing = admits(&door, "nobody", json!({})).await;
+    missing.fails(404, "plugin_not_found");
     let plugin = json!({"name": "gate", "version": "1"});
     let subscription = json!({"plugin": plugin, "to": {"queue": "work"}});
     let path = format!("{TOPIC}/subscriptions/all");
-    let wrong = door.put(&path, &subscription).await.expect(422);
-    assert_eq!(wrong.code(), "wrong_world");
+    let wrong = door.put(&path, &subscription).await;
+    wrong.fails(422, "wrong_world");
 }
 
 #[tokio::test]
 async fn a_plugin_that_admits_events_is_in_use_and_compared_with_its_next_version() {
     let door = with_gate().await;
     admits(&door, "gate", json!({})).await.expect(200);
-    assert_eq!(door.delete(GATE).await.expect(409).code(), "in_use");
+    door.delete(GATE).await.fails(409, "in_use");
     let next = "/v1/plugins/gate/versions/2";
     let next = door.call("PUT", next, WASM, b"\0asm\x0d next admission".as_slice());
     let stored = next.await.expect(201).json();
@@ -141,9 +132,9 @@ async fn a_plugin_that_admits_events_is_in_use_and_compared_with_its_next_versio
         json!({"topic": "orders", "version": "1"})
     );
     assert_eq!(stored["permissions"]["world"], "admission");
-    let shown = door.get(TOPIC).await.expect(200).json();
+    let shown = door.read(TOPIC).await;
     let plugin = json!({"name": "gate", "version": "1", "config": {}});
     assert_eq!(shown["admission"], json!({ "plugin": plugin }));
-    door.put(TOPIC, &json!({})).await.expect(200);
+    door.update(TOPIC, &json!({})).await;
     door.delete(GATE).await.expect(204);
 }

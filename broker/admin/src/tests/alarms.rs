@@ -21,14 +21,14 @@ async fn an_alarm_on_a_series_that_is_gone_says_nothing_and_can_be_mended() {
         let proposal = Proposal::bare(Command::Catalog(command));
         let put = door.ledger.commit(GroupId::CATALOG, proposal).await;
         assert!(matches!(put, Ok(Outcome::Alarm { .. })), "{put:?}");
-        let shown = door.get("/v1/alarms/old").await.expect(200).json();
+        let shown = door.read("/v1/alarms/old").await;
         assert_eq!(shown["metric"], metric);
         let states = door.get("/v1/alarm-states?alarm=old").await;
         assert_eq!(states.expect(200).json()["items"], json!([]));
-        let same = door.put("/v1/alarms/old", &config).await.expect(422);
-        assert_eq!(same.code(), "unknown_metric");
+        let same = door.put("/v1/alarms/old", &config).await;
+        same.fails(422, "unknown_metric");
         config["metric"] = json!("queue.ready");
-        door.put("/v1/alarms/old", &config).await.expect(200);
+        door.update("/v1/alarms/old", &config).await;
     }
 }
 
@@ -45,7 +45,7 @@ async fn alarms_tell_nobody_of_a_queue_that_is_denied() {
         ("/v1/queues/other", &json!({})),
         ("/v1/alarms/a", &rule),
     ] {
-        door.put(path, config).await.expect(201);
+        door.create(path, config).await;
     }
     let token = token(&door, &["own"]).await;
     let objects = |answer: Answer| {

@@ -145,7 +145,7 @@ async fn bad_input_gets_its_status_and_code_and_the_next_request_is_served() {
         door.receive().await.is_empty(),
         "nothing of it was accepted"
     );
-    door.call("POST", TOPIC, NONE, "good").await.expect(200);
+    door.submit(TOPIC, NONE, "good").await;
     assert_eq!(door.receive().await.len(), 1);
 }
 
@@ -197,13 +197,13 @@ async fn wrong_headers_of_the_binary_mode_are_named() {
     }
     let mut twice = good.to_vec();
     twice.push(("ce-id", "2"));
-    let answer = door.call("POST", TOPIC, &twice, "x").await.expect(400);
-    assert_eq!(answer.code(), "duplicate_attribute");
+    let answer = door.call("POST", TOPIC, &twice, "x").await;
+    answer.fails(400, "duplicate_attribute");
     let names: Vec<_> = (0..65).map(|at| format!("ce-x{at}")).collect();
     let mut many = good.to_vec();
     many.extend(names.iter().map(|name| (name.as_str(), "1")));
-    let answer = door.call("POST", TOPIC, &many, "x").await.expect(400);
-    assert_eq!(answer.code(), "too_many_attributes");
+    let answer = door.call("POST", TOPIC, &many, "x").await;
+    answer.fails(400, "too_many_attributes");
 }
 
 #[tokio::test]

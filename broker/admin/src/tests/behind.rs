@@ -68,7 +68,7 @@ async fn a_queue_that_was_made_again_elsewhere_is_there() {
                 delete("work"),
                 put("work", QueueConfig::default()),
             ];
-            door.put("/v1/queues/other", &json!({})).await.expect(201);
+            door.create("/v1/queues/other", &json!({})).await;
             door.delete("/v1/topics/orders?cascade=true")
                 .await
                 .expect(204);
@@ -107,19 +107,12 @@ async fn a_schema_that_was_set_elsewhere_is_kept_at_once() {
     let path = "/v1/topics/orders/messages";
     door.ledger
         .change_elsewhere(vec![put_topic("orders", &strict)]);
-    let refused = door
-        .call("POST", path, JSON, r#"{"n":"x"}"#)
-        .await
-        .expect(422);
-    assert_eq!(refused.code(), "schema_violation");
-    door.put("/v1/topics/orders", &json!({})).await.expect(200);
+    let refused = door.call("POST", path, JSON, r#"{"n":"x"}"#).await;
+    refused.fails(422, "schema_violation");
+    door.update("/v1/topics/orders", &json!({})).await;
     door.ledger
         .change_elsewhere(vec![put_topic("orders", &strict)]);
-    let answer = door
-        .call("POST", path, BATCH, BATCH_OF_TWO)
-        .await
-        .expect(200)
-        .json();
+    let answer = door.submit(path, BATCH, BATCH_OF_TWO).await.json();
     assert_eq!(
         answer["messages"][0]["error"]["code"], "schema_violation",
         "{answer}"
@@ -140,8 +133,8 @@ async fn a_size_that_was_lowered_elsewhere_is_kept_at_once() {
         .change_elsewhere(vec![put_topic("orders", &small)]);
     let path = "/v1/topics/orders/messages";
     let large = "x".repeat(200);
-    let refused = door.call("POST", path, &[], large).await.expect(413);
-    assert_eq!(refused.code(), "message_too_large");
+    let refused = door.call("POST", path, &[], large).await;
+    refused.fails(413, "message_too_large");
     assert!(door.receive().await.is_empty());
 }
 
@@ -156,6 +149,6 @@ async fn a_topic_that_was_made_again_elsewhere_is_there() {
     let again = vec![delete, put_topic("orders", &json!({}))];
     door.ledger.change_elsewhere(again);
     let path = "/v1/topics/orders/messages";
-    let answer = door.call("POST", path, &[], "x").await.expect(200).json();
+    let answer = door.submit(path, &[], "x").await.json();
     assert_eq!(answer["messages"][0]["deliveries"], 0, "{answer}");
 }

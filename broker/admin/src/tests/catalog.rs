@@ -12,9 +12,9 @@ async fn put_creates_confirms_and_updates() {
         ("/v1/topics/t", json!({"max_message_bytes": 5})),
     ] {
         let created = door.call("PUT", path, &[], "").await.expect(201);
-        let confirmed = door.put(path, &json!({})).await.expect(200);
+        let confirmed = door.update(path, &json!({})).await;
         assert_eq!(created.header("etag"), confirmed.header("etag"));
-        let updated = door.put(path, &change).await.expect(200);
+        let updated = door.update(path, &change).await;
         assert_ne!(created.header("etag"), updated.header("etag"));
         let shown = door.get(path).await.expect(200);
         assert_eq!(shown.header("etag"), updated.header("etag"));
@@ -35,7 +35,7 @@ async fn what_a_get_gave_can_be_put() {
         "/v1/topics/orders/subscriptions/all",
     ] {
         let shown = door.get(path).await.expect(200);
-        let put = door.put(path, &shown.json()).await.expect(200);
+        let put = door.update(path, &shown.json()).await;
         assert_eq!(
             put.header("etag"),
             shown.header("etag"),
@@ -50,14 +50,11 @@ async fn what_a_get_gave_can_be_put() {
         );
         let mut unknown = shown.json();
         unknown["colour"] = json!("red");
-        assert_eq!(
-            door.put(path, &unknown).await.expect(400).code(),
-            "unknown_field"
-        );
+        door.put(path, &unknown).await.fails(400, "unknown_field");
     }
     let twice = r#"{"name":"work","wait_seconds":1,"wait_seconds":2}"#;
     let refused = door.call("PUT", "/v1/queues/work", JSON, twice).await;
-    assert_eq!(refused.expect(400).code(), "duplicate_field");
+    refused.fails(400, "duplicate_field");
 }
 
 #[tokio::test]
@@ -86,31 +83,22 @@ async fn preconditions_guard_changes() {
                 .await
         };
         put("if-match", &etag).await.expect(200);
-        assert_eq!(
-            put("if-match", "\"999\"").await.expect(412).code(),
-            "precondition_failed"
-        );
-        assert_eq!(
-            put("if-match", "\"other\"").await.expect(412).code(),
-            "precondition_failed"
-        );
-        assert_eq!(
-            put("if-none-match", "*").await.expect(412).code(),
-            "precondition_failed"
-        );
-        assert_eq!(
-            put("if-match", "oops").await.expect(400).code(),
-            "invalid_header"
-        );
+        let refused = put("if-match", "\"999\"").await;
+        refused.fails(412, "precondition_failed");
+        let refused = put("if-match", "\"other\"").await;
+        refused.fails(412, "precondition_failed");
+        let refused = put("if-none-match", "*").await;
+        refused.fails(412, "precondition_failed");
+        put("if-match", "oops").await.fails(400, "invalid_header");
         let gone = door
             .call("DELETE", path, &[("if-match", "\"999\"")], "")
             .await;
-        assert_eq!(gone.expect(412).code(), "precondition_failed");
+        gone.fails(412, "precondition_failed");
     }
     let absent = door
         .call("PUT", "/v1/queues/new", &[("if-match", "*")], "")
         .await;
-    assert_eq!(absent.expect(412).code(), "precondition_failed");
+    absent.fails(412, "precondition_failed");
     door.call("PUT", "/v1/queues/new", &[("if-none-match", "*")], "")
         .await
         .expect(201);
@@ -120,7 +108,7 @@ async fn preconditions_guard_changes() {
 async fn users_and_teams_are_not_sent_again_to_a_client_that_knows_their_version() {
     let door = Door::new();
     for path in ["/v1/users/ann", "/v1/teams/shop"] {
-        let put = door.put(path, &json!({})).await.expect(201);
+        let put = door.create(path, &json!({})).await;
         let known = [("if-none-match", put.header("etag"))];
         door.call("GET", path, &known, "").await.expect(304);
         let other = [("if-none-match", "\"999\"")];
@@ -131,45 +119,30 @@ async fn users_and_teams_are_not_sent_again_to_a_client_that_knows_their_version
 #[tokio::test]
 async fn things_in_use_stay() {
     let door = Door::new().with_orders().await;
-    assert_eq!(
-        door.delete("/v1/topics/orders").await.expect(409).code(),
-        "in_use"
-    );
-    assert_eq!(
-        door.delete("/v1/queues/work").await.expect(409).code(),
-        "in_use"
-    );
+    door.delete("/v1/topics/orders").await.fails(409, "in_use");
+    door.delete("/v1/queues/work").await.fails(409, "in_use");
     door.delete("/v1/topics/orders?cascade=true")
         .await
         .expect(204);
     door.delete("/v1/queues/work").await.expect(204);
-    assert_eq!(
-        door.get("/v1/queues/work").await.expect(404).code(),
-        "queue_not_found"
-    );
-    assert_eq!(
-        door.delete("/v1/queues/work").await.expect(404).code(),
-        "queue_not_found"
-    );
-    assert_eq!(
-        door.delete("/v1/topics/orders").await.expect(404).code(),
-        "topic_not_found"
-    );
+    let refused = door.get("/v1/queues/work").await;
+    refused.fails(404, "queue_not_found");
+    let refused = door.delete("/v1/queues/work").await;
+    refused.fails(404, "queue_not_found");
+    let refused = door.delete("/v1/topics/orders").await;
+    refused.fails(404, "topic_not_found");
 }
 
 #[tokio::test]
 async fn a_queue_can_be_deleted_only_if_it_is_empty() {
     let door = Door::new().with_orders().await;
     let queue = "/v1/queues/other";
-    door.put(queue, &json!({})).await.expect(201);
+    door.create(queue, &json!({})).await;
     let path = format!("{queue}/messages");
-    door.call("POST", &path, &[], "x").await.expect(200);
+    door.submit(&path, &[], "x").await;
     let only_empty = format!("{queue}?if_empty=true");
-    let refused = door.delete(&only_empty).await.expect(409);
-    assert_eq!(refused.code(), "queue_not_empty");
-    door.post(&format!("{queue}/purge"), &json!({}))
-        .await
-        .expect(200);
+    door.delete(&only_empty).await.fails(409, "queue_not_empty");
+    door.invoke(&format!("{queue}/purge"), &json!({})).await;
     door.delete(&only_empty).await.expect(204);
 }
 
@@ -177,16 +150,10 @@ async fn a_queue_can_be_deleted_only_if_it_is_empty() {
 async fn lists_have_pages() {
     let door = Door::new();
     for name in ["a1", "a2", "a3", "b1", "b2"] {
-        door.put(&format!("/v1/queues/{name}"), &json!({}))
-            .await
-            .expect(201);
+        door.create(&format!("/v1/queues/{name}"), &json!({})).await;
     }
     let names = async |query: &str| -> (Vec<String>, Value) {
-        let page = door
-            .get(&format!("/v1/queues{query}"))
-            .await
-            .expect(200)
-            .json();
+        let page = door.read(&format!("/v1/queues{query}")).await;
         let items = page["items"].as_array().expect("items");
         let names = items
             .iter()
@@ -219,28 +186,19 @@ async fn lists_have_pages() {
 #[tokio::test]
 async fn topics_may_chain_but_not_in_a_circle() {
     let door = Door::new().with_orders().await;
-    door.put("/v1/topics/audit", &json!({})).await.expect(201);
+    door.create("/v1/topics/audit", &json!({})).await;
     let to = |topic: &str| json!({"to": {"topic": topic}});
-    door.put("/v1/topics/orders/subscriptions/on", &to("audit"))
-        .await
-        .expect(201);
+    door.create("/v1/topics/orders/subscriptions/on", &to("audit"))
+        .await;
     let back = door
         .put("/v1/topics/audit/subscriptions/back", &to("orders"))
-        .await
-        .expect(422);
-    assert_eq!(back.code(), "topic_cycle");
-    let list = door
-        .get("/v1/topics/orders/subscriptions?prefix=o")
-        .await
-        .expect(200)
-        .json();
+        .await;
+    back.fails(422, "topic_cycle");
+    let list = door.read("/v1/topics/orders/subscriptions?prefix=o").await;
     assert_eq!(list["items"][0]["to"], json!({"topic": "audit"}));
     door.delete("/v1/topics/orders/subscriptions/on")
         .await
         .expect(204);
-    let gone = door
-        .get("/v1/topics/orders/subscriptions/on")
-        .await
-        .expect(404);
-    assert_eq!(gone.code(), "subscription_not_found");
+    let gone = door.get("/v1/topics/orders/subscriptions/on").await;
+    gone.fails(404, "subscription_not_found");
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::rig::{Answer, Door};
 
-async fn ask(door: &Door, path: &str, headers: &[(&str, &str)]) -> Answer {
+pub(super) async fn ask(door: &Door, path: &str, headers: &[(&str, &str)]) -> Answer {
     door.call("GET", path, headers, "").await
 }
 
@@ -43,8 +43,8 @@ async fn a_file_that_the_browser_has_is_not_sent_again() {
     let headers = [("if-none-match", "\"other\"")];
     let other = ask(&door, "/console/index.css", &headers).await;
     other.expect(200);
-    let missing = ask(&door, "/console/missing.js", &[]).await.expect(404);
-    assert_eq!(missing.code(), "not_found");
+    let missing = ask(&door, "/console/missing.js", &[]).await;
+    missing.fails(404, "not_found");
 }
 
 #[tokio::test]
@@ -55,8 +55,7 @@ async fn a_broker_without_console_says_so_and_shows_browsers_the_first_commands(
     };
     let door = Door::on(config, 1);
     for path in ["/console", "/console/", "/console/index.js"] {
-        let refused = ask(&door, path, &[]).await.expect(404);
-        assert_eq!(refused.code(), "not_found");
+        ask(&door, path, &[]).await.fails(404, "not_found");
     }
     let page = ask(&door, "/", &[("accept", "text/html")]).await;
     let page = String::from_utf8(page.expect(200).body.to_vec()).expect("UTF-8");
@@ -67,16 +66,16 @@ async fn a_broker_without_console_says_so_and_shows_browsers_the_first_commands(
 async fn lists_have_counters_when_they_are_asked_for() {
     let door = Door::new();
     for path in ["/v1/queues/a", "/v1/queues/b", "/v1/topics/orders"] {
-        door.put(path, &json!({})).await.expect(201);
+        door.create(path, &json!({})).await;
     }
     let subscription = "/v1/topics/orders/subscriptions/all";
     let config = json!({"to": {"queue": "b"}, "paused": true});
-    door.put(subscription, &config).await.expect(201);
+    door.create(subscription, &config).await;
     for path in ["/v1/topics/orders/messages", "/v1/queues/a/messages"] {
         let sent = door.post(path, &json!({"total": 1})).await;
         sent.expect(200);
     }
-    let items = async |path: &str| door.get(path).await.expect(200).json()["items"].clone();
+    let items = async |path: &str| door.read(path).await["items"].clone();
     let counters = |items: &Value| -> Vec<Value> {
         let items = items.as_array().expect("a list").iter();
         items.map(|item| item["counters"].clone()).collect()
@@ -98,18 +97,18 @@ async fn lists_have_counters_when_they_are_asked_for() {
     // What a list shows can be sent back.
     let shown = items("/v1/subscriptions?usage=true").await[0].clone();
     assert_eq!(shown["topic"], "orders");
-    door.put(subscription, &shown).await.expect(200);
+    door.update(subscription, &shown).await;
 }
 
 #[tokio::test]
 async fn the_oldest_message_gets_older_while_nothing_happens() {
     let door = Door::new();
-    door.put("/v1/queues/q", &json!({})).await.expect(201);
+    door.create("/v1/queues/q", &json!({})).await;
     let sent = door.post("/v1/queues/q/messages", &json!({})).await;
     sent.expect(200);
     door.pass(90_000);
-    let one = door.get("/v1/queues/q").await.expect(200).json();
-    let list = door.get("/v1/queues?usage=true").await.expect(200).json();
+    let one = door.read("/v1/queues/q").await;
+    let list = door.read("/v1/queues?usage=true").await;
     for queue in [&one, &list["items"][0]] {
         assert_eq!(queue["counters"]["oldest_ready_age_seconds"], 90);
     }
@@ -118,7 +117,7 @@ async fn the_oldest_message_gets_older_while_nothing_happens() {
 #[tokio::test]
 async fn the_subscriptions_of_all_topics_come_in_pages() {
     let door = Door::new();
-    door.put("/v1/queues/q", &json!({})).await.expect(201);
+    door.create("/v1/queues/q", &json!({})).await;
     // A dash comes before the slash of a name, and after the end of one.
     let all = ["a/x", "a/y", "a-b/x", "b/x"];
     for one in all {
@@ -126,13 +125,13 @@ async fn the_subscriptions_of_all_topics_come_in_pages() {
         door.put(&format!("/v1/topics/{topic}"), &json!({})).await;
         let path = format!("/v1/topics/{topic}/subscriptions/{name}");
         let config = json!({"to": {"queue": "q"}});
-        door.put(&path, &config).await.expect(201);
+        door.create(&path, &config).await;
     }
     let mut found = Vec::new();
     let mut after = String::new();
     loop {
         let path = format!("/v1/subscriptions?limit=1&after={after}");
-        let page = door.get(&path).await.expect(200).json();
+        let page = door.read(&path).await;
         for item in page["items"].as_array().expect("a list") {
             let part = |name| item[name].as_str().expect("text");
             found.push(format!("{}/{}", part("topic"), part("name")));

@@ -54,11 +54,7 @@ async fn a_crowd_that_asks_for_much_and_reads_nothing_takes_a_fixed_amount() {
     let path = "/v1/queues/work/messages";
     for _ in 0..8 {
         let event = vec![b'x'; MIB - 1024];
-        server
-            .door
-            .call("POST", path, TEXT, event)
-            .await
-            .expect(200);
+        server.door.submit(path, TEXT, event).await;
     }
     let mut crowd = Vec::new();
     for _ in 0..20 {
@@ -98,17 +94,9 @@ async fn messages_that_find_no_room_go_back_to_their_queue() {
         ..Limits::default()
     };
     let door = Door::with(limits).with_orders().await;
-    door.call(
-        "POST",
-        "/v1/queues/work/messages",
-        TEXT,
-        vec![b'x'; MIB / 2],
-    )
-    .await
-    .expect(200);
+    door.submit("/v1/queues/work/messages", TEXT, vec![b'x'; MIB / 2])
+        .await;
     let taken = door
-        .gateway
-        .state
         .service()
         .context()
         .responses()
@@ -119,8 +107,8 @@ async fn messages_that_find_no_room_go_back_to_their_queue() {
         .await
         .expect(429);
     assert_eq!(answer.header("retry-after"), "1");
-    let list = door.get("/v1/queues/work/messages").await.expect(429);
-    assert_eq!(list.code(), "overloaded");
+    let list = door.get("/v1/queues/work/messages").await;
+    list.fails(429, "overloaded");
     drop(taken);
     let messages = door.receive().await;
     assert_eq!(messages.len(), 1, "leased no more");
@@ -203,7 +191,7 @@ async fn a_long_poll_that_waits_holds_little() {
     let (head, body) = request.into_parts();
     let call = Call {
         gateway: door.gateway.state.clone(),
-        service: door.gateway.state.service().clone(),
+        service: door.service().clone(),
         principal: Principal::new(Who::Anybody, None),
         known: &route.query,
         params,

@@ -2,7 +2,8 @@
 
 use millrace_gateway::{DocsFile, GatewayConfig};
 
-use super::rig::{Answer, Door};
+use super::console::ask;
+use super::rig::Door;
 
 const FILES: [(&str, &str); 2] = [("index.html", "<h1>Millrace</h1>"), ("docs.js", "start()")];
 
@@ -24,10 +25,6 @@ pub(super) fn served() -> GatewayConfig {
     }
 }
 
-async fn ask(door: &Door, path: &str, headers: &[(&str, &str)]) -> Answer {
-    door.call("GET", path, headers, "").await
-}
-
 #[tokio::test]
 async fn pages_are_served_with_a_policy_that_lets_them_run_their_own_files_alone() {
     let door = Door::with(served());
@@ -46,8 +43,8 @@ async fn pages_are_served_with_a_policy_that_lets_them_run_their_own_files_alone
     let script = ask(&door, "/docs/docs.js", &[]).await.expect(200);
     let media_type = script.header("content-type");
     assert_eq!(media_type, "text/javascript; charset=utf-8");
-    let missing = ask(&door, "/docs/missing", &[]).await.expect(404);
-    assert_eq!(missing.code(), "not_found");
+    let missing = ask(&door, "/docs/missing", &[]).await;
+    missing.fails(404, "not_found");
 }
 
 #[tokio::test]

@@ -137,9 +137,7 @@ async fn large_answers_go_out_in_gzip_to_those_who_take_it() {
     let door = Door::new().with_orders().await;
     let takes = [("accept-encoding", "gzip, deflate, br")];
     for (bytes, is_encoded) in [(1000, false), (20_000, true), (900_000, true)] {
-        door.call("POST", TOPIC, NONE, vec![b'x'; bytes])
-            .await
-            .expect(200);
+        door.submit(TOPIC, NONE, vec![b'x'; bytes]).await;
         let peek = "/v1/queues/work/messages?state=ready";
         let plain = door.get(peek).await.expect(200);
         assert_eq!(plain.header("content-encoding"), "");
@@ -154,7 +152,7 @@ async fn large_answers_go_out_in_gzip_to_those_who_take_it() {
             assert_eq!(encoded.json(), plain.json());
         }
         let receive = "/v1/queues/work/receive";
-        let answer = door.call("POST", receive, &takes, "").await.expect(200);
+        let answer = door.submit(receive, &takes, "").await;
         let messages = if is_encoded {
             decoded(&answer)
         } else {
@@ -173,7 +171,7 @@ async fn large_answers_go_out_in_gzip_to_those_who_take_it() {
 async fn an_encoded_answer_has_a_weak_tag_that_is_as_good() {
     let door = Door::new();
     let schema = json!({"schema": {"description": "x".repeat(20_000)}});
-    door.put("/v1/topics/t", &schema).await.expect(201);
+    door.create("/v1/topics/t", &schema).await;
     let takes = [("accept-encoding", "gzip")];
     let answer = door
         .call("GET", "/v1/topics/t", &takes, "")

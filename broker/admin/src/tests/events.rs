@@ -18,11 +18,7 @@ const BINARY: [(&str, &str); 5] = [
 
 async fn published(headers: &[(&str, &str)], body: &'static [u8]) -> Value {
     let door = Door::new().with_orders().await;
-    let answer = door
-        .call("POST", TOPIC, headers, body)
-        .await
-        .expect(200)
-        .json();
+    let answer = door.submit(TOPIC, headers, body).await.json();
     assert_eq!(answer["messages"][0]["deliveries"], 1, "{answer}");
     let mut messages = door.receive().await;
     assert_eq!(messages.len(), 1);
@@ -104,13 +100,8 @@ async fn data_is_json_text_or_bytes_by_its_media_type_and_its_content() {
 async fn structured_events_come_out_byte_for_byte() {
     let text = br#"{ "id":"1", "specversion" : "1.0","type":"t","source":"s", "data": {"z":1.0e2,"a":"\u00e9"} }"#;
     let door = Door::new().with_orders().await;
-    door.call("POST", TOPIC, EVENT, text.as_slice())
-        .await
-        .expect(200);
-    let answer = door
-        .post("/v1/queues/work/receive", &json!({}))
-        .await
-        .expect(200);
+    door.submit(TOPIC, EVENT, text.as_slice()).await;
+    let answer = door.invoke("/v1/queues/work/receive", &json!({})).await;
     let body = std::str::from_utf8(&answer.body).expect("UTF-8");
     assert!(
         body.contains(std::str::from_utf8(text).expect("UTF-8")),
@@ -175,11 +166,7 @@ async fn a_batch_has_one_result_an_event_in_order() {
     let door = Door::new().with_orders().await;
     let good = |id: &str| json!({"specversion": "1.0", "id": id, "source": "s", "type": "t"});
     let batch = json!([good("a"), {"specversion": "1.0"}, good("b"), 7]).to_string();
-    let answer = door
-        .call("POST", TOPIC, BATCH, batch)
-        .await
-        .expect(200)
-        .json();
+    let answer = door.submit(TOPIC, BATCH, batch).await.json();
     let results = answer["messages"].as_array().expect("results");
     assert_eq!(results.len(), 4);
     assert_eq!(
@@ -205,19 +192,11 @@ async fn an_idempotency_key_is_accepted_once() {
     let door = Door::new().with_orders().await;
     let key = [("idempotency-key", "k-1"), ("content-type", "text/plain")];
     for path in [TOPIC, "/v1/queues/work/messages"] {
-        let first = door
-            .call("POST", path, &key, "one")
-            .await
-            .expect(200)
-            .json();
-        let again = door
-            .call("POST", path, &key, "one")
-            .await
-            .expect(200)
-            .json();
+        let first = door.submit(path, &key, "one").await.json();
+        let again = door.submit(path, &key, "one").await.json();
         assert_eq!(first, again, "a retry gets the first answer");
-        let other = door.call("POST", path, &key, "two").await.expect(422);
-        assert_eq!(other.code(), "idempotency_key_reused");
+        let other = door.call("POST", path, &key, "two").await;
+        other.fails(422, "idempotency_key_reused");
         assert_eq!(door.receive().await.len(), 1);
     }
 }
@@ -225,15 +204,10 @@ async fn an_idempotency_key_is_accepted_once() {
 #[tokio::test]
 async fn a_delay_keeps_messages_away() {
     let door = Door::new().with_orders().await;
-    door.call("POST", TOPIC, &[("millrace-delay-seconds", "60")], "late")
-        .await
-        .expect(200);
+    door.submit(TOPIC, &[("millrace-delay-seconds", "60")], "late")
+        .await;
     assert!(door.receive().await.is_empty());
-    let peeked = door
-        .get("/v1/queues/work/messages?state=delayed")
-        .await
-        .expect(200)
-        .json();
+    let peeked = door.read("/v1/queues/work/messages?state=delayed").await;
     assert_eq!(peeked["items"][0]["state"], "delayed");
     door.pass(60_000);
     assert_eq!(door.receive().await.len(), 1);
@@ -259,7 +233,7 @@ async fn events_of_a_batch_have_times_and_ids_of_their_own() {
     for path in [TOPIC, "/v1/queues/work/messages"] {
         let door = Door::new().with_orders().await;
         let for_ever = json!({"retention_seconds": null});
-        door.put("/v1/queues/work", &for_ever).await.expect(200);
+        door.update("/v1/queues/work", &for_ever).await;
         // A delay of the request is for events that have no time of their own.
         let headers = [BATCH[0], ("millrace-delay-seconds", "10")];
         let answer = door.call("POST", path, &headers, batch.to_string()).await;
@@ -280,7 +254,7 @@ async fn a_schema_is_checked_with_pointers_or_only_warned_of() {
     let schema =
         json!({"type": "object", "properties": {"n": {"type": "integer"}}, "required": ["n"]});
     let topic = json!({"schema": schema});
-    door.put("/v1/topics/orders", &topic).await.expect(200);
+    door.update("/v1/topics/orders", &topic).await;
     let refused = door
         .call("POST", TOPIC, &BINARY, "{\"n\":\"x\"}")
         .await
@@ -289,12 +263,10 @@ async fn a_schema_is_checked_with_pointers_or_only_warned_of() {
     assert_eq!(refused.json()["errors"][0]["pointer"], "/data/n");
     let not_json = door.call("POST", TOPIC, &[], "text").await.expect(422);
     assert_eq!(not_json.json()["pointer"], "/data");
-    door.call("POST", TOPIC, &BINARY, "{\"n\":1}")
-        .await
-        .expect(200);
+    door.submit(TOPIC, &BINARY, "{\"n\":1}").await;
     let lax = json!({"schema": topic["schema"], "schema_mode": "warn"});
-    door.put("/v1/topics/orders", &lax).await.expect(200);
-    door.call("POST", TOPIC, &BINARY, "{}").await.expect(200);
+    door.update("/v1/topics/orders", &lax).await;
+    door.submit(TOPIC, &BINARY, "{}").await;
     let metrics = door.get("/metrics").await.expect(200);
     let text = std::str::from_utf8(&metrics.body).expect("UTF-8");
     assert!(text.contains("\nmillrace_events_warned_total 1\n"));
@@ -327,7 +299,7 @@ async fn a_check_that_takes_long_delays_nobody_and_a_short_one_is_made_at_once()
     let door = Door::new().with_orders().await;
     let schema = json!({"type": "array", "items": {"type": "integer", "minimum": 0}});
     let topic = json!({ "schema": schema });
-    door.put("/v1/topics/orders", &topic).await.expect(200);
+    door.update("/v1/topics/orders", &topic).await;
     // Compiles the schema.
     answered_beside(&door, 2).await;
     assert_eq!(answered_beside(&door, 1_000).await, 0);
@@ -339,9 +311,8 @@ async fn a_check_that_takes_long_delays_nobody_and_a_short_one_is_made_at_once()
 async fn text_that_would_burst_when_escaped_goes_through_as_bytes() {
     let door = Door::new().with_orders().await;
     let text = "\u{1}".repeat(1_000_000);
-    door.call("POST", TOPIC, &[("content-type", "text/plain")], text)
-        .await
-        .expect(200);
+    door.submit(TOPIC, &[("content-type", "text/plain")], text)
+        .await;
     let received = door.receive().await;
     let data = received[0]["event"]["data_base64"]
         .as_str()
@@ -353,11 +324,10 @@ async fn text_that_would_burst_when_escaped_goes_through_as_bytes() {
 async fn explain_tells_what_each_subscription_did() {
     let door = Door::new().with_orders().await;
     let filtered = json!({"filter": {"tags": ["eu"]}, "to": {"queue": "work"}});
-    door.put("/v1/topics/orders/subscriptions/eu", &filtered)
-        .await
-        .expect(201);
+    door.create("/v1/topics/orders/subscriptions/eu", &filtered)
+        .await;
     let path = format!("{TOPIC}?explain=true");
-    let answer = door.call("POST", &path, &[], "x").await.expect(200).json();
+    let answer = door.submit(&path, &[], "x").await.json();
     let want = json!([
         {"name": "all", "outcome": "delivered", "to": ["work"]},
         {"name": "eu", "outcome": "filtered", "to": []},
@@ -369,7 +339,7 @@ async fn explain_tells_what_each_subscription_did() {
 async fn a_stale_plan_is_made_again_and_at_last_given_up() {
     let door = Door::new().with_orders().await;
     door.ledger.make_stale(3);
-    door.call("POST", TOPIC, &[], "x").await.expect(200);
+    door.submit(TOPIC, &[], "x").await;
     door.ledger.make_stale(100);
     let given_up = door.call("POST", TOPIC, &[], "x").await.expect(503);
     assert_eq!(

@@ -9,15 +9,13 @@ use super::rig::{Door, EVENT};
 /// A topic whose subscription leads to a queue of its own group, and to one of the other.
 async fn door() -> Door {
     let door = Door::on(GatewayConfig::default(), 2);
-    door.put("/v1/topics/orders", &json!({})).await.expect(201);
+    door.create("/v1/topics/orders", &json!({})).await;
     for queue in ["orders-email", "work"] {
-        door.put(&format!("/v1/queues/{queue}"), &json!({}))
-            .await
-            .expect(201);
+        door.create(&format!("/v1/queues/{queue}"), &json!({}))
+            .await;
         let to = json!({"to": {"queue": queue}});
-        door.put(&format!("/v1/topics/orders/subscriptions/{queue}"), &to)
-            .await
-            .expect(201);
+        door.create(&format!("/v1/topics/orders/subscriptions/{queue}"), &to)
+            .await;
     }
     let catalog = door.ledger.catalog();
     assert_eq!(catalog.queues["orders-email"].group, GroupId(1));
@@ -46,7 +44,7 @@ async fn an_event_reaches_queues_of_both_groups() {
     assert_eq!(near.len(), 1);
     assert_eq!(events(&near), events(&far));
     let body = json!({"receipts": [far[0]["receipt"]]});
-    let acked = door.post("/v1/queues/work/ack", &body).await.expect(200);
+    let acked = door.invoke("/v1/queues/work/ack", &body).await;
     assert_eq!(acked.json()["acked"], 1);
 }
 
@@ -55,13 +53,13 @@ async fn parked_events_are_redriven_into_both_groups() {
     let door = door().await;
     let path = "/v1/topics/orders/subscriptions/work";
     let paused = json!({"to": {"queue": "work"}, "paused": true});
-    door.put(path, &paused).await.expect(200);
+    door.update(path, &paused).await;
     publish(&door, "one").await;
     assert_eq!(door.receive().await, Vec::<Value>::new());
     let resumed = json!({"to": {"queue": "work"}});
-    door.put(path, &resumed).await.expect(200);
+    door.update(path, &resumed).await;
     let path = format!("{path}/parked/redrive");
-    let redriven = door.post(&path, &json!({})).await.expect(200).json();
+    let redriven = door.invoke(&path, &json!({})).await.json();
     assert_eq!(redriven, json!({"redriven": 1, "parked": 0}));
     assert_eq!(door.receive().await.len(), 1);
 }
@@ -69,11 +67,9 @@ async fn parked_events_are_redriven_into_both_groups() {
 #[tokio::test]
 async fn messages_are_redriven_to_a_queue_of_another_group() {
     let door = door().await;
-    door.call("POST", "/v1/queues/work/messages", &[], "one")
-        .await
-        .expect(200);
+    door.submit("/v1/queues/work/messages", &[], "one").await;
     let to = json!({"to": "orders-email"});
-    let moved = door.post("/v1/queues/work/redrive", &to).await.expect(200);
+    let moved = door.invoke("/v1/queues/work/redrive", &to).await;
     assert_eq!(moved.json(), json!({"moved": 1}));
     assert_eq!(door.receive_of("orders-email").await.len(), 1);
 }
@@ -83,10 +79,10 @@ async fn a_dead_letter_queue_and_its_source_stay_together() {
     let door = door().await;
     let rule = |queue: &str| json!({"dead_letter": {"queue": queue, "max_receives": 3}});
     let apart = door.put("/v1/queues/work", &rule("orders-email")).await;
-    assert_eq!(apart.expect(409).code(), "already_exists");
+    apart.fails(409, "already_exists");
     for queue in ["one", "two", "three"] {
         let path = format!("/v1/queues/{queue}");
-        door.put(&path, &rule("work")).await.expect(201);
+        door.create(&path, &rule("work")).await;
     }
 }
 
@@ -94,11 +90,11 @@ async fn a_dead_letter_queue_and_its_source_stay_together() {
 async fn only_a_publish_that_reaches_a_fifo_queue_elsewhere_waits_for_its_group() {
     let door = door().await;
     let fifo = json!({"kind": "fifo"});
-    door.put("/v1/queues/work-fifo", &fifo).await.expect(201);
+    door.create("/v1/queues/work-fifo", &fifo).await;
     let filter = json!({"match": {"type": ["ordered"]}});
     let to = json!({"to": {"queue": "work-fifo"}, "filter": filter});
     let path = "/v1/topics/orders/subscriptions/ordered";
-    door.put(path, &to).await.expect(201);
+    door.create(path, &to).await;
     *door.ledger.relays_late.lock().unwrap() = true;
     publish(&door, "to standard queues").await;
 
@@ -106,7 +102,7 @@ async fn only_a_publish_that_reaches_a_fifo_queue_elsewhere_waits_for_its_group(
     let headers = [EVENT[0], ("idempotency-key", "once")];
     let path = "/v1/topics/orders/messages";
     let attempt = || door.call("POST", path, &headers, event.to_string());
-    assert_eq!(attempt().await.expect(504).code(), "outcome_unknown");
+    attempt().await.fails(504, "outcome_unknown");
     // The retry finds the stored result, and must not report success earlier than the first would.
     attempt().await.expect(504);
     *door.ledger.relays_late.lock().unwrap() = false;

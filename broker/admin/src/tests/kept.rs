@@ -14,7 +14,7 @@ async fn five() -> Door {
     for id in ["a", "b", "c", "d", "e"] {
         let path = "/v1/topics/orders/messages";
         let event = event(id).to_string();
-        door.call("POST", path, EVENT, event).await.expect(200);
+        door.submit(path, EVENT, event).await;
         door.pass(1_000);
     }
     door
@@ -23,7 +23,7 @@ async fn five() -> Door {
 /// The ids of a page, and where the next one begins.
 async fn page(door: &Door, query: &str) -> (String, Value) {
     let path = format!("/v1/topics/orders/events{query}");
-    let page = door.get(&path).await.expect(200).json();
+    let page = door.read(&path).await;
     let items = page["items"].as_array().expect("items").iter();
     let ids = items.map(|item| item["event"]["id"].as_str().expect("an id"));
     (ids.collect(), page["next"].clone())
@@ -64,9 +64,9 @@ async fn of_events_with_the_same_id_the_newest_comes_first() {
     let door = five().await;
     let batch = json!([event("b"), event("f")]).to_string();
     let path = "/v1/topics/orders/messages";
-    door.call("POST", path, BATCH, batch).await.expect(200);
+    door.submit(path, BATCH, batch).await;
     let path = "/v1/topics/orders/events?id=b&limit=1";
-    let newest = door.get(path).await.expect(200).json();
+    let newest = door.read(path).await;
     let sequence = newest["items"][0]["sequence"].as_u64();
     assert_eq!((sequence, &newest["next"]), (Some(6), &json!("6")));
     let older = door.get(&format!("{path}&after=6")).await.expect(200);
@@ -79,17 +79,17 @@ async fn a_topic_drops_events_as_its_configuration_says() {
     let stored = event("a").to_string().len();
     let path = "/v1/topics/orders";
     let config = json!({"retention_bytes": 3 * stored, "retention_seconds": null});
-    let changed = door.put(path, &config).await.expect(200).json();
+    let changed = door.update(path, &config).await.json();
     assert_eq!(changed["retention_seconds"], Value::Null);
     assert_eq!(
         page(&door, "").await.0,
         "de",
         "a little more room than needed is made"
     );
-    let gone = door.get("/v1/topics/orders/events/3").await.expect(404);
-    assert_eq!(gone.code(), "event_not_kept");
+    let gone = door.get("/v1/topics/orders/events/3").await;
+    gone.fails(404, "event_not_kept");
     let none = json!({"retention_bytes": 0});
-    door.put(path, &none).await.expect(200);
+    door.update(path, &none).await;
     assert_eq!(page(&door, "").await.0, "");
     assert_eq!(door.receive().await.len(), 5, "queues have their own");
 }

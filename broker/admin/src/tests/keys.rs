@@ -84,7 +84,7 @@ impl Verdicts {
         let number = json!({"type": "integer", "maximum": self.largest});
         let schema = json!({"type": "object", "properties": {"n": number}});
         let topic = json!({"schema": schema, "max_message_bytes": self.most_bytes});
-        door.put("/v1/topics/orders", &topic).await.expect(200);
+        door.update("/v1/topics/orders", &topic).await;
         let config = match self.plugin {
             "none" => json!({}),
             plugin => json!({"do": plugin}),
@@ -132,7 +132,7 @@ impl Turn {
         match self {
             Self::Limits(most, bytes) => {
                 let queue = json!({"max_entries": most, "max_message_bytes": bytes});
-                door.put("/v1/queues/work", &queue).await.expect(200);
+                door.update("/v1/queues/work", &queue).await;
             }
             Self::Move(to) => {
                 door.ledger.hold_moves(true);
@@ -268,12 +268,12 @@ async fn a_batch_keeps_who_was_accepted_and_who_was_refused() {
 async fn a_request_of_which_nothing_was_accepted_is_tried_anew() {
     let door = with_groups().await;
     Turn::Limits(9, 1_000).take(&door).await;
-    let refused = attempt(&door, QUEUE, Some(0)).await.expect(413);
-    assert_eq!(refused.code(), "message_too_large");
+    let refused = attempt(&door, QUEUE, Some(0)).await;
+    refused.fails(413, "message_too_large");
     Turn::Limits(9, 10_000).take(&door).await;
     attempt(&door, QUEUE, Some(0)).await.expect(200);
     Turn::Limits(9, 1_000).take(&door).await;
     attempt(&door, QUEUE, Some(0)).await.expect(200);
-    let queue = door.get("/v1/queues/work").await.expect(200).json();
+    let queue = door.read("/v1/queues/work").await;
     assert_eq!(queue["group"], GroupId(1).0);
 }

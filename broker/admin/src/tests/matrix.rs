@@ -240,7 +240,7 @@ async fn door() -> Door {
     door
 }
 
-async fn operate(door: &Door, method: &str, path: &str, body: &str) -> Answer {
+pub(super) async fn operate(door: &Door, method: &str, path: &str, body: &str) -> Answer {
     let bearer = format!("Bearer {TOKEN}");
     let json = ("content-type", "application/json");
     let headers = [("authorization", &*bearer), json];
@@ -297,17 +297,20 @@ async fn compare_token(door: &Door, token: &str, whose: &str, may: impl Fn(&str)
     compare(ask, whose, may).await;
 }
 
-/// The same for whoever asks otherwise.
+/// All routes. Deletions come last, so that the others still find their resources.
+pub(super) fn deletions_last() -> Vec<&'static Route> {
+    let mut all = Vec::from_iter(routes::all());
+    all.sort_by_key(|route| route.method == "DELETE");
+    all
+}
+
+/// As [`compare_token`], for any way of asking.
 pub(super) async fn compare(
     ask: impl AsyncFn(&Route) -> Answer,
     whose: &str,
     may: impl Fn(&str) -> bool,
 ) {
-    // What deletes comes last, so that the rest still finds something.
-    let (last, first): (Vec<_>, Vec<_>) = routes::all()
-        .iter()
-        .partition(|route| route.method == "DELETE");
-    for route in first.into_iter().chain(last) {
+    for route in deletions_last() {
         // A stream has no end, and a refusal comes at once.
         let answer = timeout(Duration::from_secs(1), ask(route)).await;
         let is_refused = answer.as_ref().is_ok_and(|it| it.code() == "forbidden");

@@ -43,7 +43,7 @@ async fn a_stream_acks_a_message_only_after_it_was_handed_out() {
     }
     // The client closes the connection, so the broker cannot know whether it got the message.
     drop(body);
-    let shown = door.get("/v1/queues/work").await.expect(200).json();
+    let shown = door.read("/v1/queues/work").await;
     assert_eq!(shown["counters"]["leased"], 1, "{shown}");
 }
 
@@ -56,7 +56,7 @@ async fn a_late_ack_does_not_prolong_the_silence_of_a_stream() {
         visibility_seconds: None,
         acks: false,
     };
-    let service = door.gateway.state.service();
+    let service = door.service();
     let stream = service
         .messaging()
         .stream(Principal::BROKER, "work", request)
@@ -108,11 +108,7 @@ async fn receipts_that_are_not_good_are_told_one_by_one() {
     let good = receipts(&messages);
     let forged = format!("{}AAAA", &good[0].as_str().expect("text")[..28]);
     let body = json!({"receipts": ["nonsense", good[0], forged, good[0], "ä"]});
-    let answer = door
-        .post("/v1/queues/work/ack", &body)
-        .await
-        .expect(200)
-        .json();
+    let answer = door.invoke("/v1/queues/work/ack", &body).await.json();
     assert_eq!(answer["acked"], 1);
     let failed = answer["failed"].as_array().expect("failed");
     let codes: Vec<_> = failed
@@ -127,9 +123,8 @@ async fn receipts_that_are_not_good_are_told_one_by_one() {
     assert_eq!(codes[3], "receipt_invalid");
     door.pass(31_000);
     let late = door
-        .post("/v1/queues/work/ack", &json!({"receipts": [good[1]]}))
-        .await
-        .expect(200);
+        .invoke("/v1/queues/work/ack", &json!({"receipts": [good[1]]}))
+        .await;
     assert_eq!(late.json()["failed"][0]["code"], "receipt_expired");
 }
 
@@ -139,20 +134,12 @@ async fn nack_and_extend_move_the_end_of_a_lease() {
     sent(&door, 1).await;
     let first = door.receive().await;
     let body = json!({"receipts": receipts(&first), "visibility_seconds": 120});
-    let extended = door
-        .post("/v1/queues/work/extend", &body)
-        .await
-        .expect(200)
-        .json();
+    let extended = door.invoke("/v1/queues/work/extend", &body).await.json();
     assert_eq!(extended, json!({"extended": 1, "failed": []}));
     door.pass(60_000);
     assert!(door.receive().await.is_empty());
     let body = json!({"receipts": receipts(&first)});
-    let nacked = door
-        .post("/v1/queues/work/nack", &body)
-        .await
-        .expect(200)
-        .json();
+    let nacked = door.invoke("/v1/queues/work/nack", &body).await.json();
     assert_eq!(nacked, json!({"nacked": 1, "failed": []}));
     assert_eq!(door.receive().await[0]["receive_count"], 2);
 }
@@ -175,10 +162,7 @@ async fn a_long_poll_answers_at_the_first_message() {
         Some(1)
     );
     assert_eq!(began.elapsed().as_secs(), 5);
-    let empty = door
-        .post("/v1/queues/work/receive", &wait)
-        .await
-        .expect(200);
+    let empty = door.invoke("/v1/queues/work/receive", &wait).await;
     assert_eq!(empty.json(), json!({"messages": []}));
     assert_eq!(began.elapsed().as_secs(), 25);
 }
@@ -189,7 +173,7 @@ async fn long_polls_end_when_the_node_stops() {
     let wait = json!({"wait_seconds": 30});
     let poll = door.post("/v1/queues/work/receive", &wait);
     let began = tokio::time::Instant::now();
-    let stop = async { door.gateway.state.service().context().stop() };
+    let stop = async { door.service().context().stop() };
     let (answer, ()) = tokio::join!(poll, stop);
     assert_eq!(answer.expect(200).json(), json!({"messages": []}));
     assert_eq!(began.elapsed().as_secs(), 0);
@@ -198,31 +182,25 @@ async fn long_polls_end_when_the_node_stops() {
 #[tokio::test]
 async fn dead_letters_go_aside_and_come_back() {
     let door = Door::new().with_orders().await;
-    door.put("/v1/queues/dead", &json!({})).await.expect(201);
+    door.create("/v1/queues/dead", &json!({})).await;
     let config = json!({"dead_letter": {"queue": "dead", "max_receives": 1}});
-    door.put("/v1/queues/work", &config).await.expect(200);
+    door.update("/v1/queues/work", &config).await;
     sent(&door, 2).await;
     assert_eq!(door.receive().await.len(), 2);
     door.pass(31_000);
     assert!(door.receive().await.is_empty());
-    let dead = door
-        .get("/v1/queues/dead/messages")
-        .await
-        .expect(200)
-        .json();
+    let dead = door.read("/v1/queues/dead/messages").await;
     assert_eq!(dead["items"].as_array().map(Vec::len), Some(2));
     assert_eq!(dead["items"][0]["dead_letter"]["queue"], "work");
     let moved = door
-        .post("/v1/queues/dead/redrive", &json!({"max": 1}))
-        .await
-        .expect(200);
+        .invoke("/v1/queues/dead/redrive", &json!({"max": 1}))
+        .await;
     assert_eq!(moved.json(), json!({"moved": 1}));
     assert_eq!(door.receive().await.len(), 1);
     let nowhere = door
         .post("/v1/queues/dead/redrive", &json!({"to": "nowhere"}))
-        .await
-        .expect(404);
-    assert_eq!(nowhere.code(), "queue_not_found");
+        .await;
+    nowhere.fails(404, "queue_not_found");
 }
 
 #[tokio::test]
@@ -230,20 +208,16 @@ async fn peek_pages_by_sequence_and_leases_nothing() {
     let door = Door::new().with_orders().await;
     sent(&door, 5).await;
     let first = door
-        .get("/v1/queues/work/messages?limit=2&state=ready,leased")
-        .await
-        .expect(200)
-        .json();
+        .read("/v1/queues/work/messages?limit=2&state=ready,leased")
+        .await;
     assert_eq!(first["items"].as_array().map(Vec::len), Some(2));
     let next = first["next"].as_str().expect("more");
     let rest = door
-        .get(&format!("/v1/queues/work/messages?after={next}"))
-        .await
-        .expect(200)
-        .json();
+        .read(&format!("/v1/queues/work/messages?after={next}"))
+        .await;
     assert_eq!(rest["items"].as_array().map(Vec::len), Some(3));
     assert!(rest.get("next").is_none());
-    let counters = door.get("/v1/queues/work").await.expect(200).json();
+    let counters = door.read("/v1/queues/work").await;
     assert_eq!(counters["counters"]["ready"], 5);
 }
 
@@ -251,10 +225,7 @@ async fn peek_pages_by_sequence_and_leases_nothing() {
 async fn purge_drops_everything() {
     let door = Door::new().with_orders().await;
     sent(&door, 4).await;
-    let purged = door
-        .call("POST", "/v1/queues/work/purge", &[], "")
-        .await
-        .expect(200);
+    let purged = door.submit("/v1/queues/work/purge", &[], "").await;
     assert_eq!(purged.json(), json!({"purged": 4}));
     assert!(door.receive().await.is_empty());
 }

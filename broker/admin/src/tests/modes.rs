@@ -38,7 +38,7 @@ async fn filtered() -> Door {
     let filter = json!({"match": {"region": ["eu"]}, "scope": "data"});
     let config = json!({"filter": filter, "to": {"queue": "work"}});
     let path = "/v1/topics/orders/subscriptions/all";
-    door.put(path, &config).await.expect(200);
+    door.update(path, &config).await;
     door
 }
 
@@ -62,10 +62,7 @@ async fn a_member_that_no_filter_names_hides_none_that_it_names() {
             let data = format!(r#"{{"n":{other},"region":"eu"}}"#);
             let answer = publish(&door, mode, &data).await.expect(200).json();
             assert_eq!(answer["messages"][0]["deliveries"], 1, "{mode}: {data}");
-            let answer = door
-                .post("/v1/queues/work/receive", &json!({}))
-                .await
-                .expect(200);
+            let answer = door.invoke("/v1/queues/work/receive", &json!({})).await;
             let text = String::from_utf8_lossy(&answer.body).into_owned();
             assert!(text.contains(&data), "it comes out as it went in: {text}");
         }
@@ -116,7 +113,7 @@ async fn a_schema_reads_numbers_past_the_range_of_a_double() {
     let number = json!({"type": "number", "exclusiveMinimum": 5});
     let schema = json!({"properties": {"n": number}});
     let topic = json!({ "schema": schema });
-    door.put("/v1/topics/orders", &topic).await.expect(200);
+    door.update("/v1/topics/orders", &topic).await;
     for mode in MODES {
         publish(&door, mode, r#"{"n":1e400}"#).await.expect(200);
         let refused = publish(&door, mode, r#"{"n":-1e400}"#)
@@ -139,7 +136,7 @@ async fn a_byte_order_mark_before_json_is_left_out() {
         (BATCH, format!("[{event}]")),
     ] {
         let marked = format!("\u{feff}{body}");
-        door.call("POST", TOPIC, headers, marked).await.expect(200);
+        door.submit(TOPIC, headers, marked).await;
         let received = door.receive().await;
         assert_eq!(
             received[0]["event"]["data"],
@@ -161,13 +158,13 @@ async fn xml_and_forms_are_text() {
         ("application/x-www-form-urlencoded", "a=1&b=%20"),
     ] {
         let headers = [("content-type", kind)];
-        door.call("POST", TOPIC, &headers, body).await.expect(200);
+        door.submit(TOPIC, &headers, body).await;
         let received = door.receive().await;
         assert_eq!(received[0]["event"]["data"], body, "{kind}");
         assert_eq!(received[0]["event"]["datacontenttype"], kind);
     }
     let headers = [("content-type", "application/xml; charset=iso-8859-1")];
-    door.call("POST", TOPIC, &headers, "<a/>").await.expect(200);
+    door.submit(TOPIC, &headers, "<a/>").await;
     assert_eq!(door.receive().await[0]["event"]["data_base64"], "PGEvPg==");
 }
 
@@ -180,7 +177,7 @@ async fn headers_of_senders_that_do_not_encode_are_taken_as_they_are() {
     let literal = Door::with(config).with_orders().await;
     let subject = ("ce-subject", "50% \"off\" %41");
     let headers = [&CE[..], &[subject]].concat();
-    literal.call("POST", TOPIC, &headers, "1").await.expect(200);
+    literal.submit(TOPIC, &headers, "1").await;
     let received = literal.receive().await;
     assert_eq!(received[0]["event"]["subject"], subject.1);
     let strict = Door::new().with_orders().await;
@@ -194,11 +191,8 @@ async fn an_escaped_name_is_the_same_name() {
     let door = Door::new().with_orders().await;
     let headers = [EVENT, &[("traceparent", trace)]].concat();
     let event = r#"{"specversion":"1.0","id":"1","source":"s","type":"t","trace\u0070arent":null}"#;
-    door.call("POST", TOPIC, &headers, event).await.expect(200);
-    let answer = door
-        .post("/v1/queues/work/receive", &json!({}))
-        .await
-        .expect(200);
+    door.submit(TOPIC, &headers, event).await;
+    let answer = door.invoke("/v1/queues/work/receive", &json!({})).await;
     let text = String::from_utf8_lossy(&answer.body).into_owned();
     assert!(
         !text.contains("u0070"),
@@ -218,7 +212,7 @@ async fn whatever_a_plain_bodys_media_type_is_the_stored_event_can_be_read() {
         ("nonsense", "application/octet-stream"),
     ] {
         let headers = [("content-type", kind)];
-        door.call("POST", TOPIC, &headers, "x").await.expect(200);
+        door.submit(TOPIC, &headers, "x").await;
         let event = door.receive().await[0]["event"].take();
         assert_eq!(event["datacontenttype"], want);
         let read = Event::from_json(event.to_string().into());

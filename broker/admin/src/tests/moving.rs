@@ -12,7 +12,7 @@ use super::rig::{Door, EVENT};
 /// A door before two groups; the queue `work` is in the first.
 pub(super) async fn with_groups() -> Door {
     let door = Door::on(GatewayConfig::default(), 2);
-    door.put("/v1/queues/work", &json!({})).await.expect(201);
+    door.create("/v1/queues/work", &json!({})).await;
     assert_eq!(door.ledger.catalog().queues["work"].group, GroupId(1));
     door
 }
@@ -35,14 +35,13 @@ async fn a_queue_moves_with_what_is_in_it() {
         send(&door, text, &[]).await;
     }
     let leased = &door
-        .post("/v1/queues/work/receive", &json!({}))
+        .invoke("/v1/queues/work/receive", &json!({}))
         .await
-        .expect(200)
         .json()["messages"][0];
     let answer = move_to(&door, "work", 2).await.expect(200).json();
     let there = json!({"queue": "work", "group": 2, "is_moving": false, "entries_left": 0});
     assert_eq!(answer, there);
-    let shown = door.get("/v1/queues/work").await.expect(200).json();
+    let shown = door.read("/v1/queues/work").await;
     assert_eq!(shown["group"], 2);
     assert_eq!(shown["moving"], Value::Null);
     assert_eq!(shown["counters"]["leased"], 1);
@@ -66,7 +65,7 @@ async fn a_queue_moves_with_what_is_in_it() {
 async fn a_move_says_how_far_it_is_and_takes_nobody_else() {
     let door = with_groups().await;
     let rule = json!({"dead_letter": {"queue": "work", "max_receives": 3}});
-    door.put("/v1/queues/source", &rule).await.expect(201);
+    door.create("/v1/queues/source", &rule).await;
     for text in ["one", "two"] {
         send(&door, text, &[]).await;
     }
@@ -79,20 +78,16 @@ async fn a_move_says_how_far_it_is_and_takes_nobody_else() {
         assert_eq!(answer, expected, "asked again it is the same move");
     }
     door.ledger.leave_moves();
-    let back = move_to(&door, "work", 1).await.expect(409);
-    assert_eq!(back.code(), "move_in_progress");
-    let untied = door.put("/v1/queues/source", &json!({})).await.expect(409);
-    assert_eq!(untied.code(), "move_in_progress");
+    let back = move_to(&door, "work", 1).await;
+    back.fails(409, "move_in_progress");
+    let untied = door.put("/v1/queues/source", &json!({})).await;
+    untied.fails(409, "move_in_progress");
     let rule =
         json!({"visibility_seconds": 7, "dead_letter": {"queue": "work", "max_receives": 3}});
-    let shown = door
-        .put("/v1/queues/source", &rule)
-        .await
-        .expect(200)
-        .json();
+    let shown = door.update("/v1/queues/source", &rule).await.json();
     assert_eq!(shown["moving"], json!({"from": 1, "to": 2}));
     door.ledger.begin_moves();
-    let shown = door.get("/v1/queues/work").await.expect(200).json();
+    let shown = door.read("/v1/queues/work").await;
     assert_eq!(
         shown["moving"],
         json!({"from": 1, "to": 2, "entries_left": 2})
@@ -103,7 +98,7 @@ async fn a_move_says_how_far_it_is_and_takes_nobody_else() {
         move_to(&door, "work", 2).await.expect(200).json()["entries_left"],
         0
     );
-    let shown = door.get("/v1/queues/source").await.expect(200).json();
+    let shown = door.read("/v1/queues/source").await;
     assert_eq!(
         (&shown["group"], &shown["visibility_seconds"]),
         (&json!(2), &json!(7))
@@ -142,11 +137,7 @@ async fn requests_wait_for_a_queue_that_moves_and_give_up_after_a_while() {
     door.ledger.begin_moves();
     assert_eq!(send(&door, "two", &[]).await, 2);
     assert_eq!(door.receive().await, Vec::<Value>::new(), "the order stays");
-    let late = door
-        .post("/v1/queues/work/ack", &receipts)
-        .await
-        .expect(200)
-        .json();
+    let late = door.invoke("/v1/queues/work/ack", &receipts).await.json();
     assert_eq!(late["failed"][0]["code"], "queue_moving");
     let waits = Arc::clone(&door);
     let waits = tokio::spawn(async move { waits.post("/v1/queues/work/ack", &receipts).await });
@@ -175,7 +166,7 @@ async fn a_key_is_accepted_once_before_during_and_after_a_move() {
     assert_eq!(send(&door, "two", &key("two")).await, 2);
     let path = "/v1/queues/work/messages";
     let reused = door.call("POST", path, &key("one"), "other").await;
-    assert_eq!(reused.expect(422).code(), "idempotency_key_reused");
+    reused.fails(422, "idempotency_key_reused");
     door.ledger.hold_moves(false);
     assert_eq!(send(&door, "one", &key("one")).await, 1);
     assert_eq!(send(&door, "two", &key("two")).await, 2);
@@ -187,11 +178,10 @@ async fn topics_of_both_groups_reach_a_queue_that_moves() {
     let door = with_groups().await;
     for topic in ["work-orders", "bills"] {
         let path = format!("/v1/topics/{topic}");
-        door.put(&path, &json!({})).await.expect(201);
+        door.create(&path, &json!({})).await;
         let to = json!({"to": {"queue": "work"}});
-        door.put(&format!("{path}/subscriptions/work"), &to)
-            .await
-            .expect(201);
+        door.create(&format!("{path}/subscriptions/work"), &to)
+            .await;
     }
     let catalog = door.ledger.catalog();
     assert_eq!(catalog.topics["work-orders"].topic.group, GroupId(1));
@@ -231,18 +221,15 @@ async fn topics_of_both_groups_reach_a_queue_that_moves() {
 #[tokio::test]
 async fn redriven_messages_find_a_queue_that_moves() {
     let door = with_groups().await;
-    door.put("/v1/queues/other", &json!({})).await.expect(201);
+    door.create("/v1/queues/other", &json!({})).await;
     assert_eq!(door.ledger.catalog().queues["other"].group, GroupId(2));
     for text in ["one", "two", "three"] {
         let path = "/v1/queues/other/messages";
-        door.call("POST", path, &[], text).await.expect(200);
+        door.submit(path, &[], text).await;
     }
     let one = json!({"to": "work", "max": 1});
     let redrive = async || {
-        let moved = door
-            .post("/v1/queues/other/redrive", &one)
-            .await
-            .expect(200);
+        let moved = door.invoke("/v1/queues/other/redrive", &one).await;
         assert_eq!(moved.json(), json!({"moved": 1}));
     };
     door.ledger.hold_moves(true);
@@ -265,13 +252,13 @@ async fn a_queue_is_served_where_it_is_until_it_leaves_and_may_stay() {
     door.ledger.hold_moves(true);
     move_to(&door, "work", 2).await.expect(202);
     send(&door, "one", &[]).await;
-    let shown = door.get("/v1/queues/work").await.expect(200).json();
+    let shown = door.read("/v1/queues/work").await;
     assert_eq!(shown["group"], 1);
     assert_eq!(
         shown["moving"],
         json!({"from": 1, "to": 2, "entries_left": 1})
     );
-    let listed = door.get("/v1/queues").await.expect(200).json();
+    let listed = door.read("/v1/queues").await;
     assert_eq!(listed["items"][0]["moving"], json!({"from": 1, "to": 2}));
     let stays = move_to(&door, "work", 1).await.expect(200).json();
     assert_eq!(
@@ -280,7 +267,7 @@ async fn a_queue_is_served_where_it_is_until_it_leaves_and_may_stay() {
     );
     door.ledger.hold_moves(false);
     assert_eq!(door.receive().await.len(), 1);
-    let shown = door.get("/v1/queues/work").await.expect(200).json();
+    let shown = door.read("/v1/queues/work").await;
     assert_eq!(
         (&shown["group"], &shown["moving"]),
         (&json!(1), &Value::Null)
@@ -297,32 +284,29 @@ async fn a_queue_that_moves_can_be_deleted() {
     door.delete("/v1/queues/work").await.expect(204);
     door.ledger.hold_moves(false);
     let gone = door.post("/v1/queues/work/receive", &json!({})).await;
-    assert_eq!(gone.expect(404).code(), "queue_not_found");
-    assert_eq!(
-        move_to(&door, "work", 2).await.expect(404).code(),
-        "queue_not_found"
-    );
-    door.put("/v1/queues/work", &json!({})).await.expect(201);
+    gone.fails(404, "queue_not_found");
+    let refused = move_to(&door, "work", 2).await;
+    refused.fails(404, "queue_not_found");
+    door.create("/v1/queues/work", &json!({})).await;
     assert_eq!(door.receive().await, Vec::<Value>::new());
 }
 
 #[tokio::test]
 async fn what_cannot_move_says_why() {
     let door = Door::on(GatewayConfig::default(), 2);
-    door.put("/v1/queues/work", &json!({})).await.expect(201);
+    door.create("/v1/queues/work", &json!({})).await;
     for group in [0, 3, u32::MAX] {
         let unknown = move_to(&door, "work", group).await.expect(422);
         assert_eq!(unknown.code(), "unknown_group");
         assert_eq!(unknown.json()["pointer"], "/group");
     }
     let body = json!({"queue": "work", "group": 2, "now": true});
-    let unknown = door.post("/v1/cluster/move", &body).await.expect(400);
-    assert_eq!(unknown.code(), "unknown_field");
-    let none = move_to(&door, "none", 2).await.expect(404);
-    assert_eq!(none.code(), "queue_not_found");
+    let unknown = door.post("/v1/cluster/move", &body).await;
+    unknown.fails(400, "unknown_field");
+    let none = move_to(&door, "none", 2).await;
+    none.fails(404, "queue_not_found");
     let alone = Door::new();
-    alone.put("/v1/queues/work", &json!({})).await.expect(201);
-    let single = move_to(&alone, "work", 2).await.expect(409);
-    assert_eq!(single.code(), "single_group");
+    alone.create("/v1/queues/work", &json!({})).await;
+    move_to(&alone, "work", 2).await.fails(409, "single_group");
     move_to(&alone, "work", 1).await.expect(200);
 }

@@ -48,7 +48,7 @@ async fn outages_have_their_status_code_and_retry_after() {
 #[tokio::test]
 async fn the_cluster_is_shown() {
     let door = Door::new();
-    let cluster = door.get("/v1/cluster").await.expect(200).json();
+    let cluster = door.read("/v1/cluster").await;
     assert_eq!(
         (
             &cluster["node"],
@@ -75,8 +75,7 @@ async fn members_are_changed_and_each_refusal_has_its_status() {
             "unknown_field",
         ),
     ] {
-        let refused = door.post(members, &body).await.expect(status);
-        assert_eq!(refused.code(), code);
+        door.post(members, &body).await.fails(status, code);
     }
     for (node, status, code) in [
         ("1", 409, "cluster_conflict"),
@@ -85,8 +84,8 @@ async fn members_are_changed_and_each_refusal_has_its_status() {
         ("x", 400, "invalid_node"),
     ] {
         let path = format!("{members}/{node}");
-        let refused = door.call("DELETE", &path, &[], "").await.expect(status);
-        assert_eq!(refused.code(), code);
+        let refused = door.call("DELETE", &path, &[], "").await;
+        refused.fails(status, code);
     }
     let transfer = "/v1/cluster/transfer";
     door.post(transfer, &json!({"node": 1, "group": 0}))
@@ -102,9 +101,7 @@ async fn members_are_changed_and_each_refusal_has_its_status() {
 #[tokio::test]
 async fn metrics_come_in_the_format_that_the_client_asks_for() {
     let door = Door::new().with_orders().await;
-    door.call("POST", "/v1/topics/orders/messages", &[], "x")
-        .await
-        .expect(200);
+    door.submit("/v1/topics/orders/messages", &[], "x").await;
     door.receive().await;
     door.get("/v1/queues/nothing").await.expect(404);
     let classic = scrape(&door, "*/*").await;
@@ -247,7 +244,6 @@ async fn a_full_door_turns_data_away_but_not_acks() {
     door.get("/v1/queues").await.expect(200);
     let ack = door
         .post("/v1/queues/work/ack", &json!({"receipts": []}))
-        .await
-        .expect(404);
-    assert_eq!(ack.code(), "queue_not_found");
+        .await;
+    ack.fails(404, "queue_not_found");
 }

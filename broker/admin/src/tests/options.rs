@@ -147,7 +147,7 @@ async fn a_page_of_another_site_cannot_purge_a_queue() {
         ],
     ];
     for headers in foreign {
-        assert_eq!(purge(headers).await.expect(403).code(), "foreign_page");
+        purge(headers).await.fails(403, "foreign_page");
     }
     let own: [&[(&str, &str)]; 4] = [
         &[("host", "broker.internal")],

@@ -24,7 +24,7 @@ async fn rights_are_asked_for_before_signatures() {
         plugin_keys: Some(Arc::new(keys)),
         ..GatewayConfig::default()
     });
-    door.put("/v1/users/ann", &json!({})).await.expect(201);
+    door.create("/v1/users/ann", &json!({})).await;
     for (policy, code) in [("viewer", "forbidden"), ("developer", "untrusted_plugin")] {
         let token = token(&door, &[policy]).await;
         let text = std::str::from_utf8(COMPONENT).expect("text");
@@ -51,10 +51,9 @@ async fn versions_are_immutable_and_can_be_read_back() {
     door.call("PUT", VERSION, WASM, COMPONENT).await.expect(200);
     let other = door
         .call("PUT", VERSION, WASM, b"\0asm\x0d other".as_slice())
-        .await
-        .expect(409);
-    assert_eq!(other.code(), "already_exists");
-    let shown = door.get(VERSION).await.expect(200).json();
+        .await;
+    other.fails(409, "already_exists");
+    let shown = door.read(VERSION).await;
     assert_eq!(
         (&shown["world"], &shown["bytes"]),
         (&json!("router"), &json!(COMPONENT.len()))
@@ -65,17 +64,14 @@ async fn versions_are_immutable_and_can_be_read_back() {
         .expect(200);
     assert_eq!(bytes.body, COMPONENT);
     assert_eq!(bytes.header("content-type"), "application/wasm");
-    let list = door.get("/v1/plugins").await.expect(200).json();
+    let list = door.read("/v1/plugins").await;
     assert_eq!(
         list["items"],
         json!([{"name": "router", "versions": ["1.2.0"]}])
     );
-    let plugin = door.get("/v1/plugins/router").await.expect(200).json();
+    let plugin = door.read("/v1/plugins/router").await;
     assert_eq!(plugin["versions"][0]["version"], "1.2.0");
-    let check = door
-        .call("POST", "/v1/plugins/check", WASM, COMPONENT)
-        .await
-        .expect(200);
+    let check = door.submit("/v1/plugins/check", WASM, COMPONENT).await;
     assert_eq!(check.json()["name"], "own-name");
 }
 
@@ -83,19 +79,14 @@ async fn versions_are_immutable_and_can_be_read_back() {
 async fn versions_in_use_cannot_be_deleted() {
     let door = uploaded().await;
     bound(&door, json!({})).await.expect(200);
-    assert_eq!(door.delete(VERSION).await.expect(409).code(), "in_use");
+    door.delete(VERSION).await.fails(409, "in_use");
     door.delete("/v1/topics/orders/subscriptions/all")
         .await
         .expect(204);
     door.delete(VERSION).await.expect(204);
-    assert_eq!(
-        door.get(VERSION).await.expect(404).code(),
-        "plugin_not_found"
-    );
-    assert_eq!(
-        door.get("/v1/plugins/router").await.expect(404).code(),
-        "plugin_not_found"
-    );
+    door.get(VERSION).await.fails(404, "plugin_not_found");
+    let refused = door.get("/v1/plugins/router").await;
+    refused.fails(404, "plugin_not_found");
 }
 
 #[tokio::test]
@@ -109,11 +100,8 @@ async fn configurations_are_checked_by_schema_and_by_the_plugin() {
     assert_eq!(refused.json()["errors"][0]["pointer"], "/plugin/config/do");
     let plugin = json!({"name": "router", "version": "7"});
     let body = json!({"plugin": plugin, "to": {"queue": "work"}});
-    let missing = door
-        .put("/v1/topics/orders/subscriptions/all", &body)
-        .await
-        .expect(404);
-    assert_eq!(missing.code(), "plugin_not_found");
+    let missing = door.put("/v1/topics/orders/subscriptions/all", &body).await;
+    missing.fails(404, "plugin_not_found");
 }
 
 #[tokio::test]
@@ -136,7 +124,7 @@ async fn a_new_version_tells_what_it_may_do_and_the_one_that_runs_may_not() {
     let plugin = json!({"name": "router", "version": "1.0.0"});
     let body = json!({"plugin": plugin, "to": {"queue": "work"}});
     let path = "/v1/topics/orders/subscriptions/all";
-    door.put(path, &body).await.expect(200);
+    door.update(path, &body).await;
     let next = put("1.1.0").await;
     let may = &next["permissions"];
     assert_eq!(
@@ -158,10 +146,9 @@ async fn a_plugin_that_remembers_is_refused_when_it_is_put_and_not_on_its_way_ba
     // It runs already.
     bound(&door, remembers.clone()).await.expect(200);
     bound(&door, json!({})).await.expect(200);
-    let refused = bound(&door, remembers).await.expect(422);
-    assert_eq!(refused.code(), "impure_plugin");
+    bound(&door, remembers).await.fails(422, "impure_plugin");
     let path = "/v1/topics/orders/subscriptions/all/deployments/latest/rollback";
-    let back = door.post(path, &json!({})).await.expect(200).json();
+    let back = door.invoke(path, &json!({})).await.json();
     assert_eq!(back["to"]["config"], json!({"do": "remember"}));
 }
 
@@ -171,9 +158,8 @@ async fn a_rejected_event_is_refused_alone() {
     bound(&door, json!({"do": "reject"})).await.expect(200);
     let refused = door
         .call("POST", "/v1/topics/orders/messages", &[], "x")
-        .await
-        .expect(422);
-    assert_eq!(refused.code(), "rejected_by_plugin");
+        .await;
+    refused.fails(422, "rejected_by_plugin");
     assert!(door.receive().await.is_empty());
 }
 
@@ -201,11 +187,7 @@ async fn parked_events_can_be_listed_and_redriven() {
         assert_eq!(answer.expect(200).json()["messages"][0]["deliveries"], 0);
     }
     let path = "/v1/topics/orders/subscriptions/all/parked";
-    let page = door
-        .get(&format!("{path}?limit=2"))
-        .await
-        .expect(200)
-        .json();
+    let page = door.read(&format!("{path}?limit=2")).await;
     assert_eq!(page["items"].as_array().map(Vec::len), Some(2));
     let first = &page["items"][0];
     assert_eq!(
@@ -213,27 +195,17 @@ async fn parked_events_can_be_listed_and_redriven() {
         (&json!("plugin_trap"), &json!("router@1.2.0"))
     );
     let next = page["next"].as_str().expect("more");
-    let rest = door
-        .get(&format!("{path}?after={next}"))
-        .await
-        .expect(200)
-        .json();
+    let rest = door.read(&format!("{path}?after={next}")).await;
     assert_eq!(rest["items"].as_array().map(Vec::len), Some(1));
 
-    let again = door
-        .post(&format!("{path}/redrive"), &json!({}))
-        .await
-        .expect(200);
+    let again = door.invoke(&format!("{path}/redrive"), &json!({})).await;
     assert_eq!(
         again.json(),
         json!({"redriven": 0, "parked": 3}),
         "the plugin still fails"
     );
     bound(&door, json!({"do": "reject"})).await.expect(200);
-    let refused = door
-        .post(&format!("{path}/redrive"), &json!({}))
-        .await
-        .expect(200);
+    let refused = door.invoke(&format!("{path}/redrive"), &json!({})).await;
     assert_eq!(
         refused.json(),
         json!({"redriven": 0, "parked": 3}),
@@ -241,20 +213,13 @@ async fn parked_events_can_be_listed_and_redriven() {
     );
     bound(&door, json!({})).await.expect(200);
     let one = door
-        .post(&format!("{path}/redrive"), &json!({"max": 1}))
-        .await
-        .expect(200);
+        .invoke(&format!("{path}/redrive"), &json!({"max": 1}))
+        .await;
     assert_eq!(one.json(), json!({"redriven": 1, "parked": 0, "next": 1}));
-    let all = door
-        .call("POST", &format!("{path}/redrive"), &[], "")
-        .await
-        .expect(200);
+    let all = door.submit(&format!("{path}/redrive"), &[], "").await;
     assert_eq!(all.json(), json!({"redriven": 2, "parked": 0}));
     assert_eq!(door.receive().await.len(), 3);
-    let none = door
-        .call("POST", &format!("{path}/redrive"), &[], "")
-        .await
-        .expect(200);
+    let none = door.submit(&format!("{path}/redrive"), &[], "").await;
     assert_eq!(none.json(), json!({"redriven": 0, "parked": 0}));
 }
 
@@ -264,7 +229,7 @@ async fn parked_events_can_be_dropped_one_by_one_and_all_at_once() {
     bound(&door, json!({"do": "park"})).await.expect(200);
     for _ in 0..4 {
         let path = "/v1/topics/orders/messages";
-        door.call("POST", path, &[], "x").await.expect(200);
+        door.submit(path, &[], "x").await;
     }
     let path = "/v1/topics/orders/subscriptions/all/parked";
     let delete = async |sequence: &str| {
@@ -272,11 +237,9 @@ async fn parked_events_can_be_dropped_one_by_one_and_all_at_once() {
         door.call("DELETE", &path, &[], "").await
     };
     delete("2").await.expect(204);
-    let gone = delete("2").await.expect(404);
-    assert_eq!(gone.code(), "parked_event_not_found");
-    let none = delete("two").await.expect(400);
-    assert_eq!(none.code(), "invalid_sequence");
-    let listed = door.get(path).await.expect(200).json();
+    delete("2").await.fails(404, "parked_event_not_found");
+    delete("two").await.fails(400, "invalid_sequence");
+    let listed = door.read(path).await;
     let sequences: Vec<_> = (listed["items"].as_array().expect("items").iter())
         .map(|item| item["sequence"].as_u64())
         .collect();
@@ -284,13 +247,13 @@ async fn parked_events_can_be_dropped_one_by_one_and_all_at_once() {
 
     bound(&door, json!({})).await.expect(200);
     let redrive = format!("{path}/redrive");
-    let behind = door.post(&redrive, &json!({"after": 3})).await.expect(200);
+    let behind = door.invoke(&redrive, &json!({"after": 3})).await;
     assert_eq!(behind.json(), json!({"redriven": 1, "parked": 0}));
     let purge = format!("{path}/purge");
-    let purged = door.call("POST", &purge, &[], "").await.expect(200);
+    let purged = door.submit(&purge, &[], "").await;
     assert_eq!(purged.json(), json!({"purged": 2}));
-    assert_eq!(door.get(path).await.expect(200).json()["items"], json!([]));
-    let again = door.post(&purge, &json!({})).await.expect(200);
+    assert_eq!(door.read(path).await["items"], json!([]));
+    let again = door.invoke(&purge, &json!({})).await;
     assert_eq!(again.json(), json!({"purged": 0}));
     assert_eq!(door.receive().await.len(), 1);
     let metrics = door.get("/metrics").await.expect(200);
@@ -304,11 +267,8 @@ async fn a_panic_costs_one_request() {
     bound(&door, json!({"do": "panic"})).await.expect(200);
     let broken = door
         .call("POST", "/v1/topics/orders/messages", &[], "x")
-        .await
-        .expect(500);
-    assert_eq!(broken.code(), "internal");
+        .await;
+    broken.fails(500, "internal");
     bound(&door, json!({})).await.expect(200);
-    door.call("POST", "/v1/topics/orders/messages", &[], "x")
-        .await
-        .expect(200);
+    door.submit("/v1/topics/orders/messages", &[], "x").await;
 }

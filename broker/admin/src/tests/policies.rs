@@ -26,13 +26,13 @@ async fn a_queue_lets_in_whom_its_policy_names() {
     let purge = as_user(&door, &token, "POST", "/v1/queues/work/purge", "");
     purge.await.expect(403);
     let may = "/v1/users/ann/access?action=queue:receive&resource=queue/work";
-    assert_eq!(door.get(may).await.expect(200).json()["allowed"], true);
-    let shown = door.get("/v1/queues/work").await.expect(200).json();
+    assert_eq!(door.read(may).await["allowed"], true);
+    let shown = door.read("/v1/queues/work").await;
     assert_eq!(shown["has_policy"], true);
     door.delete("/v1/queues/work/policy").await.expect(204);
     receive().await.expect(403);
-    let missing = door.get("/v1/queues/work/policy").await.expect(404);
-    assert_eq!(missing.code(), "policy_not_found");
+    let missing = door.get("/v1/queues/work/policy").await;
+    missing.fails(404, "policy_not_found");
 }
 
 #[tokio::test]
@@ -45,9 +45,7 @@ async fn what_the_policy_of_a_queue_denies_no_user_may_do() {
     share(&door, "queues/work", denial).await.expect(201);
     purge().await.expect(403);
     // Whoever needs no token is not asked.
-    door.post("/v1/queues/work/purge", &json!({}))
-        .await
-        .expect(200);
+    door.invoke("/v1/queues/work/purge", &json!({})).await;
 }
 
 #[tokio::test]
@@ -111,9 +109,8 @@ async fn policies_and_users_that_cannot_be_are_refused() {
         let refused = door.put(path, &body).await.expect(status);
         assert_eq!(refused.code(), code, "{path} {body}");
     }
-    door.put(policy, &json!({ "statements": vec![all; 64] }))
-        .await
-        .expect(201);
+    door.create(policy, &json!({ "statements": vec![all; 64] }))
+        .await;
 }
 
 #[tokio::test]

@@ -88,7 +88,7 @@ async fn a_long_poll_is_in_flight_until_it_ends_or_is_given_up() {
     let mut poll = Box::pin(ask(&door, &ann, ("POST", receive), &wait));
     assert!(timeout(Duration::from_secs(1), &mut poll).await.is_err());
     let refused = ask(&door, &ann, ("POST", SEND), &json!(1)).await;
-    assert_eq!(refused.expect(429).code(), "quota_exceeded");
+    refused.fails(429, "quota_exceeded");
     drop(poll);
     assert_eq!(taken(&door, &ann, SEND, &json!(1)).await, 10);
 }

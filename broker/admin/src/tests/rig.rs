@@ -106,6 +106,13 @@ impl Answer {
         assert_eq!(self.status, status, "{text}");
         self
     }
+
+    /// The same, which must be an error with this status and code.
+    #[track_caller]
+    pub(super) fn fails(self, status: u16, code: &str) -> Self {
+        assert_eq!((self.status, &*self.code()), (status, code), "{self:?}");
+        self
+    }
 }
 
 impl Door {
@@ -147,6 +154,15 @@ impl Door {
         }
     }
 
+    pub(super) fn service(&self) -> &Service {
+        self.gateway.state.service()
+    }
+
+    /// Gives the node the secret of its cluster.
+    pub(super) fn share_secret(&self, secret: &str) {
+        self.service().auth().share_secrets([secret], &[]);
+    }
+
     /// Lets time pass.
     pub(super) fn pass(&self, ms: u64) {
         self.now.fetch_add(ms, Ordering::Relaxed);
@@ -166,6 +182,36 @@ impl Door {
 
     pub(super) async fn delete(&self, path: &str) -> Answer {
         self.call("DELETE", path, &[], "").await
+    }
+
+    /// The body of a `GET` that must succeed.
+    pub(super) async fn read(&self, path: &str) -> Value {
+        self.get(path).await.expect(200).json()
+    }
+
+    /// A `PUT` that must create the resource.
+    pub(super) async fn create(&self, path: &str, config: &Value) -> Answer {
+        self.put(path, config).await.expect(201)
+    }
+
+    /// A `PUT` that must change or confirm an existing resource.
+    pub(super) async fn update(&self, path: &str, config: &Value) -> Answer {
+        self.put(path, config).await.expect(200)
+    }
+
+    /// A `POST` of JSON that must succeed.
+    pub(super) async fn invoke(&self, path: &str, body: &Value) -> Answer {
+        self.post(path, body).await.expect(200)
+    }
+
+    /// A `POST` of any body that must succeed.
+    pub(super) async fn submit(
+        &self,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Bytes>,
+    ) -> Answer {
+        self.call("POST", path, headers, body).await.expect(200)
     }
 
     /// Sends a request, and checks the answer against the served document.

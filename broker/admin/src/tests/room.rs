@@ -16,26 +16,25 @@ async fn fan_out(queues: usize, bytes: usize) -> Door {
         request_bytes: bytes,
         ..Limits::default()
     });
-    door.put("/v1/topics/orders", &json!({})).await.expect(201);
+    door.create("/v1/topics/orders", &json!({})).await;
     let mut destinations = Map::new();
     for at in 0..queues {
         let (name, path) = (format!("q{at}"), format!("/v1/queues/q{at}"));
-        door.put(&path, &json!({})).await.expect(201);
+        door.create(&path, &json!({})).await;
         destinations.insert(name.clone(), json!({ "queue": name }));
     }
     let subscription = json!({"to": {"destinations": destinations}});
-    door.put("/v1/topics/orders/subscriptions/all", &subscription)
-        .await
-        .expect(201);
+    door.create("/v1/topics/orders/subscriptions/all", &subscription)
+        .await;
     door
 }
 
 #[tokio::test]
 async fn a_small_event_for_many_queues_takes_the_memory_of_its_deliveries() {
     let door = fan_out(20, 3_072).await;
-    door.call("POST", TOPIC, TEXT, "x").await.expect(200);
+    door.submit(TOPIC, TEXT, "x").await;
     // Each request has what it took back: they add up only while they are in flight.
-    door.call("POST", TOPIC, TEXT, "x").await.expect(200);
+    door.submit(TOPIC, TEXT, "x").await;
     let door = fan_out(20, 640).await;
     let refused = door.call("POST", TOPIC, TEXT, "x").await.expect(429);
     assert_eq!(refused.code(), "overloaded");
@@ -51,11 +50,9 @@ async fn messages_of_a_client_that_leaves_before_there_is_room_for_them_go_back(
     };
     let door = Door::with(limits).with_orders().await;
     let large = vec![b'x'; 1 << 19];
-    door.call("POST", SEND, TEXT, large).await.expect(200);
+    door.submit(SEND, TEXT, large).await;
     let all = (2 << 20) - 1024;
     let taken = door
-        .gateway
-        .state
         .service()
         .context()
         .responses()

@@ -2,17 +2,14 @@
 
 use serde_json::json;
 
-use super::rig::{Answer, Door, JSON};
+use super::matrix::operate;
+use super::rig::{Answer, Door};
 use super::strangers::{TOKEN, closed};
 
 /// A node of a cluster that wants tokens.
 fn node() -> Door {
     let door = Door::with(closed());
-    door.gateway
-        .state
-        .service()
-        .auth()
-        .share_secrets(["that of all nodes"], &[]);
+    door.share_secret("that of all nodes");
     door
 }
 
@@ -54,12 +51,6 @@ async fn begin(door: &Door, token: &str) -> Answer {
     door.call("POST", "/v1/session", &headers, "").await
 }
 
-async fn operate(door: &Door, method: &str, path: &str, body: &str) -> Answer {
-    let bearer = format!("Bearer {TOKEN}");
-    let headers = [&[("authorization", &*bearer)][..], JSON].concat();
-    door.call(method, path, &headers, body.to_owned()).await
-}
-
 #[tokio::test]
 async fn a_session_counts_at_all_nodes_for_half_a_day() {
     let (one, two) = (node(), node());
@@ -82,12 +73,7 @@ async fn a_session_counts_at_all_nodes_for_half_a_day() {
     assert_eq!(browser.status(&one).await, 401);
     assert_eq!(browser.status(&two).await, 200, "by its own clock");
     let stranger = Door::with(closed());
-    stranger
-        .gateway
-        .state
-        .service()
-        .auth()
-        .share_secrets(["another one"], &[]);
+    stranger.share_secret("another one");
     assert_eq!(browser.status(&stranger).await, 401);
 }
 
@@ -144,11 +130,7 @@ async fn what_cannot_become_a_session_is_refused() {
     // On a broker that wants no token, anything counts as one.
     let open = Door::new();
     assert_eq!(begin(&open, TOKEN).await.code(), "secrets_missing");
-    open.gateway
-        .state
-        .service()
-        .auth()
-        .share_secrets(["that of all nodes"], &[]);
+    open.share_secret("that of all nodes");
     assert_eq!(begin(&open, &"x".repeat(2_900)).await.status, 201);
     let long = begin(&open, &"x".repeat(2_901)).await;
     assert_eq!(long.code(), "invalid_header");

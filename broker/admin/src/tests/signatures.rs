@@ -22,11 +22,7 @@ struct AccessKey {
 impl AccessKey {
     /// A key of ann, who has these policies.
     async fn make(door: &Door, policies: &[&str]) -> Self {
-        door.gateway
-            .state
-            .service()
-            .auth()
-            .share_secrets(["that of all nodes"], &[]);
+        door.share_secret("that of all nodes");
         let ann = json!({ "policies": policies });
         let put = door.put("/v1/users/ann", &ann).await;
         assert!(put.status < 300, "{put:?}");
@@ -41,7 +37,7 @@ impl AccessKey {
     }
 
     async fn ask(&self, door: &Door, method: &str, path: &str, body: &str) -> Answer {
-        let now = door.gateway.state.service().context().clock().now().0 - self.late * 60_000;
+        let now = door.service().context().clock().now().0 - self.late * 60_000;
         let date = Timestamp(now).to_string()[..19].replace(['-', ':'], "") + "Z";
         let (place, query) = path.split_once('?').unwrap_or((path, ""));
         let signed = [("host", "localhost"), ("x-amz-date", &*date)];
@@ -82,16 +78,12 @@ async fn what_was_signed_cannot_be_changed_nor_used_with_another_secret() {
         key.ask(&door, "POST", send, EVENT).await.expect(200);
     }
     let secret = std::mem::replace(&mut key.secret, "x".repeat(40));
-    let wrong = key.ask(&door, "POST", send, EVENT).await.expect(401);
-    assert_eq!(wrong.code(), "invalid_credentials");
+    let wrong = key.ask(&door, "POST", send, EVENT).await;
+    wrong.fails(401, "invalid_credentials");
     key.secret = secret;
     key.ask(&door, "POST", send, EVENT).await.expect(200);
     // The old secrets of the nodes are gone, and with them all keys that follow from them.
-    door.gateway
-        .state
-        .service()
-        .auth()
-        .share_secrets(["another one"], &[]);
+    door.share_secret("another one");
     key.ask(&door, "POST", send, EVENT).await.expect(401);
     assert_eq!(door.receive().await.len(), 3);
 }
@@ -111,8 +103,8 @@ async fn a_signature_is_good_for_a_quarter_of_an_hour() {
 async fn a_request_shows_one_thing() {
     let door = door().await;
     let two = [("authorization", "Bearer a"), ("authorization", "Bearer b")];
-    let refused = door.call("GET", "/v1/queues", &two, "").await.expect(400);
-    assert_eq!(refused.code(), "invalid_header");
+    let refused = door.call("GET", "/v1/queues", &two, "").await;
+    refused.fails(400, "invalid_header");
 }
 
 #[tokio::test(start_paused = true)]
@@ -122,12 +114,12 @@ async fn a_large_body_that_was_signed_keeps_its_room_until_the_answer() {
         ..Limits::default()
     });
     let key = AccessKey::make(&door, &["consumer"]).await;
-    door.put("/v1/queues/work", &json!({})).await.expect(201);
+    door.create("/v1/queues/work", &json!({})).await;
     let large = json!({"wait_seconds": 20}).to_string() + &" ".repeat(40 << 10);
     let receive = || key.ask(&door, "POST", "/v1/queues/work/receive", &large);
     let mut first = Box::pin(receive());
     assert!(poll!(&mut first).is_pending(), "it waits for a message");
-    assert_eq!(receive().await.expect(429).code(), "overloaded");
+    receive().await.fails(429, "overloaded");
     first.await.expect(200);
     receive().await.expect(200);
 }
@@ -143,7 +135,7 @@ async fn signed_components_take_no_room_from_events() {
     let component = ["\0asm\r", &large].concat();
     key.ask(&door, "POST", check, &component).await.expect(200);
     let send = key.ask(&door, "POST", "/v1/queues/work/messages", &large);
-    assert_eq!(send.await.expect(413).code(), "body_too_large");
+    send.await.fails(413, "body_too_large");
 }
 
 #[tokio::test]
@@ -153,17 +145,11 @@ async fn signed_acks_are_taken_whatever_else_the_node_does() {
         ..Limits::default()
     });
     let key = AccessKey::make(&door, &["administrator"]).await;
-    door.put("/v1/queues/work", &json!({})).await.expect(201);
-    let _busy = door
-        .gateway
-        .state
-        .service()
-        .context()
-        .admit()
-        .expect("room for one");
+    door.create("/v1/queues/work", &json!({})).await;
+    let _busy = door.service().context().admit().expect("room for one");
     let (send, ack) = ("/v1/queues/work/messages", "/v1/queues/work/ack");
-    let refused = key.ask(&door, "POST", send, EVENT).await.expect(429);
-    assert_eq!(refused.code(), "overloaded");
+    let refused = key.ask(&door, "POST", send, EVENT).await;
+    refused.fails(429, "overloaded");
     let receipts = json!({"receipts": ["x"]}).to_string();
     key.ask(&door, "POST", ack, &receipts).await.expect(200);
 }

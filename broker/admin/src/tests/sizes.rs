@@ -50,40 +50,20 @@ async fn oversize_bodies_are_refused_with_and_without_a_length() {
         let long = vec![b'x'; 4 * 1024 * 1024 + 1];
         let known = door
             .call("POST", TOPIC, &[("content-type", content_type)], long)
-            .await
-            .expect(413);
-        assert_eq!(known.code(), code);
-        let unknown = door
-            .send(chunked(TOPIC, content_type, 100))
-            .await
-            .expect(413);
-        assert_eq!(unknown.code(), code);
+            .await;
+        known.fails(413, code);
+        let unknown = door.send(chunked(TOPIC, content_type, 100)).await;
+        unknown.fails(413, code);
     }
     let event = vec![b'x'; 1024 * 1024 + 1];
-    assert_eq!(
-        door.call("POST", TOPIC, NONE, event.clone())
-            .await
-            .expect(413)
-            .code(),
-        "message_too_large"
-    );
-    assert_eq!(
-        door.call("POST", QUEUE, NONE, event)
-            .await
-            .expect(413)
-            .code(),
-        "message_too_large"
-    );
-    door.put("/v1/queues/work", &json!({"max_message_bytes": 100}))
-        .await
-        .expect(200);
-    assert_eq!(
-        door.call("POST", QUEUE, NONE, vec![b'x'; 101])
-            .await
-            .expect(413)
-            .code(),
-        "message_too_large"
-    );
+    let refused = door.call("POST", TOPIC, NONE, event.clone()).await;
+    refused.fails(413, "message_too_large");
+    let refused = door.call("POST", QUEUE, NONE, event).await;
+    refused.fails(413, "message_too_large");
+    door.update("/v1/queues/work", &json!({"max_message_bytes": 100}))
+        .await;
+    let refused = door.call("POST", QUEUE, NONE, vec![b'x'; 101]).await;
+    refused.fails(413, "message_too_large");
     assert!(door.receive().await.is_empty());
 }
 
@@ -91,28 +71,15 @@ async fn oversize_bodies_are_refused_with_and_without_a_length() {
 async fn oversize_documents_and_components_are_refused() {
     let door = Door::new().with_orders().await;
     let config = vec![b' '; 512 * 1024 + 1];
-    assert_eq!(
-        door.call("PUT", "/v1/queues/work", JSON, config)
-            .await
-            .expect(413)
-            .code(),
-        "body_too_large"
-    );
+    let refused = door.call("PUT", "/v1/queues/work", JSON, config).await;
+    refused.fails(413, "body_too_large");
     let component = vec![0; 64 * 1024 * 1024 + 1];
-    assert_eq!(
-        door.call("PUT", VERSION, NONE, component)
-            .await
-            .expect(413)
-            .code(),
-        "component_too_large"
-    );
-    assert_eq!(
-        door.send(chunked("/v1/plugins/check", "application/wasm", 1_100))
-            .await
-            .expect(413)
-            .code(),
-        "component_too_large"
-    );
+    let refused = door.call("PUT", VERSION, NONE, component).await;
+    refused.fails(413, "component_too_large");
+    let refused = door
+        .send(chunked("/v1/plugins/check", "application/wasm", 1_100))
+        .await;
+    refused.fails(413, "component_too_large");
 }
 
 #[tokio::test]
@@ -123,75 +90,43 @@ async fn a_batch_of_a_thousand_is_taken_and_one_more_is_not() {
     let batch = |events: usize| {
         serde_json::to_vec(&(0..events).map(event).collect::<Vec<_>>()).expect("JSON")
     };
-    assert_eq!(
-        door.call("POST", TOPIC, BATCH, batch(1_001))
-            .await
-            .expect(413)
-            .code(),
-        "batch_too_large"
-    );
+    let refused = door.call("POST", TOPIC, BATCH, batch(1_001)).await;
+    refused.fails(413, "batch_too_large");
     let flood = format!("[{}0]", "0,".repeat(2_000_000));
-    assert_eq!(
-        door.call("POST", TOPIC, BATCH, flood)
-            .await
-            .expect(413)
-            .code(),
-        "batch_too_large"
-    );
-    door.call("POST", TOPIC, BATCH, batch(1_000))
-        .await
-        .expect(200);
+    let refused = door.call("POST", TOPIC, BATCH, flood).await;
+    refused.fails(413, "batch_too_large");
+    door.submit(TOPIC, BATCH, batch(1_000)).await;
     let messages = door.receive().await;
     let receipts: Vec<_> = messages.iter().map(|message| &message["receipt"]).collect();
     assert_eq!(receipts.len(), 1_000);
-    let acked = door
-        .post(ACK, &json!({"receipts": receipts}))
-        .await
-        .expect(200);
+    let acked = door.invoke(ACK, &json!({"receipts": receipts})).await;
     assert_eq!(acked.json()["acked"], 1_000);
     let many = vec!["x"; 1_001];
-    assert_eq!(
-        door.post(ACK, &json!({"receipts": many}))
-            .await
-            .expect(413)
-            .code(),
-        "batch_too_large"
-    );
+    let refused = door.post(ACK, &json!({"receipts": many})).await;
+    refused.fails(413, "batch_too_large");
 }
 
 #[tokio::test]
 async fn nesting_and_numbers_without_end_do_no_harm() {
     let door = Door::new().with_orders().await;
     let deep = "[".repeat(400_000);
-    door.call("POST", TOPIC, JSON, deep.clone())
-        .await
-        .expect(200);
-    assert_eq!(
-        door.call("PUT", "/v1/topics/t", JSON, deep)
-            .await
-            .expect(400)
-            .code(),
-        "malformed_json"
-    );
+    door.submit(TOPIC, JSON, deep.clone()).await;
+    let refused = door.call("PUT", "/v1/topics/t", JSON, deep).await;
+    refused.fails(400, "malformed_json");
     let nested = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
     let event =
         format!(r#"{{"specversion":"1.0","id":"1","source":"s","type":"t","data":{nested}}}"#);
-    assert_eq!(
-        door.call("POST", TOPIC, EVENT, event)
-            .await
-            .expect(400)
-            .code(),
-        "invalid_data"
-    );
-    let refused = door.call("POST", TOPIC, JSON, nested).await.expect(400);
-    assert_eq!(refused.code(), "invalid_data");
+    let refused = door.call("POST", TOPIC, EVENT, event).await;
+    refused.fails(400, "invalid_data");
+    let refused = door.call("POST", TOPIC, JSON, nested).await;
+    refused.fails(400, "invalid_data");
     let number = format!("1{}", "0".repeat(100_000));
-    door.call("POST", TOPIC, JSON, number).await.expect(200);
+    door.submit(TOPIC, JSON, number).await;
     let config = format!(r#"{{"visibility_seconds":{}}}"#, "9".repeat(1_000));
     door.call("PUT", "/v1/queues/q", JSON, config)
         .await
         .expect(400);
-    let answer = door.post(RECEIVE, &json!({"max": 1})).await.expect(200);
+    let answer = door.invoke(RECEIVE, &json!({"max": 1})).await;
     let bytes = &answer.json()["messages"][0]["event"]["data_base64"];
     assert_eq!(
         bytes.as_str().map(str::len),

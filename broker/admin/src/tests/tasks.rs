@@ -37,7 +37,7 @@ async fn compared(door: &Door, order: &str) -> String {
 /// A task that has ended.
 async fn ended(door: &Door, path: &str) -> Value {
     loop {
-        let task = door.get(path).await.expect(200).json();
+        let task = door.read(path).await;
         if task["state"] != "running" {
             return task;
         }
@@ -48,7 +48,7 @@ async fn ended(door: &Door, path: &str) -> Value {
 #[tokio::test(start_paused = true)]
 async fn whoever_may_only_look_at_a_backtest_cannot_cancel_it() {
     let door = door().await;
-    door.put("/v1/users/ann", &json!({})).await.expect(201);
+    door.create("/v1/users/ann", &json!({})).await;
     let looks = json!({"actions": ["*:get", "*:peek"], "resources": ["*"]});
     let uses = json!({"actions": ["plugin:use"], "resources": ["plugin/router"]});
     let path = compared(&door, "defer").await;
@@ -80,8 +80,8 @@ async fn a_backtest_that_was_cancelled_holds_up_no_other() {
 async fn only_so_many_can_follow_tasks_at_one_time() {
     let door = door().await;
     let path = compared(&door, "defer").await;
-    let service = door.gateway.state.service();
-    door.put("/v1/users/ann", &json!({})).await.expect(201);
+    let service = door.service();
+    door.create("/v1/users/ann", &json!({})).await;
     let token = token(&door, &["viewer"]).await;
     let ann = service
         .auth()
@@ -119,7 +119,7 @@ async fn a_backtest_that_meets_a_bug_fails_and_makes_room_for_others() {
 #[tokio::test(start_paused = true)]
 async fn a_redo_that_meets_a_bug_fails_and_others_go_on() {
     let door = door().await;
-    let service = door.gateway.state.service().clone();
+    let service = door.service().clone();
     let supervisor = Supervisor::new(service.context(), &mut Registry::default());
     service.rollout().run_redos(&supervisor);
     let path = format!("{SUBSCRIPTION}/redo");
@@ -154,7 +154,7 @@ async fn a_plugin_that_the_subscription_cannot_have_is_not_compared() {
     let door = door().await;
     let rest = json!({"to": {"queue": "work"}, "unmatched": true});
     let path = "/v1/topics/orders/subscriptions/rest";
-    door.put(path, &rest).await.expect(201);
+    door.create(path, &rest).await;
     let asked = json!({ "plugin": plugin("park") });
     let refused = door.post(&format!("{path}/backtests"), &asked).await;
     let refused = refused.expect(422).json();

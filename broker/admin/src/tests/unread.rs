@@ -195,7 +195,7 @@ async fn a_long_poll_ends_when_its_client_leaves_and_takes_nothing_along() {
         }
         server.await_receives(0).await;
         let path = "/v1/queues/work/messages";
-        server.door.post(path, &json!("event")).await.expect(200);
+        server.door.invoke(path, &json!("event")).await;
         let messages = server.door.receive().await;
         assert_eq!(messages.len(), 1);
         assert_eq!(messages[0]["receive_count"], 1, "nobody had it before");

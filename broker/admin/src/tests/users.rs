@@ -86,30 +86,16 @@ const BODIES: &[(&str, &str)] = &[
 /// A broker with a topic, a queue, a subscription and a user.
 pub(super) async fn door() -> Door {
     let door = Door::with(docs::served());
-    door.gateway
-        .state
-        .service()
-        .auth()
-        .share_secrets(["that of all nodes"], &[]);
-    let things = [
-        ("/v1/topics/orders", json!({})),
-        ("/v1/queues/work", json!({})),
-        (
-            "/v1/topics/orders/subscriptions/all",
-            json!({"to": {"queue": "work"}}),
-        ),
-        ("/v1/users/ann", json!({})),
-    ];
-    for (path, config) in things {
-        door.put(path, &config).await.expect(201);
-    }
+    door.share_secret("that of all nodes");
+    let door = door.with_orders().await;
+    door.create("/v1/users/ann", &json!({})).await;
     door
 }
 
 /// A token of ann, who has these policies.
 pub(super) async fn token(door: &Door, policies: &[&str]) -> String {
     let config = json!({ "policies": policies });
-    door.put("/v1/users/ann", &config).await.expect(200);
+    door.update("/v1/users/ann", &config).await;
     token_with(door, &json!({})).await
 }
 
@@ -245,7 +231,7 @@ async fn whoever_may_consume_may_do_that_and_no_more() {
     let ask = |action| {
         let path = may(action);
         let door = &door;
-        async move { door.get(&path).await.expect(200).json()["allowed"].clone() }
+        async move { door.read(&path).await["allowed"].clone() }
     };
     assert_eq!(ask("queue:ack").await, true);
     assert_eq!(ask("queue:purge").await, false);
@@ -259,14 +245,12 @@ async fn a_subscription_needs_the_right_to_send_where_it_leads() {
         {"actions": ["subscription:put"], "resources": ["subscription/orders/*"]},
         {"actions": ["queue:send"], "resources": ["queue/orders-*"]}
     ]});
-    door.put("/v1/policies/own", &policy).await.expect(201);
+    door.create("/v1/policies/own", &policy).await;
     let token = token(&door, &["own"]).await;
     let path = "/v1/topics/orders/subscriptions/mine";
     let to_work = as_user(&door, &token, "PUT", path, r#"{"to": {"queue": "work"}}"#);
     assert_eq!(to_work.await.code(), "forbidden");
-    door.put("/v1/queues/orders-1", &json!({}))
-        .await
-        .expect(201);
+    door.create("/v1/queues/orders-1", &json!({})).await;
     let own = as_user(
         &door,
         &token,
@@ -282,19 +266,18 @@ async fn a_team_gives_its_policies_to_its_users() {
     let door = door().await;
     let token = token(&door, &[]).await;
     let team = json!({"policies": ["consumer"]});
-    door.put("/v1/teams/shop", &team).await.expect(201);
+    door.create("/v1/teams/shop", &team).await;
     let receive = || as_user(&door, &token, "POST", "/v1/queues/work/receive", "{}");
     receive().await.expect(403);
     let member = json!({"teams": ["shop"]});
-    door.put("/v1/users/ann", &member).await.expect(200);
+    door.update("/v1/users/ann", &member).await;
     receive().await.expect(200);
-    let deleted = door.delete("/v1/teams/shop").await.expect(409);
-    assert_eq!(deleted.code(), "in_use");
-    door.put("/v1/teams/shop", &json!({})).await.expect(200);
+    door.delete("/v1/teams/shop").await.fails(409, "in_use");
+    door.update("/v1/teams/shop", &json!({})).await;
     receive().await.expect(403);
     let missing = json!({"teams": ["none"]});
-    let refused = door.put("/v1/users/ann", &missing).await.expect(404);
-    assert_eq!(refused.code(), "team_not_found");
+    let refused = door.put("/v1/users/ann", &missing).await;
+    refused.fails(404, "team_not_found");
     let many = json!({"teams": vec!["shop"; 11]});
     door.put("/v1/users/ann", &many).await.expect(422);
 }
@@ -334,12 +317,12 @@ async fn a_token_is_good_until_its_key_ends_or_is_deleted_or_the_user_is_disable
     let forged = format!("{first}0");
     assert_eq!(status(&forged).await, 401);
     let disabled = json!({"policies": ["viewer"], "disabled": true});
-    door.put("/v1/users/ann", &disabled).await.expect(200);
+    door.update("/v1/users/ann", &disabled).await;
     assert_eq!(status(&first).await, 401);
     let enabled = json!({"policies": ["viewer"]});
-    door.put("/v1/users/ann", &enabled).await.expect(200);
+    door.update("/v1/users/ann", &enabled).await;
     assert_eq!(status(&first).await, 200);
-    let keys = door.get("/v1/users/ann/keys").await.expect(200).json();
+    let keys = door.read("/v1/users/ann/keys").await;
     let text = keys.to_string();
     assert!(!text.contains(first.rsplit_once('_').expect("a token").1));
     let path = format!("/v1/users/ann/keys/{}", keys["items"][0]["id"]);
@@ -361,7 +344,7 @@ async fn whoever_waits_for_messages_gets_none_after_the_right_is_gone() {
     );
     let withdrawn = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        door.put("/v1/users/ann", &json!({})).await.expect(200);
+        door.update("/v1/users/ann", &json!({})).await;
         let sent = door.call("POST", "/v1/queues/work/messages", super::rig::EVENT, EVENT);
         sent.await.expect(200);
     };
@@ -389,7 +372,7 @@ async fn whoever_waits_for_messages_gets_none_after_the_end_of_the_key() {
 async fn whoever_may_not_receive_cannot_have_messages_pushed() {
     let door = door().await;
     let policy = json!({"statements": [{"actions": ["queue:put"], "resources": ["queue/*"]}]});
-    door.put("/v1/policies/own", &policy).await.expect(201);
+    door.create("/v1/policies/own", &policy).await;
     let token = token(&door, &["own"]).await;
     let put = |body| as_user(&door, &token, "PUT", "/v1/queues/work", body);
     put("{}").await.expect(200);
@@ -404,7 +387,7 @@ async fn whoever_may_not_receive_cannot_have_messages_moved_to_a_queue_of_his_ow
         {"actions": ["queue:put", "queue:redrive"], "resources": ["queue/*"]},
         {"actions": ["queue:*"], "resources": ["queue/mine"]}
     ]});
-    door.put("/v1/policies/own", &policy).await.expect(201);
+    door.create("/v1/policies/own", &policy).await;
     let token = token(&door, &["own"]).await;
     let ask = async |method, path, body| {
         let answer = as_user(&door, &token, method, path, body).await;

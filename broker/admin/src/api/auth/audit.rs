@@ -2,27 +2,20 @@
 
 use std::net::IpAddr;
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::Page;
-use millrace_gateway::http::query::{Kind, LIMIT, Param, SEQUENCE_MAX};
-use millrace_gateway::http::{json, rfc3339};
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
+use millrace_gateway::http::query::{LIMIT, Param};
+use millrace_gateway::http::rfc3339;
 use millrace_model::trail::Linked;
 use millrace_model::{Name, Revision};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::api::param;
+use crate::api::reply::{Reply, ok};
+
 /// The parameters of the trail.
-pub(crate) const LIST: &[Param] = &[
-    LIMIT,
-    Param {
-        name: "after",
-        kind: Kind::Number(0, SEQUENCE_MAX),
-        about: "Return only records older than this one; use `next` from the previous page.",
-    },
-];
+pub(crate) const LIST: &[Param] = &[LIMIT, param::OLDER];
 
 /// A configuration change and who requested it.
 #[derive(Serialize, ToSchema)]
@@ -84,13 +77,11 @@ impl<'a> From<&'a Linked> for RecordView<'a> {
 }
 
 /// Lists changes, the newest first.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
     let limit = query.limit();
-    let records = call
-        .service()
-        .auth()
-        .audit_log(call.principal, query.number("after"), limit);
+    let auth = call.service().auth();
+    let records = auth.audit_log(call.principal, query.number("after"), limit);
     let records = records.await?;
     let last = records.last().map(|last| last.record.sequence);
     let next = last.filter(|last| records.len() == limit as usize && *last > 1);
@@ -98,5 +89,5 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
         items: records.iter().map(RecordView::from).collect(),
         next: next.map(|last| last.to_string()),
     };
-    Ok(json::answer(StatusCode::OK, &page))
+    Ok(ok(&page))
 }

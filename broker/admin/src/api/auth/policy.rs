@@ -1,10 +1,7 @@
 //! `/v1/policies`: what users may do.
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::access::PolicyConfig;
 use millrace_model::catalog::Policy;
 use millrace_model::document::JsonDocument;
@@ -15,6 +12,7 @@ use utoipa::ToSchema;
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::view::Kind;
+use crate::api::reply::{Reply, ok};
 
 impl Kind for PolicyConfig {
     const NAME: &'static str = "Policy";
@@ -42,7 +40,7 @@ pub(crate) struct ConvertBody {
 }
 
 /// Says what a policy of another cloud is here.
-pub(crate) async fn convert(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn convert(mut call: Call) -> Reply {
     call.query()?;
     let body = json::read_up_to(&mut call, limit::RESOURCE_POLICY_BYTES_MAX).await?;
     let body: ConvertBody = json::parse(&body)?;
@@ -52,5 +50,5 @@ pub(crate) async fn convert(mut call: Call) -> Result<Response, Failure> {
     };
     let policy = cloud_policies::policy(&body.document.0, &accounts);
     let policy = policy.map_err(|why| ServiceError::problem("/document", "invalid_value", why))?;
-    Ok(json::answer(StatusCode::OK, &policy))
+    Ok(ok(&policy))
 }

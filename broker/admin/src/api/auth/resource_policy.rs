@@ -1,14 +1,13 @@
 //! `/v1/queues/{queue}/policy` and `/v1/topics/{topic}/policy`: who may do what with them.
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{etag, json};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::access::{PolicyOwner, ResourcePolicyConfig};
 
 use crate::api::catalog::resource::read_config;
 use crate::api::catalog::view::{Kind, View};
+use crate::api::reply::{Reply, no_content};
 
 /// The policy of a queue or topic as answers show it.
 pub(crate) type ResourcePolicyView<'a> = View<'a, ResourcePolicyConfig>;
@@ -26,38 +25,31 @@ fn owner(call: &Call) -> Result<PolicyOwner, Failure> {
 }
 
 /// Shows the policy.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let owner = owner(&call)?;
-    let policy = call
-        .service()
-        .auth()
-        .resource_policy(call.principal, &owner);
-    let policy = policy.await?;
+    let auth = call.service().auth();
+    let policy = auth.resource_policy(call.principal, &owner).await?;
     View::new(&policy.name, &policy.settings).conditional_response(&call)
 }
 
 /// Sets the policy.
-pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn put(mut call: Call) -> Reply {
     let owner = owner(&call)?;
     let config = read_config(&mut call, owner.name()).await?;
     let precondition = etag::precondition(&call.head.headers)?;
-    let put =
-        call.service()
-            .auth()
-            .put_resource_policy(call.principal, owner, config, &precondition);
+    let auth = call.service().auth();
+    let put = auth.put_resource_policy(call.principal, owner, config, &precondition);
     let put = put.await?;
     let view = View::new(&put.thing.name, &put.thing.settings);
     Ok(view.response(json::put_status(put.is_new)))
 }
 
 /// Takes the policy away.
-pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn delete(call: Call) -> Reply {
     let precondition = etag::precondition(&call.head.headers)?;
     let owner = owner(&call)?;
-    let deleted =
-        call.service()
-            .auth()
-            .delete_resource_policy(call.principal, owner, &precondition);
+    let auth = call.service().auth();
+    let deleted = auth.delete_resource_policy(call.principal, owner, &precondition);
     deleted.await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+    Ok(no_content())
 }

@@ -7,9 +7,10 @@ use millrace_gateway::auth::token;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
+
+use crate::api::reply::{Reply, no_content};
 
 /// A new session.
 #[derive(Serialize, ToSchema)]
@@ -24,7 +25,7 @@ pub(crate) struct SessionView {
 }
 
 /// Begins a session with the token of the request.
-pub(crate) async fn begin(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn begin(call: Call) -> Reply {
     let token = token::sent_by(&call.head).ok_or_else(|| {
         let detail = "creating a session requires a token: send `Authorization: Bearer TOKEN`";
         token::challenged(Failure::new("unauthenticated", detail).at("authorization"))
@@ -54,8 +55,8 @@ pub(crate) async fn begin(call: Call) -> Result<Response, Failure> {
 }
 
 /// Ends a session: the browser forgets the cookie.
-pub(crate) async fn end(call: Call) -> Result<Response, Failure> {
-    let mut response = json::empty(StatusCode::NO_CONTENT);
+pub(crate) async fn end(call: Call) -> Reply {
+    let mut response = no_content();
     let cookie = cookie::forgotten(&call.head);
     response.headers_mut().insert(SET_COOKIE, cookie);
     Ok(response)

@@ -2,11 +2,9 @@
 
 use http::StatusCode;
 use millrace_gateway::http::call::{Call, bad_name};
-use millrace_gateway::http::page::Page;
-use millrace_gateway::http::query::{self, Param};
+use millrace_gateway::http::query::Param;
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::access::PolicyConfig;
 use millrace_model::catalog::{Team, User};
 use millrace_model::id::KeyId;
@@ -18,6 +16,8 @@ use utoipa::ToSchema;
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::view::{Kind, View};
+use crate::api::param;
+use crate::api::reply::{Reply, no_content, ok, single_page};
 
 type UserView<'a> = View<'a, UserConfig>;
 
@@ -103,9 +103,8 @@ pub(crate) struct NewKeyView<'a> {
 }
 
 /// Options for a new key.
-#[derive(Deserialize, ToSchema)]
+#[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
-#[derive(Default)]
 pub(crate) struct KeyBody {
     /// Lifetime of the key in seconds; unlimited when absent.
     #[schema(minimum = 1, maximum = 3_162_240_000_u64)]
@@ -127,21 +126,12 @@ pub(crate) struct AccessAnswer {
 
 /// The parameters of a question about rights.
 pub(crate) const ACCESS: &[Param] = &[
-    Param {
-        name: "action",
-        kind: query::Kind::Text,
-        about: "The action, as in `queue:receive`.",
-    },
-    Param {
-        name: "resource",
-        kind: query::Kind::Text,
-        about: "The resource, as in `queue/orders`.",
-    },
-    Param {
-        name: "from",
-        kind: query::Kind::Text,
-        about: "The client address to assume, for policies with network conditions.",
-    },
+    param::text("action", "The action, as in `queue:receive`."),
+    param::text("resource", "The resource, as in `queue/orders`."),
+    param::text(
+        "from",
+        "The client address to assume, for policies with network conditions.",
+    ),
 ];
 
 impl<'a> KeyView<'a> {
@@ -157,7 +147,7 @@ impl<'a> KeyView<'a> {
 }
 
 /// Tells who asks.
-pub(crate) async fn me(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn me(call: Call) -> Reply {
     let me = call.service().auth().me(call.principal);
     let user = me.user.as_deref();
     let view = MeView {
@@ -169,11 +159,11 @@ pub(crate) async fn me(call: Call) -> Result<Response, Failure> {
             policies: &subject.policies,
         }),
     };
-    Ok(json::answer(StatusCode::OK, &view))
+    Ok(ok(&view))
 }
 
 /// Tells whether a user may do something.
-pub(crate) async fn access(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn access(call: Call) -> Reply {
     let query = call.query()?;
     let wanted = |name: &'static str| {
         let missing =
@@ -184,35 +174,26 @@ pub(crate) async fn access(call: Call) -> Result<Response, Failure> {
     let from = query.get("from").map(str::parse).transpose().map_err(|_| {
         ServiceError::problem("from", "invalid_parameter", "from= must be an IP address")
     })?;
-    let service = call.service();
-    let allowed = service
-        .auth()
-        .may_user(call.principal, call.param("user"), deed, from);
+    let auth = call.service().auth();
+    let allowed = auth.may_user(call.principal, call.param("user"), deed, from);
     let allowed = allowed.await?;
-    Ok(json::answer(StatusCode::OK, &AccessAnswer { allowed }))
+    Ok(ok(&AccessAnswer { allowed }))
 }
 
 /// Lists the keys of a user.
-pub(crate) async fn keys(call: Call) -> Result<Response, Failure> {
-    let keys = call
-        .service()
-        .auth()
-        .keys(call.principal, call.param("user"))
-        .await?;
-    let items = keys.iter().map(|key| KeyView::new(key)).collect();
-    Ok(json::answer(StatusCode::OK, &Page { items, next: None }))
+pub(crate) async fn keys(call: Call) -> Reply {
+    let auth = call.service().auth();
+    let keys = auth.keys(call.principal, call.param("user")).await?;
+    Ok(ok(&single_page(keys.iter().map(|key| KeyView::new(key)))))
 }
 
 /// Makes a key, and shows its token for the only time.
-pub(crate) async fn add_key(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn add_key(mut call: Call) -> Reply {
     let user = call.name("user")?;
     let body: KeyBody = json::body(&mut call).await?;
     let config = key_config(&call, body)?;
-    let new = call
-        .service()
-        .auth()
-        .add_key(call.principal, user, config)
-        .await?;
+    let auth = call.service().auth();
+    let new = auth.add_key(call.principal, user, config).await?;
     let signs = new.key.config.access.is_some();
     let (token, secret_access_key) = match signs {
         true => (None, Some(new.secret)),
@@ -227,15 +208,13 @@ pub(crate) async fn add_key(mut call: Call) -> Result<Response, Failure> {
 }
 
 /// Deletes a key.
-pub(crate) async fn delete_key(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn delete_key(call: Call) -> Reply {
     let key = call.param("key").parse().map(KeyId);
     let key = key.map_err(|_| bad_name("key", "the key id must be a number from the list of keys"));
     let (user, key): (Name, KeyId) = (call.name("user")?, key?);
-    call.service()
-        .auth()
-        .delete_key(call.principal, user, key)
-        .await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+    let auth = call.service().auth();
+    auth.delete_key(call.principal, user, key).await?;
+    Ok(no_content())
 }
 
 fn key_config(call: &Call, body: KeyBody) -> Result<KeyConfig, Failure> {

@@ -4,7 +4,7 @@ use std::iter::empty;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request, StatusCode};
+use http::{HeaderValue, Method, Request};
 use millrace_gateway::GatewayConfig;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
@@ -13,7 +13,6 @@ use millrace_gateway::http::route::Route;
 use millrace_gateway::http::router::Router;
 use millrace_gateway::http::state::GatewayState;
 use millrace_gateway::problem::{Failure, ProblemDocument};
-use millrace_gateway::response::Response;
 use millrace_model::depth::Census;
 use millrace_model::limit;
 use millrace_service::ServiceError;
@@ -22,6 +21,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 use utoipa::ToSchema;
+
+use crate::api::reply::{Reply, ok};
 
 const ACCOUNT: &str = "millrace-account";
 
@@ -81,7 +82,7 @@ pub(crate) struct DryRunResult {
 }
 
 /// Checks configuration requests with the caller's rights, and changes nothing.
-pub(crate) async fn run(mut call: Call, router: &'static Router) -> Result<Response, Failure> {
+pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
     let text = json::read_up_to(&mut call, limit::DRY_RUN_BYTES_MAX).await?;
     let tree = Census::of(&text).tree_bytes().min(TREE_CHARGE_BYTES_MAX);
     call.permit.grow_to(text.len() + tree)?;
@@ -121,7 +122,7 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Result<Respo
         // Most of these requests never wait, and would hold the thread until the end.
         tokio::task::yield_now().await;
     }
-    Ok(json::answer(StatusCode::OK, &DryRunResponse { results }))
+    Ok(ok(&DryRunResponse { results }))
 }
 
 /// Whether a `PUT` or `DELETE` of this route changes only the catalog.

@@ -1,13 +1,13 @@
 //! Plugin versions: upload, check, show, list, delete.
 
 use bytes::Bytes;
+use http::HeaderValue;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, StatusCode};
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::{Kind, Param};
 use millrace_gateway::http::{json, page, rfc3339};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::{Response, WASM};
+use millrace_gateway::response::WASM;
 use millrace_model::access::{Action, Resource};
 use millrace_model::deployment::Permissions;
 use millrace_model::plugin::{Description, PluginDestination, World};
@@ -16,6 +16,8 @@ use millrace_service::{CheckedComponent, PermissionReport, VersionInUse, check_v
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
+
+use crate::api::reply::{Reply, no_content, ok};
 
 /// The header with the signature of a component.
 const SIGNATURE: &str = "plugin-signature";
@@ -172,13 +174,10 @@ fn component<'a>(digest: &'a str, bytes: u64, described: &'a Description) -> Com
 }
 
 /// Lists plugins.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
-    let plugins = call
-        .service()
-        .catalog()
-        .plugins(call.principal, query.span())
-        .await?;
+    let catalog = call.service().catalog();
+    let plugins = catalog.plugins(call.principal, query.span()).await?;
     let page = page::by_name(
         &plugins,
         query.limit(),
@@ -192,16 +191,13 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
                 .collect(),
         },
     );
-    Ok(json::answer(StatusCode::OK, &page))
+    Ok(ok(&page))
 }
 
 /// Shows a plugin with its versions.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
-    let plugin = call
-        .service()
-        .catalog()
-        .plugin(call.principal, call.name("plugin")?)
-        .await?;
+pub(crate) async fn show(call: Call) -> Reply {
+    let catalog = call.service().catalog();
+    let plugin = catalog.plugin(call.principal, call.name("plugin")?).await?;
     let view = PluginView {
         name: &plugin.name,
         versions: plugin
@@ -210,21 +206,19 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
             .map(|it| VersionView::new(it))
             .collect(),
     };
-    Ok(json::answer(StatusCode::OK, &view))
+    Ok(ok(&view))
 }
 
 /// Shows a version, or gives its component.
-pub(crate) async fn show_version(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show_version(call: Call) -> Reply {
     let query = call.query()?;
-    let (service, name) = (call.service(), call.name("plugin")?);
-    let found = service
-        .catalog()
-        .plugin_version(call.principal, &name, call.param("version"));
+    let (catalog, name) = (call.service().catalog(), call.name("plugin")?);
+    let found = catalog.plugin_version(call.principal, &name, call.param("version"));
     let found = found.await?;
     if query.get("format") != Some("wasm") {
-        return Ok(json::answer(StatusCode::OK, &VersionView::new(&found)));
+        return Ok(ok(&VersionView::new(&found)));
     }
-    let (component, charge) = service.catalog().component(call.principal, &found).await?;
+    let (component, charge) = catalog.component(call.principal, &found).await?;
     let mut response = json::charged(charge, component);
     let wasm = HeaderValue::from_static(WASM);
     response.headers_mut().insert(CONTENT_TYPE, wasm);
@@ -232,23 +226,19 @@ pub(crate) async fn show_version(call: Call) -> Result<Response, Failure> {
 }
 
 /// Stores a version. The path names it; what the component calls itself is for people.
-pub(crate) async fn put_version(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn put_version(mut call: Call) -> Reply {
     let name = call.name_other_than("plugin", "check")?;
     // Before a component is read, and before the broker tells which ones it takes.
     let plugin = Resource::Plugin(name.as_str());
-    call.service()
-        .auth()
-        .authorize(call.principal, Action::Put, plugin)
-        .await?;
+    let auth = call.service().auth();
+    auth.authorize(call.principal, Action::Put, plugin).await?;
     check_version(call.param("version"))?;
     let component = upload(&mut call).await?;
     check_signature(&call, &component).await?;
-    let service = call.service();
-    let put = service
-        .catalog()
-        .put_plugin(call.principal, name, call.param("version"), component);
+    let catalog = call.service().catalog();
+    let put = catalog.put_plugin(call.principal, name, call.param("version"), component);
     let put = put.await?;
-    let sheet = service.catalog().sheet(call.principal, &put.thing).await;
+    let sheet = catalog.sheet(call.principal, &put.thing).await;
     let status = json::put_status(put.is_new);
     Ok(json::answer(status, &StoredView::new(&put.thing, &sheet)))
 }
@@ -275,35 +265,29 @@ async fn check_signature(call: &Call, component: &Bytes) -> Result<(), Failure> 
 }
 
 /// Says what a component is, and stores nothing.
-pub(crate) async fn check(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn check(mut call: Call) -> Reply {
     let any = Resource::Plugin("");
-    call.service()
-        .auth()
-        .authorize(call.principal, Action::Check, any)
-        .await?;
+    let auth = call.service().auth();
+    auth.authorize(call.principal, Action::Check, any).await?;
     let component = upload(&mut call).await?;
-    let checked = call
-        .service()
-        .catalog()
-        .check_plugin_component(call.principal, component);
+    let catalog = call.service().catalog();
+    let checked = catalog.check_plugin_component(call.principal, component);
     let CheckedComponent { inspection, bytes } = checked.await?;
     let view = CheckView {
         name: &inspection.name,
         version: &inspection.version,
         component: self::component(&inspection.digest, bytes, &inspection.description),
     };
-    Ok(json::answer(StatusCode::OK, &view))
+    Ok(ok(&view))
 }
 
 /// Deletes a version that no subscription uses.
-pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn delete(call: Call) -> Reply {
     let name = call.name("plugin")?;
-    let deleted =
-        call.service()
-            .catalog()
-            .delete_plugin(call.principal, name, call.param("version"));
+    let catalog = call.service().catalog();
+    let deleted = catalog.delete_plugin(call.principal, name, call.param("version"));
     deleted.await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+    Ok(no_content())
 }
 
 async fn upload(call: &mut Call) -> Result<Bytes, Failure> {

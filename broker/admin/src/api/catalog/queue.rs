@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::query::{self, Param, Query};
+use millrace_gateway::http::query::{Param, Query};
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::http::{etag, json};
 use millrace_gateway::prepare_push;
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::catalog::Queue;
 use millrace_model::queue::QueueCounters;
 use millrace_model::{Name, QueueConfig};
@@ -20,6 +19,8 @@ use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::usage::Counters;
 use crate::api::catalog::view::{Kind, View};
 use crate::api::cluster::moving::MoveView;
+use crate::api::param;
+use crate::api::reply::Reply;
 
 impl Kind for QueueConfig {
     const NAME: &'static str = "Queue";
@@ -43,11 +44,10 @@ impl Kind for QueueConfig {
 
 impl Endpoint for Queue {
     const COLLECTION: &'static str = "queues";
-    const DELETE_PARAMS: &'static [Param] = &[Param {
-        name: "if_empty",
-        kind: query::Kind::Flag,
-        about: "Delete the queue only if it has no messages.",
-    }];
+    const DELETE_PARAMS: &'static [Param] = &[param::flag(
+        "if_empty",
+        "Delete the queue only if it has no messages.",
+    )];
 
     async fn read_config(call: &mut Call, name: &Name) -> Result<QueueConfig, Failure> {
         let body = json::read(call).await?;
@@ -74,7 +74,7 @@ impl Endpoint for Queue {
     }
 
     /// Adds the counters, unless the response is 304.
-    async fn show(&self, call: &Call, _: &Query) -> Result<Response, Failure> {
+    async fn show(&self, call: &Call, _: &Query) -> Reply {
         if etag::is_known(&call.head.headers, self.settings.version)? {
             return Ok(json::not_modified(self.settings.version));
         }

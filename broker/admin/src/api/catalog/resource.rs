@@ -3,14 +3,12 @@
 use std::future::{Future, ready};
 use std::sync::Arc;
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::{self, Page};
 use millrace_gateway::http::query::{COUNTED_PAGE, PAGE, Param, Query};
 use millrace_gateway::http::route::{self, ASK, Route};
 use millrace_gateway::http::{etag, json};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::Name;
 use millrace_service::{NamedResource, Precondition};
 use serde::Serialize;
@@ -18,6 +16,7 @@ use serde::de::DeserializeOwned;
 
 use crate::api::catalog::usage::Counters;
 use crate::api::catalog::view::{Kind, View};
+use crate::api::reply::{Reply, no_content, ok};
 
 /// Error statuses of a read of the catalog.
 pub(crate) const READ: &[u16] = &[400, 404, 429, 500, 503];
@@ -66,11 +65,7 @@ pub(crate) trait Endpoint:
     }
 
     /// The response to a `GET`.
-    fn show(
-        &self,
-        call: &Call,
-        _query: &Query,
-    ) -> impl Future<Output = Result<Response, Failure>> + Send {
+    fn show(&self, call: &Call, _query: &Query) -> impl Future<Output = Reply> + Send {
         show(self, call)
     }
 
@@ -125,7 +120,7 @@ pub(crate) fn routes<R: Endpoint>() -> Vec<Route> {
     ]
 }
 
-async fn list<R: Endpoint>(call: Call) -> Result<Response, Failure> {
+async fn list<R: Endpoint>(call: Call) -> Reply {
     let query = call.query()?;
     let (catalog, span) = (call.service().catalog(), query.span());
     let found = catalog.list::<R>(call.principal, span).await?;
@@ -140,21 +135,21 @@ async fn list<R: Endpoint>(call: Call) -> Result<Response, Failure> {
         views.push(view.counted(counters.next().flatten()));
     }
     let page = page::by_name(&views, span.limit, |view| view.name, |view| view);
-    Ok(json::answer(StatusCode::OK, &page))
+    Ok(ok(&page))
 }
 
-async fn get<R: Endpoint>(call: Call) -> Result<Response, Failure> {
+async fn get<R: Endpoint>(call: Call) -> Reply {
     let query = call.query()?;
     let (catalog, name) = (call.service().catalog(), call.param(R::KIND));
     let resource = catalog.get::<R>(call.principal, name).await?;
     resource.show(&call, &query).await
 }
 
-async fn show<R: Endpoint>(resource: &R, call: &Call) -> Result<Response, Failure> {
+async fn show<R: Endpoint>(resource: &R, call: &Call) -> Reply {
     resource.view(call).await.conditional_response(call)
 }
 
-async fn put<R: Endpoint>(mut call: Call) -> Result<Response, Failure> {
+async fn put<R: Endpoint>(mut call: Call) -> Reply {
     let name = match R::RESERVED {
         Some(reserved) => call.name_other_than(R::KIND, reserved)?,
         None => call.name(R::KIND)?,
@@ -168,11 +163,11 @@ async fn put<R: Endpoint>(mut call: Call) -> Result<Response, Failure> {
     Ok(view.response(json::put_status(put.is_new)))
 }
 
-async fn delete<R: Endpoint>(call: Call) -> Result<Response, Failure> {
+async fn delete<R: Endpoint>(call: Call) -> Reply {
     let query = call.query()?;
     let precondition = etag::precondition(&call.head.headers)?;
     R::remove(&call, &query, call.name(R::KIND)?, &precondition).await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+    Ok(no_content())
 }
 
 /// Reads a configuration, and ignores the read-only fields that a `GET` adds to it.

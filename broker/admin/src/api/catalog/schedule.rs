@@ -3,13 +3,12 @@
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::Query;
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::catalog::Schedule;
 use millrace_model::schedule::ScheduleConfig;
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::view::{Kind, View};
+use crate::api::reply::Reply;
 
 impl Kind for ScheduleConfig {
     const NAME: &'static str = "Schedule";
@@ -26,7 +25,7 @@ impl Endpoint for Schedule {
     }
 
     /// Never 304, because `next_at` changes without a new version.
-    async fn show(&self, call: &Call, _: &Query) -> Result<Response, Failure> {
+    async fn show(&self, call: &Call, _: &Query) -> Reply {
         Ok(self.view(call).await.response(StatusCode::OK))
     }
 }

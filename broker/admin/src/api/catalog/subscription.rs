@@ -2,17 +2,15 @@
 
 use std::borrow::Cow;
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::http::{etag, json, page};
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::SubscriptionConfig;
 
 use crate::api::catalog::resource::read_config;
 use crate::api::catalog::usage::{Counters, SubscriptionCounters};
 use crate::api::catalog::view::{Kind, View};
+use crate::api::reply::{Reply, no_content, ok};
 
 /// A subscription as answers show it.
 pub(crate) type SubscriptionView<'a> = View<'a, SubscriptionConfig>;
@@ -38,7 +36,7 @@ impl Kind for SubscriptionConfig {
 }
 
 /// Lists the subscriptions of the topic in the path, or of all topics if the path has none.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
     let (catalog, principal, span) = (call.service().catalog(), call.principal, query.span());
     let topic = call.params.get(call.head.uri.path(), "topic");
@@ -72,44 +70,36 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
             }
         },
     );
-    Ok(json::answer(StatusCode::OK, &page))
+    Ok(ok(&page))
 }
 
 /// Shows a subscription.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let (topic, name) = call.subscription();
-    let found = call
-        .service()
-        .catalog()
-        .subscription(call.principal, topic, name);
-    let found = found.await?;
+    let catalog = call.service().catalog();
+    let found = catalog.subscription(call.principal, topic, name).await?;
     View::new(&found.name, &found.settings).conditional_response(&call)
 }
 
 /// Creates or changes a subscription, once its plugin has accepted the configuration. A repeated
 /// request changes nothing.
-pub(crate) async fn put(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn put(mut call: Call) -> Reply {
     let (topic, name) = (call.name("topic")?, call.name("subscription")?);
     let config = read_config(&mut call, &name).await?;
     let precondition = etag::precondition(&call.head.headers)?;
-    let service = call.service();
-    let put =
-        service
-            .catalog()
-            .put_subscription(call.principal, topic, name, config, &precondition);
+    let catalog = call.service().catalog();
+    let put = catalog.put_subscription(call.principal, topic, name, config, &precondition);
     let put = put.await?;
     let view = View::new(&put.thing.name, &put.thing.settings);
     Ok(view.response(json::put_status(put.is_new)))
 }
 
 /// Deletes a subscription with its parked events.
-pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn delete(call: Call) -> Reply {
     let precondition = etag::precondition(&call.head.headers)?;
     let (topic, name) = (call.name("topic")?, call.name("subscription")?);
-    let deleted =
-        call.service()
-            .catalog()
-            .delete_subscription(call.principal, topic, name, &precondition);
+    let catalog = call.service().catalog();
+    let deleted = catalog.delete_subscription(call.principal, topic, name, &precondition);
     deleted.await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+    Ok(no_content())
 }

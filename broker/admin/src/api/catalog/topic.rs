@@ -5,10 +5,9 @@ use std::sync::Arc;
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
-use millrace_gateway::http::query::{self, COUNTED, Param, Query};
+use millrace_gateway::http::query::{COUNTED, Param, Query};
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::catalog::Topic;
 use millrace_model::{Name, TopicConfig};
 use millrace_service::Precondition;
@@ -16,6 +15,8 @@ use millrace_service::Precondition;
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::usage::{Counters, TopicCounters};
 use crate::api::catalog::view::{Kind, View};
+use crate::api::param;
+use crate::api::reply::Reply;
 
 impl Kind for TopicConfig {
     const NAME: &'static str = "Topic";
@@ -29,11 +30,10 @@ impl Kind for TopicConfig {
 impl Endpoint for Topic {
     const COLLECTION: &'static str = "topics";
     const GET_PARAMS: &'static [Param] = COUNTED;
-    const DELETE_PARAMS: &'static [Param] = &[Param {
-        name: "cascade",
-        kind: query::Kind::Flag,
-        about: "Delete the topic's subscriptions too.",
-    }];
+    const DELETE_PARAMS: &'static [Param] = &[param::flag(
+        "cascade",
+        "Delete the topic's subscriptions too.",
+    )];
 
     async fn read_config(call: &mut Call, name: &Name) -> Result<TopicConfig, Failure> {
         let body = json::read(call).await?;
@@ -56,7 +56,7 @@ impl Endpoint for Topic {
         Ok(usage.into_iter().map(|it| it.map(Into::into)).collect())
     }
 
-    async fn show(&self, call: &Call, query: &Query) -> Result<Response, Failure> {
+    async fn show(&self, call: &Call, query: &Query) -> Reply {
         let view = View::of_topic(self);
         if !query.flag("usage") {
             return view.conditional_response(call);

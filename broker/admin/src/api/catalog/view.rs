@@ -7,7 +7,6 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json::deprecated::ShownQueueFields;
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::http::{etag, json, rfc3339};
-use millrace_gateway::problem::Failure;
 use millrace_gateway::response::Response;
 use millrace_model::catalog::{Queue, Topic};
 use millrace_model::schedule::ScheduleConfig;
@@ -21,6 +20,7 @@ use utoipa::{PartialSchema, ToSchema};
 
 use crate::api::catalog::usage::Counters;
 use crate::api::cluster::moving::MoveView;
+use crate::api::reply::Reply;
 
 /// A resource with its configuration.
 #[derive(Serialize)]
@@ -91,7 +91,7 @@ impl<T: Kind + Serialize> View<'_, T> {
     }
 
     /// The response to a `GET`: 304 if the client has this version already.
-    pub(crate) fn conditional_response(&self, call: &Call) -> Result<Response, Failure> {
+    pub(crate) fn conditional_response(&self, call: &Call) -> Reply {
         let version = Revision(self.version);
         if etag::is_known(&call.head.headers, version)? {
             return Ok(json::not_modified(version));
@@ -185,56 +185,35 @@ impl<T: Kind> PartialSchema for View<'_, T> {
             return Ref::from_schema_name(T::name()).into();
         };
         object.additional_properties = None;
-        let number = ObjectBuilder::new()
-            .schema_type(Type::Integer)
-            .minimum(Some(0));
-        let time = || {
-            let format = SchemaFormat::KnownFormat(KnownFormat::DateTime);
-            ObjectBuilder::new()
-                .schema_type(Type::String)
-                .format(Some(format))
-        };
-        let mut add = |name: &str, schema: RefOr<Schema>| {
+        let typed = |kind: Type| ObjectBuilder::new().schema_type(kind);
+        let number = |least: i32| typed(Type::Integer).minimum(Some(least));
+        let date_time = SchemaFormat::KnownFormat(KnownFormat::DateTime);
+        let time = || typed(Type::String).format(Some(date_time.clone()));
+        let mut add = |name: &str, schema: RefOr<Schema>, is_required: bool| {
             object.properties.insert(name.to_owned(), schema);
-            object.required.push(name.to_owned());
+            object.required.extend(is_required.then(|| name.to_owned()));
         };
-        add("name", Name::schema());
-        add("version", number.into());
-        add("created_at", time().into());
-        add("updated_at", time().into());
-        if T::BUILT_IN {
-            object.required.retain(|name| !name.ends_with("_at"));
-        }
+        add("name", Name::schema(), true);
+        add("version", number(0).into(), true);
+        add("created_at", time().into(), !T::BUILT_IN);
+        add("updated_at", time().into(), !T::BUILT_IN);
         if T::TIMED {
-            let next = RefOr::from(time());
-            object.properties.insert("next_at".to_owned(), next);
+            add("next_at", time().into(), false);
         }
         if let Some(counters) = T::counters() {
             let counters = Ref::from_schema_name((counters.name)());
-            object
-                .properties
-                .insert("counters".to_owned(), counters.into());
+            add("counters", counters.into(), false);
         }
         if T::GUARDED {
-            let has_policy = ObjectBuilder::new().schema_type(Type::Boolean);
-            let has_policy = RefOr::from(has_policy);
-            object
-                .properties
-                .insert("has_policy".to_owned(), has_policy);
+            add("has_policy", typed(Type::Boolean).into(), false);
         }
         if T::HAS_TOPIC {
-            let topic = Name::schema();
-            object.properties.insert("topic".to_owned(), topic);
+            add("topic", Name::schema(), false);
         }
         if T::PLACED {
-            let group = ObjectBuilder::new()
-                .schema_type(Type::Integer)
-                .minimum(Some(1));
             let moving = Ref::from_schema_name(MoveView::name());
-            let more: [(&str, RefOr<Schema>); 2] =
-                [("group", group.into()), ("moving", moving.into())];
-            let more = more.map(|(name, schema)| (name.to_owned(), schema));
-            object.properties.extend(more);
+            add("group", number(1).into(), false);
+            add("moving", moving.into(), false);
         }
         Schema::Object(object).into()
     }

@@ -4,12 +4,13 @@ use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::GroupId;
 use millrace_model::ports::{GroupStatus, MemberChange, MemberStatus, NodeFormats};
 use millrace_service::NODE_MAX;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::api::reply::{Reply, no_content, ok};
 
 /// The node and its groups.
 #[derive(Serialize, ToSchema)]
@@ -90,7 +91,7 @@ pub(crate) struct TransferBody {
 }
 
 /// Shows the node and the groups, each as its leader sees it.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let status = call.service().admin().cluster(call.principal).await?;
     let member = |member: MemberStatus| Member {
         node: member.node,
@@ -116,18 +117,18 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         nodes: status.nodes.into_iter().map(node).collect(),
         groups: status.groups.into_iter().map(group).collect(),
     };
-    Ok(json::answer(StatusCode::OK, &cluster))
+    Ok(ok(&cluster))
 }
 
 /// Adds a node: 202, since it catches up before it has a vote.
-pub(crate) async fn add(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn add(mut call: Call) -> Reply {
     let AddBody { node, address } = json::body(&mut call).await?;
     change(&call, MemberChange::Add { node, address }).await?;
     Ok(json::empty(StatusCode::ACCEPTED))
 }
 
 /// Removes a node.
-pub(crate) async fn remove(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn remove(call: Call) -> Reply {
     let node = call.param("node").parse().ok();
     let node = node.filter(|node| (1..=NODE_MAX).contains(node));
     let node = node.ok_or_else(|| {
@@ -138,21 +139,18 @@ pub(crate) async fn remove(call: Call) -> Result<Response, Failure> {
         .at("node")
     })?;
     change(&call, MemberChange::Remove { node }).await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+    Ok(no_content())
 }
 
 /// Hands the leadership over.
-pub(crate) async fn transfer(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn transfer(mut call: Call) -> Reply {
     let TransferBody { node, group } = json::body(&mut call).await?;
     let group = group.map(GroupId);
     change(&call, MemberChange::Transfer { node, group }).await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+    Ok(no_content())
 }
 
 async fn change(call: &Call, change: MemberChange) -> Result<(), Failure> {
-    Ok(call
-        .service()
-        .admin()
-        .change_members(call.principal, change)
-        .await?)
+    let admin = call.service().admin();
+    Ok(admin.change_members(call.principal, change).await?)
 }

@@ -4,12 +4,12 @@
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::catalog::Queue;
 use millrace_model::{GroupId, Name};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::api::reply::Reply;
 
 /// A queue and the group to move it to.
 #[derive(Deserialize, ToSchema)]
@@ -75,12 +75,10 @@ impl MoveView {
 }
 
 /// Moves a queue: 202 while it is on the way, 200 when it is there.
-pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn start(mut call: Call) -> Reply {
     let MoveBody { queue, group } = json::body(&mut call).await?;
-    let placed = call
-        .service()
-        .catalog()
-        .move_queue(call.principal, queue, GroupId(group));
+    let catalog = call.service().catalog();
+    let placed = catalog.move_queue(call.principal, queue, GroupId(group));
     let placed = placed.await?;
     let queue = &placed.queue;
     let answer = MoveAnswer {

@@ -1,14 +1,14 @@
 //! The position of a subscription that runs from events, and its replay.
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
-use millrace_gateway::problem::Failure;
 use millrace_gateway::response::Response;
 use millrace_model::cursor::{Cursor, Obstacle, Start};
 use millrace_service::ReplayOrder;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::api::reply::{Reply, ok};
 
 /// The position of a subscription in its topic.
 #[derive(Serialize, ToSchema)]
@@ -97,14 +97,14 @@ pub(crate) struct ReplayBody {
 }
 
 /// Shows how far a subscription is.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let place = call.subscription();
     let found = call.service().jobs().cursor(call.principal, place).await?;
     Ok(answer(&found))
 }
 
 /// Has a subscription go through a part of the past again, or pass over events.
-pub(crate) async fn replay(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn replay(mut call: Call) -> Reply {
     let (body, key) = json::keyed_body::<ReplayBody>(&mut call).await?;
     let order = ReplayOrder {
         from: body.from,
@@ -112,10 +112,8 @@ pub(crate) async fn replay(mut call: Call) -> Result<Response, Failure> {
         has_new_ids: matches!(body.ids, Ids::New),
     };
     let place = call.subscription();
-    let found = call
-        .service()
-        .jobs()
-        .replay(call.principal, place, order, key);
+    let jobs = call.service().jobs();
+    let found = jobs.replay(call.principal, place, order, key);
     Ok(answer(&found.await?))
 }
 
@@ -137,5 +135,5 @@ fn answer((cursor, last): &(Cursor, u64)) -> Response {
         replay,
         obstacle: cursor.obstacle.as_ref().map(ObstacleView::from),
     };
-    json::answer(StatusCode::OK, &view)
+    ok(&view)
 }

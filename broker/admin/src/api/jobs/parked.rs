@@ -2,13 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::{self, Page};
-use millrace_gateway::http::query::{AFTER_SEQUENCE, Kind, LIMIT, Param, SEQUENCE_MAX};
+use millrace_gateway::http::query::{AFTER_SEQUENCE, LIMIT, Param, SEQUENCE_MAX};
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::limit;
 use millrace_model::query::ParkedEvent;
 use millrace_service::{ParkedList, ParkedSelection, ServiceError};
@@ -17,6 +15,8 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::api::observe::plugin_log::LineView;
+use crate::api::param;
+use crate::api::reply::{Reply, no_content, ok};
 
 /// A parked event.
 #[derive(Serialize, ToSchema)]
@@ -49,16 +49,11 @@ pub(crate) struct ParkedView<'a> {
 
 /// The parameters of the list.
 pub(crate) const LIST: &[Param] = &[
-    Param {
-        name: "code",
-        kind: Kind::Text,
-        about: "Only events parked with this reason code.",
-    },
-    Param {
-        name: "plugin",
-        kind: Kind::Text,
-        about: "Only events that this plugin version failed on, `name@version`.",
-    },
+    param::text("code", "Only events parked with this reason code."),
+    param::text(
+        "plugin",
+        "Only events that this plugin version failed on, `name@version`.",
+    ),
     LIMIT,
     AFTER_SEQUENCE,
 ];
@@ -139,20 +134,15 @@ pub(crate) struct ParkedRedriveAnswer {
 }
 
 /// Drops parked events for good: all, or those that the body names.
-pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn purge(mut call: Call) -> Reply {
     let (body, key) = json::keyed_body::<ParkedPurgeBody>(&mut call).await?;
-    let (service, principal) = (call.service(), call.principal);
+    let (messaging, list) = (call.service().messaging(), parked(&call));
     ServiceError::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
     let has_reason = body.code.is_some() || body.plugin.is_some();
     let is_all = !has_reason && body.sequences.is_none() && body.after.is_none();
     let (purged, next) = if is_all {
-        (
-            service
-                .messaging()
-                .discard_parked(principal, parked(&call), None, key)
-                .await?,
-            None,
-        )
+        let purged = messaging.discard_parked(call.principal, list, None, key);
+        (purged.await?, None)
     } else {
         let wanted = ParkedSelection {
             after: body.after,
@@ -160,15 +150,10 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
             code: body.code,
             plugin: body.plugin,
         };
-        service
-            .messaging()
-            .discard_wanted(principal, parked(&call), &wanted, key)
-            .await?
+        let purged = messaging.discard_wanted(call.principal, list, &wanted, key);
+        purged.await?
     };
-    Ok(json::answer(
-        StatusCode::OK,
-        &ParkedPurgeAnswer { purged, next },
-    ))
+    Ok(ok(&ParkedPurgeAnswer { purged, next }))
 }
 
 /// The sequences that a body names.
@@ -183,20 +168,16 @@ fn sequences(named: Option<Vec<u64>>) -> Result<Option<BTreeSet<u64>>, ServiceEr
 }
 
 /// Drops one parked event for good.
-pub(crate) async fn delete(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn delete(call: Call) -> Reply {
     let sequence = call.sequence()?;
-    let dropped = call.service().messaging().discard_parked(
-        call.principal,
-        parked(&call),
-        Some(sequence),
-        None,
-    );
+    let messaging = call.service().messaging();
+    let dropped = messaging.discard_parked(call.principal, parked(&call), Some(sequence), None);
     dropped.await?;
-    Ok(json::empty(StatusCode::NO_CONTENT))
+    Ok(no_content())
 }
 
 /// Lists parked events, oldest first.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
     let wanted = ParkedSelection {
         after: query.number("after"),
@@ -204,10 +185,8 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
         code: query.get("code").map(str::to_owned),
         plugin: query.get("plugin").map(str::to_owned),
     };
-    let service = call.service();
-    let listed = service
-        .messaging()
-        .parked(call.principal, parked(&call), &wanted, query.limit());
+    let messaging = call.service().messaging();
+    let listed = messaging.parked(call.principal, parked(&call), &wanted, query.limit());
     let listed = listed.await?;
     let items = listed
         .items
@@ -220,46 +199,39 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 }
 
 /// Shows one parked event, with what its plugin wrote.
-pub(crate) async fn show_one(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show_one(call: Call) -> Reply {
     let sequence = call.sequence()?;
-    let found = call
-        .service()
-        .messaging()
-        .parked_event(call.principal, parked(&call), sequence);
+    let messaging = call.service().messaging();
+    let found = messaging.parked_event(call.principal, parked(&call), sequence);
     let (listed, lines) = found.await?;
     let (parked, event) = &listed.items[0];
     let view = ParkedView {
         log: lines.iter().map(LineView::from).collect(),
         ..show(parked, event)?
     };
-    Ok(json::charged(
-        listed.charge,
-        json::text(&view, listed.bytes),
-    ))
+    let text = json::text(&view, listed.bytes);
+    Ok(json::charged(listed.charge, text))
 }
 
 /// Plans parked events anew and delivers them, oldest first.
-pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn redrive(mut call: Call) -> Reply {
     let (body, key) = json::keyed_body::<ParkedRedriveBody>(&mut call).await?;
     ServiceError::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
-    let service = call.service();
     let wanted = ParkedSelection {
         after: body.after,
         sequences: sequences(body.sequences)?,
         code: body.code,
         plugin: body.plugin,
     };
-    let done =
-        service
-            .messaging()
-            .redrive_parked(call.principal, parked(&call), &wanted, body.max, key);
+    let messaging = call.service().messaging();
+    let done = messaging.redrive_parked(call.principal, parked(&call), &wanted, body.max, key);
     let done = done.await?;
     let answer = ParkedRedriveAnswer {
         redriven: done.redriven,
         parked: done.parked,
         next: done.next,
     };
-    Ok(json::answer(StatusCode::OK, &answer))
+    Ok(ok(&answer))
 }
 
 /// The list that the path names.

@@ -4,36 +4,27 @@ use std::borrow::Cow;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::query::{Kind, LIMIT, Param};
+use millrace_gateway::http::query::{LIMIT, Param};
 use millrace_gateway::http::{json, rfc3339};
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::Timestamp;
 use millrace_model::state::{Entry, Size, Value, Wanted, Write};
 use millrace_service::ServiceError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::api::param;
+use crate::api::reply::{Reply, ok};
+
 /// The parameters of the list.
 pub(crate) const LIST: &[Param] = &[
-    Param {
-        name: "key",
-        kind: Kind::Text,
-        about: "Only this key.",
-    },
-    Param {
-        name: "prefix",
-        kind: Kind::Text,
-        about: "Only keys with this prefix.",
-    },
+    param::text("key", "Only this key."),
+    param::text("prefix", "Only keys with this prefix."),
     LIMIT,
-    Param {
-        name: "after",
-        kind: Kind::Text,
-        about: "Only keys after this one; use `next` from the previous page.",
-    },
+    param::text(
+        "after",
+        "Only keys after this one; use `next` from the previous page.",
+    ),
 ];
 
 /// A key with its value.
@@ -96,7 +87,7 @@ pub(crate) struct PluginStateSize {
 }
 
 /// Shows some of what a plugin remembers.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
     let text = |name: &str| query.get(name).map(str::to_owned);
     let wanted = match text("key") {
@@ -108,11 +99,8 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
         },
     };
     let place = call.subscription();
-    let page = call
-        .service()
-        .jobs()
-        .state(call.principal, place, wanted)
-        .await?;
+    let jobs = call.service().jobs();
+    let page = jobs.state(call.principal, place, wanted).await?;
     let Size { keys, bytes, .. } = page.size;
     let view = PluginStateView {
         items: page.entries.iter().map(show).collect(),
@@ -125,21 +113,16 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 }
 
 /// Sets keys, or has the plugin forget everything.
-pub(crate) async fn set(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn set(mut call: Call) -> Reply {
     let body: PluginStateBody = json::body(&mut call).await?;
     let items = body.items.into_iter().enumerate();
     let writes: Result<Vec<_>, ServiceError> = items.map(|(at, item)| write(at, item)).collect();
     let place = call.subscription();
     let change = (body.reset, writes?);
-    let set = call
-        .service()
-        .jobs()
-        .set_state(call.principal, place, change);
+    let jobs = call.service().jobs();
+    let set = jobs.set_state(call.principal, place, change);
     let Size { keys, bytes, .. } = set.await?.state;
-    Ok(json::answer(
-        StatusCode::OK,
-        &PluginStateSize { keys, bytes },
-    ))
+    Ok(ok(&PluginStateSize { keys, bytes }))
 }
 
 fn show((key, value): &Entry) -> PluginStateItem<'_> {

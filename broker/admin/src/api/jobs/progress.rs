@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::stream;
 use http::{Method, StatusCode};
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::exchange::{Exchange, Serving};
+use millrace_gateway::http::exchange::Exchange;
 use millrace_gateway::http::sse::{event, headed};
 use millrace_gateway::http::{accept, json};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::{Body, EVENTS, JSON, Response};
+use millrace_gateway::response::{EVENTS, JSON};
 use millrace_service::{LiveStreamPermit, Principal, Service, ServiceError};
+
+use crate::api::reply::{Reply, Source, streamed};
 
 /// Something of a subscription that changes until it is over.
 pub(crate) trait Followed: PartialEq + Send + Sync + Sized + 'static {
@@ -36,8 +37,7 @@ struct Progress<T> {
     principal: Principal,
     names: (String, String),
     exchange: Arc<Exchange>,
-    /// The connection serves a request as long as the stream goes on.
-    serving: Option<Serving>,
+    has_begun: bool,
     known: T,
     is_over: bool,
     /// Counts against the limit of streams, since each update queries all nodes.
@@ -49,7 +49,7 @@ struct Progress<T> {
 ///
 /// # Errors
 /// `too_many_streams`.
-pub(crate) fn respond<T: Followed>(call: &Call, found: T) -> Result<Response, Failure> {
+pub(crate) fn respond<T: Followed>(call: &Call, found: T) -> Reply {
     let is_followed = accept::choose(&call.head.headers, &[JSON, EVENTS]) == 1;
     if !is_followed || call.head.method == Method::HEAD {
         return Ok(json::raw(StatusCode::OK, found.text()));
@@ -63,24 +63,20 @@ pub(crate) fn respond<T: Followed>(call: &Call, found: T) -> Result<Response, Fa
             call.param("subscription").to_owned(),
         ),
         exchange: Arc::clone(&call.exchange),
-        serving: None,
+        has_begun: false,
         known: found,
         is_over: false,
     };
-    let pieces = stream::unfold(progress, |mut progress| async move {
-        let piece = progress.next().await?;
-        Some((piece, progress))
-    });
-    Ok(headed(Body::Stream(Box::pin(pieces))))
+    Ok(headed(streamed(call, progress)))
 }
 
-impl<T: Followed> Progress<T> {
+impl<T: Followed> Source for Progress<T> {
     async fn next(&mut self) -> Option<Bytes> {
         if self.is_over {
             return None;
         }
-        if self.serving.is_none() {
-            self.serving = Some(Serving::begin(&self.exchange));
+        if !self.has_begun {
+            self.has_begun = true;
             return Some(self.tell());
         }
         let names = (&*self.names.0, &*self.names.1);
@@ -101,7 +97,9 @@ impl<T: Followed> Progress<T> {
             }
         }
     }
+}
 
+impl<T: Followed> Progress<T> {
     /// The thing as it is known: an event `progress`, or `ended` as the last one.
     fn tell(&mut self) -> Bytes {
         self.is_over = self.known.is_over();

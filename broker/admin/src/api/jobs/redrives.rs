@@ -1,17 +1,15 @@
 //! `/v1/queues/{queue}/redrives`: dead letters that go back at a set pace.
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::page::Page;
 use millrace_gateway::http::{json, rfc3339};
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::Name;
 use millrace_model::job::JobState;
 use millrace_model::redrive::RedriveTask;
 use millrace_service::RedriveOrder;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::api::reply::{Reply, accepted, ok, single_page};
 
 /// Options of a redrive.
 #[derive(Default, Deserialize, ToSchema)]
@@ -83,7 +81,7 @@ impl From<RedriveTask> for RedriveView {
 }
 
 /// Begins a redrive.
-pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn start(mut call: Call) -> Reply {
     let (body, key) = json::keyed_body::<StartRedriveBody>(&mut call).await?;
     let order = RedriveOrder {
         to: body.to,
@@ -91,45 +89,35 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
         max: body.max,
     };
     let (service, queue) = (call.service(), call.param("queue"));
-    let task = service
-        .jobs()
-        .start_redrive(call.principal, queue, &order, key);
+    let jobs = service.jobs();
+    let task = jobs.start_redrive(call.principal, queue, &order, key);
     let view = RedriveView::from(task.await?);
-    Ok(json::answer(StatusCode::ACCEPTED, &view))
+    Ok(accepted(&view))
 }
 
 /// Lists the last redrives of a queue.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
-    let redrives = call
-        .service()
-        .jobs()
-        .redrives(call.principal, call.param("queue"));
+pub(crate) async fn list(call: Call) -> Reply {
+    let jobs = call.service().jobs();
+    let redrives = jobs.redrives(call.principal, call.param("queue"));
     let redrives = redrives.await?.into_iter();
-    let page = Page {
-        items: redrives.map(RedriveView::from).collect(),
-        next: None,
-    };
-    Ok(json::answer(StatusCode::OK, &page))
+    let page = single_page(redrives.map(RedriveView::from));
+    Ok(ok(&page))
 }
 
 /// Shows a redrive.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let (id, queue) = (call.sequence()?, call.param("queue"));
-    let task = call
-        .service()
-        .jobs()
-        .redrive_task(call.principal, queue, id);
+    let jobs = call.service().jobs();
+    let task = jobs.redrive_task(call.principal, queue, id);
     let view = RedriveView::from(task.await?);
-    Ok(json::answer(StatusCode::OK, &view))
+    Ok(ok(&view))
 }
 
 /// Cancels a redrive.
-pub(crate) async fn stop(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn stop(call: Call) -> Reply {
     let (id, queue) = (call.sequence()?, call.param("queue"));
-    let task = call
-        .service()
-        .jobs()
-        .stop_redrive(call.principal, queue, id);
+    let jobs = call.service().jobs();
+    let task = jobs.stop_redrive(call.principal, queue, id);
     let view = RedriveView::from(task.await?);
-    Ok(json::answer(StatusCode::OK, &view))
+    Ok(ok(&view))
 }

@@ -3,12 +3,9 @@
 pub(crate) mod notifier;
 pub(crate) mod state;
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::{self, Param};
 use millrace_gateway::http::{json, rfc3339};
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::Timestamp;
 use millrace_model::alarm::{AlarmConfig, SilenceConfig};
 use millrace_model::catalog::{Alarm, Silence};
@@ -19,6 +16,7 @@ use utoipa::ToSchema;
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::view::Kind;
 use crate::api::observe::history::Value;
+use crate::api::reply::{Reply, ok};
 
 impl Kind for AlarmConfig {
     const NAME: &'static str = "Alarm";
@@ -86,21 +84,18 @@ pub(crate) struct EpisodeView {
 }
 
 /// Tells when an alarm would have fired, and stores nothing.
-pub(crate) async fn check(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn check(mut call: Call) -> Reply {
     let hours = call.query()?.number("hours").unwrap_or(HOURS);
     let config: AlarmConfig = json::body(&mut call).await?;
-    let tried = call
-        .service()
-        .observe()
-        .try_alarm(call.principal, config, hours);
-    let tried = tried.await?;
+    let observe = call.service().observe();
+    let tried = observe.try_alarm(call.principal, config, hours).await?;
     let check = AlarmCheck {
         objects: tried.objects,
         would_fire: tried.episodes.into_iter().map(episode).collect(),
         partial: tried.is_partial,
         step_seconds: tried.step_seconds,
     };
-    Ok(json::answer(StatusCode::OK, &check))
+    Ok(ok(&check))
 }
 
 fn episode((object, episode): (String, Episode)) -> EpisodeView {

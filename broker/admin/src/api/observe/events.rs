@@ -3,11 +3,9 @@
 use bytes::Bytes;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::{self, Page};
-use millrace_gateway::http::query::{Kind, LIMIT, Param, Query, SEQUENCE_MAX, invalid};
+use millrace_gateway::http::query::{LIMIT, Param, Query, invalid};
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
-use millrace_model::Timestamp;
 use millrace_model::query::KeptEvent;
 use millrace_service::{EventSelection, Explanation};
 use serde::Serialize;
@@ -15,34 +13,30 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::api::observe::explained::DecisionView;
+use crate::api::observe::history::time;
+use crate::api::param;
+use crate::api::reply::Reply;
 
 /// The parameters of the list, `limit` and `after` apart: at most one of them says where it begins.
 const BEGINNINGS: [Param; 3] = [
-    Param {
-        name: "from_sequence",
-        kind: Kind::Number(0, SEQUENCE_MAX),
-        about: "Only events with this sequence and larger ones.",
-    },
-    Param {
-        name: "from_time",
-        kind: Kind::Text,
-        about: "Only events accepted at this time (RFC 3339) or later.",
-    },
-    Param {
-        name: "id",
-        kind: Kind::Text,
-        about: "Only events with this `id`, newest first.",
-    },
+    param::sequence(
+        "from_sequence",
+        "Only events with this sequence and larger ones.",
+    ),
+    param::text(
+        "from_time",
+        "Only events accepted at this time (RFC 3339) or later.",
+    ),
+    param::text("id", "Only events with this `id`, newest first."),
 ];
 
 /// The parameters of the list.
 pub(crate) const LIST: &[Param] = &{
     let [sequence, time, id] = BEGINNINGS;
-    let after = Param {
-        name: "after",
-        kind: Kind::Number(0, SEQUENCE_MAX),
-        about: "Only events after this one in the list; use `next` from the previous page.",
-    };
+    let after = param::sequence(
+        "after",
+        "Only events after this one in the list; use `next` from the previous page.",
+    );
     [sequence, time, id, LIMIT, after]
 };
 
@@ -64,20 +58,17 @@ pub(crate) struct EventView<'a> {
 }
 
 /// The parameters of one event.
-pub(crate) const SHOW: &[Param] = &[Param {
-    name: "explain",
-    kind: Kind::Flag,
-    about: "Include each subscription's decision and the event's current location.",
-}];
+pub(crate) const SHOW: &[Param] = &[param::flag(
+    "explain",
+    "Include each subscription's decision and the event's current location.",
+)];
 
 /// Lists events that a topic keeps: oldest first, or those with an id, newest first.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
     let (topic, wanted) = (call.param("topic"), wanted(&query)?);
-    let listed =
-        call.service()
-            .messaging()
-            .topic_events(call.principal, topic, wanted, query.limit());
+    let messaging = call.service().messaging();
+    let listed = messaging.topic_events(call.principal, topic, wanted, query.limit());
     let listed = listed.await?;
     let items = listed.items.iter().map(show_one);
     let items = items.collect::<Result<Vec<_>, _>>()?;
@@ -87,21 +78,17 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
 }
 
 /// Shows one event that a topic keeps.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let explain = call.query()?.flag("explain");
     let (topic, sequence) = (call.param("topic"), call.sequence()?);
     let (service, principal) = (call.service(), call.principal);
     let found = if explain {
-        service
-            .observe()
-            .explain(principal, topic, sequence)
-            .await?
+        let observe = service.observe();
+        observe.explain(principal, topic, sequence).await?
     } else {
+        let messaging = service.messaging();
         Explanation {
-            event: service
-                .messaging()
-                .topic_event(principal, topic, sequence)
-                .await?,
+            event: messaging.topic_event(principal, topic, sequence).await?,
             subscriptions: Vec::new(),
         }
     };
@@ -128,17 +115,12 @@ fn wanted(query: &Query) -> Result<EventSelection<'_>, Failure> {
         let before = after.unwrap_or(u64::MAX);
         return Ok(EventSelection::WithId { id, before });
     }
+    let first = query.number("from_sequence").unwrap_or(0);
     if let Some(after) = after {
-        let first = query.number("from_sequence").unwrap_or(0);
         return Ok(EventSelection::From(first.max(after + 1)));
     }
-    let Some(time) = query.get("from_time") else {
-        let first = query.number("from_sequence").unwrap_or(0);
-        return Ok(EventSelection::From(first));
-    };
-    let time = Timestamp::read(time);
-    let wrong = || invalid("from_time", "must be a time like 2026-01-31T12:00:00Z");
-    Ok(EventSelection::Since(time.ok_or_else(wrong)?))
+    let since = time(query, "from_time")?;
+    Ok(since.map_or(EventSelection::From(first), EventSelection::Since))
 }
 
 fn show_one((kept, event): &(KeptEvent, Bytes)) -> Result<EventView<'_>, Failure> {

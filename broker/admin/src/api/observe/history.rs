@@ -3,12 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::{Kind, Param, Query, invalid};
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::Timestamp;
 use millrace_model::finding::Finding;
 use millrace_model::metric::{Figures, Kind as SeriesKind, Object, Unit};
@@ -17,33 +15,26 @@ use millrace_service::HistoryRequest;
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
 
+use crate::api::param;
+use crate::api::reply::{Reply, ok};
+
 /// Longest time between two points, in seconds: the length of the whole history.
 const STEP_MAX: u64 = 14 * 86_400;
 
 /// The parameters of the past.
 pub(crate) const HISTORY: &[Param] = &[
-    Param {
-        name: "object",
-        kind: Kind::Text,
-        about: "Up to 20 comma-separated objects: `queue:NAME`, `topic:NAME`, \
-                `subscription:TOPIC/NAME`, `plugin:NAME@VERSION`, `group:NUMBER`, `node:NUMBER`, \
-                `queues` or `topics`.",
-    },
-    Param {
-        name: "series",
-        kind: Kind::Text,
-        about: "Comma-separated series names; all when absent.",
-    },
-    Param {
-        name: "from",
-        kind: Kind::Text,
-        about: "Start of the range (RFC 3339); an hour before `to` when absent.",
-    },
-    Param {
-        name: "to",
-        kind: Kind::Text,
-        about: "End of the range (RFC 3339); now when absent.",
-    },
+    param::text(
+        "object",
+        "Up to 20 comma-separated objects: `queue:NAME`, `topic:NAME`, \
+         `subscription:TOPIC/NAME`, `plugin:NAME@VERSION`, `group:NUMBER`, `node:NUMBER`, \
+         `queues` or `topics`.",
+    ),
+    param::text("series", "Comma-separated series names; all when absent."),
+    param::text(
+        "from",
+        "Start of the range (RFC 3339); an hour before `to` when absent.",
+    ),
+    param::text("to", "End of the range (RFC 3339); now when absent."),
     Param {
         name: "step",
         kind: Kind::Number(1, STEP_MAX),
@@ -117,10 +108,10 @@ pub(crate) struct Diagnosis {
 }
 
 /// Lists all series.
-pub(crate) async fn series(_: Call) -> Result<Response, Failure> {
+pub(crate) async fn series(_: Call) -> Reply {
     let of = |object| with_figures!(object, F => of::<F>().collect::<Vec<_>>());
     let items = Object::ALL.into_iter().flat_map(of).collect();
-    Ok(json::answer(StatusCode::OK, &SeriesList { items }))
+    Ok(ok(&SeriesList { items }))
 }
 
 fn of<F: Figures>() -> impl Iterator<Item = SeriesView> {
@@ -135,7 +126,7 @@ fn of<F: Figures>() -> impl Iterator<Item = SeriesView> {
 }
 
 /// Tells what things have looked like.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let query = call.query()?;
     let (objects, series) = (words(&query, "object"), words(&query, "series"));
     let request = HistoryRequest {
@@ -166,13 +157,12 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
 }
 
 /// Says why a queue is as it is.
-pub(crate) async fn diagnose(call: Call) -> Result<Response, Failure> {
-    let findings = call
-        .service()
-        .observe()
-        .diagnose(call.principal, call.param("queue"));
-    let findings = findings.await?;
-    Ok(json::answer(StatusCode::OK, &Diagnosis { findings }))
+pub(crate) async fn diagnose(call: Call) -> Reply {
+    let observe = call.service().observe();
+    let findings = observe
+        .diagnose(call.principal, call.param("queue"))
+        .await?;
+    Ok(ok(&Diagnosis { findings }))
 }
 
 /// The words of a list with commas.
@@ -181,7 +171,8 @@ pub(crate) fn words<'q>(query: &'q Query, name: &str) -> Vec<&'q str> {
     words.filter(|word| !word.is_empty()).collect()
 }
 
-fn time(query: &Query, name: &str) -> Result<Option<Timestamp>, Failure> {
+/// A parameter that holds a time.
+pub(crate) fn time(query: &Query, name: &str) -> Result<Option<Timestamp>, Failure> {
     let Some(text) = query.get(name) else {
         return Ok(None);
     };

@@ -5,28 +5,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::stream;
-use http::{Method, StatusCode};
+use http::Method;
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::exchange::{Exchange, Serving};
-use millrace_gateway::http::query::{Kind, Param};
+use millrace_gateway::http::exchange::Exchange;
+use millrace_gateway::http::query::Param;
 use millrace_gateway::http::{accept, json, rfc3339, sse};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::{Body, EVENTS, JSON, Response};
+use millrace_gateway::response::{Body, EVENTS, JSON};
 use millrace_service::{LiveStreamPermit, Principal, Service};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::observe::history::{Value, words};
+use crate::api::param;
+use crate::api::reply::{Reply, Source, ok, streamed};
 
 /// The parameters.
-pub(crate) const LIVE: &[Param] = &[Param {
-    name: "watch",
-    kind: Kind::Text,
-    about: "Up to 200 comma-separated objects: `queue:NAME`, `topic:NAME`, \
-            `subscription:TOPIC/NAME`, `plugin:NAME@VERSION`, `group:NUMBER`, `node:NUMBER`, \
-            `queues` or `topics`.",
-}];
+pub(crate) const LIVE: &[Param] = &[param::text(
+    "watch",
+    "Up to 200 comma-separated objects: `queue:NAME`, `topic:NAME`, \
+     `subscription:TOPIC/NAME`, `plugin:NAME@VERSION`, `group:NUMBER`, `node:NUMBER`, \
+     `queues` or `topics`.",
+)];
 
 /// Interval between two messages of a stream.
 const EVERY: Duration = Duration::from_secs(2);
@@ -50,7 +50,7 @@ pub(crate) struct LiveView {
 }
 
 /// Tells what things look like; as a stream to whoever asks for one.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let query = call.query()?;
     let objects: Vec<_> = words(&query, "watch")
         .into_iter()
@@ -65,7 +65,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     };
     let first = looker.changes().await?;
     if !is_stream {
-        return Ok(json::answer(StatusCode::OK, &first));
+        return Ok(ok(&first));
     }
     if call.head.method == Method::HEAD {
         return Ok(sse::headed(Body::default()));
@@ -74,15 +74,10 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         _place: call.service().observe().open_live_stream(call.principal)?,
         looker,
         exchange: Arc::clone(&call.exchange),
-        serving: None,
-        first: event("sample", &first),
+        first: Some(event("sample", &first)),
         is_over: false,
     };
-    let pieces = stream::unfold(live, |mut live| async move {
-        let piece = live.next().await?;
-        Some((piece, live))
-    });
-    Ok(sse::headed(Body::Stream(Box::pin(pieces))))
+    Ok(sse::headed(streamed(&call, live)))
 }
 
 /// Looks at things for one client.
@@ -137,20 +132,17 @@ impl Looker {
 /// A stream on its way to its client.
 struct Live {
     looker: Looker,
-    first: Bytes,
+    /// The first sample, until it is sent.
+    first: Option<Bytes>,
     exchange: Arc<Exchange>,
-    /// The connection serves a request as long as the stream goes on.
-    serving: Option<Serving>,
     is_over: bool,
     _place: LiveStreamPermit,
 }
 
-impl Live {
-    /// The next piece of the text; none when the stream is over.
+impl Source for Live {
     async fn next(&mut self) -> Option<Bytes> {
-        if self.serving.is_none() {
-            self.serving = Some(Serving::begin(&self.exchange));
-            return Some(std::mem::take(&mut self.first));
+        if self.first.is_some() {
+            return self.first.take();
         }
         for _ in 0..SILENT_MAX {
             let service = self.looker.service.clone();

@@ -7,7 +7,6 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::metrics::{FORMATS, OPENMETRICS, classic};
 use millrace_gateway::http::query::{Kind, Param, Query};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::metric::{Export, Figures, Kind as SeriesKind, Object};
 use millrace_model::{limit, with_figures};
 
@@ -16,6 +15,9 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
+
+use crate::api::param;
+use crate::api::reply::Reply;
 
 /// Objects when nobody says how many.
 const OBJECTS: usize = 1_000;
@@ -27,11 +29,10 @@ pub(crate) const OBJECTS_OF: &[Param] = &[
         kind: Kind::Word(&["queue", "topic", "subscription", "plugin", "group", "node"]),
         about: "The kind of object; queues when absent.",
     },
-    Param {
-        name: "match",
-        kind: Kind::Text,
-        about: "Only names that match this pattern, in which `*` is a wildcard.",
-    },
+    param::text(
+        "match",
+        "Only names that match this pattern, in which `*` is a wildcard.",
+    ),
     Param {
         name: "limit",
         kind: Kind::Number(1, limit::METRICS_OBJECTS_MAX),
@@ -42,7 +43,7 @@ pub(crate) const OBJECTS_OF: &[Param] = &[
 
 /// Gives the series of the objects whose group this node leads, in the format that the client likes
 /// best.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let query = call.query()?;
     let format = accept::choose(&call.head.headers, FORMATS);
     let object = query.get("kind").and_then(Object::of);
@@ -61,10 +62,8 @@ where
 {
     let matches = query.get("match").unwrap_or("*");
     let most = query.number("limit").unwrap_or(OBJECTS);
-    let figures = call
-        .service()
-        .observe()
-        .led_figures::<F>(call.principal, matches, most);
+    let observe = call.service().observe();
+    let figures = observe.led_figures::<F>(call.principal, matches, most);
     let (objects, omitted) = figures.await?;
     let at = call.service().context().clock().now().0 / 1_000;
     let mut registry = Registry::default();

@@ -1,45 +1,42 @@
 //! What plugins wrote to their logs.
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::{Kind, LIMIT, Param, invalid};
-use millrace_gateway::http::{json, rfc3339};
+use millrace_gateway::http::rfc3339;
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::Timestamp;
 use millrace_model::plugin_log::{Level, LogLine, LogPosition};
 use millrace_service::LogRequest;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::api::param;
+use crate::api::reply::{Reply, ok};
+
 /// The parameters of a log.
 pub(crate) const READ: &[Param] = &[
-    Param {
-        name: "topic",
-        kind: Kind::Text,
-        about: "Only lines written for subscriptions of this topic.",
-    },
-    Param {
-        name: "subscription",
-        kind: Kind::Text,
-        about: "Only lines written for subscriptions of this name.",
-    },
+    param::text(
+        "topic",
+        "Only lines written for subscriptions of this topic.",
+    ),
+    param::text(
+        "subscription",
+        "Only lines written for subscriptions of this name.",
+    ),
     Param {
         name: "level",
         kind: Kind::Word(&Level::WORDS),
         about: "Only lines of this level and higher ones.",
     },
-    Param {
-        name: "since",
-        kind: Kind::Text,
-        about: "Only lines from this time (RFC 3339), or after the `next` of a response, oldest \
-                first. Defaults to the newest lines.",
-    },
-    Param {
-        name: "follow",
-        kind: Kind::Flag,
-        about: "If there is no line, wait up to 20 seconds for one.",
-    },
+    param::text(
+        "since",
+        "Only lines from this time (RFC 3339), or after the `next` of a response, oldest \
+         first. Defaults to the newest lines.",
+    ),
+    param::flag(
+        "follow",
+        "If there is no line, wait up to 20 seconds for one.",
+    ),
     LIMIT,
 ];
 
@@ -103,7 +100,7 @@ impl<'a> From<&'a (u64, LogLine)> for LineView<'a> {
 }
 
 /// Shows what a plugin version wrote on all nodes.
-pub(crate) async fn read(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn read(mut call: Call) -> Reply {
     let query = call.query()?;
     let since = query.get("since").map(position).transpose()?;
     call.keep_path_only();
@@ -116,17 +113,15 @@ pub(crate) async fn read(mut call: Call) -> Result<Response, Failure> {
         limit: query.limit(),
     };
     let plugin = (&call.name("plugin")?, call.param("version"));
-    let found =
-        call.service()
-            .observe()
-            .plugin_log(call.principal, plugin, request, call.exchange.left());
+    let observe = call.service().observe();
+    let found = observe.plugin_log(call.principal, plugin, request, call.exchange.left());
     let found = found.await?;
     let answer = LogAnswer {
         items: found.lines.iter().map(LineView::from).collect(),
         next: found.next.to_string(),
         missing: found.missing,
     };
-    Ok(json::answer(StatusCode::OK, &answer))
+    Ok(ok(&answer))
 }
 
 fn position(text: &str) -> Result<LogPosition, Failure> {

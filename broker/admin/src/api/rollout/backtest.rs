@@ -1,12 +1,8 @@
 //! `/v1/topics/{topic}/subscriptions/{subscription}/backtests`: plugin versions are compared with
 //! that of the subscription, and nothing is delivered.
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::page::Page;
 use millrace_gateway::http::{json, rfc3339};
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask};
 use millrace_model::job::JobState;
 use millrace_service::{Principal, Service, ServiceError};
@@ -15,6 +11,7 @@ use utoipa::ToSchema;
 
 use crate::api::jobs::cursor::ObstacleView;
 use crate::api::jobs::progress::{self, Followed};
+use crate::api::reply::{Reply, accepted, ok, single_page};
 
 /// A backtest, running or finished.
 #[derive(Serialize, ToSchema)]
@@ -73,70 +70,46 @@ impl Followed for BacktestTask {
         principal: Principal,
         names: (&str, &str),
     ) -> Result<Option<Self>, ServiceError> {
-        service
-            .rollout()
-            .backtest_after(principal, names, self)
-            .await
+        let rollout = service.rollout();
+        rollout.backtest_after(principal, names, self).await
     }
 }
 
 /// Begins a backtest.
-pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn start(mut call: Call) -> Reply {
     let wanted: Backtest = json::exact_body(&mut call).await?;
     let names = call.subscription();
-    let task = call
-        .service()
-        .rollout()
-        .start_backtest(call.principal, names, wanted);
-    let task = task.await?;
-    Ok(json::answer(
-        StatusCode::ACCEPTED,
-        &BacktestView::from(&task),
-    ))
+    let rollout = call.service().rollout();
+    let task = rollout
+        .start_backtest(call.principal, names, wanted)
+        .await?;
+    Ok(accepted(&BacktestView::from(&task)))
 }
 
 /// Lists the last backtests of a subscription.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn list(call: Call) -> Reply {
     let names = call.subscription();
-    let tasks = call
-        .service()
-        .rollout()
-        .backtests(call.principal, names)
-        .await?;
-    let page = Page {
-        items: tasks.iter().map(BacktestView::from).collect(),
-        next: None,
-    };
+    let rollout = call.service().rollout();
+    let tasks = rollout.backtests(call.principal, names).await?;
+    let page = single_page(tasks.iter().map(BacktestView::from));
     let text = json::text(&page, 0);
-    let charge = call
-        .service()
-        .context()
-        .responses()
-        .take(text.len())
-        .await?;
+    let budget = call.service().context().responses();
+    let charge = budget.take(text.len()).await?;
     Ok(json::charged(charge, text))
 }
 
 /// Shows a backtest, or streams what becomes of it.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let (id, names) = (call.sequence()?, call.subscription());
-    let task = call
-        .service()
-        .rollout()
-        .backtest(call.principal, names, id)
-        .await?;
+    let rollout = call.service().rollout();
+    let task = rollout.backtest(call.principal, names, id).await?;
     progress::respond(&call, task)
 }
 
 /// Cancels a backtest.
-pub(crate) async fn stop(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn stop(call: Call) -> Reply {
     let (id, names) = (call.sequence()?, call.subscription());
-    let task = call
-        .service()
-        .rollout()
-        .stop_backtest(call.principal, names, id);
-    Ok(json::answer(
-        StatusCode::OK,
-        &BacktestView::from(&task.await?),
-    ))
+    let rollout = call.service().rollout();
+    let task = rollout.stop_backtest(call.principal, names, id);
+    Ok(ok(&BacktestView::from(&task.await?)))
 }

@@ -3,10 +3,8 @@
 
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::page::Page;
 use millrace_gateway::http::{etag, json, rfc3339};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::Name;
 use millrace_model::catalog::Subscription;
 use millrace_model::deployment::{Candidate, Deploy, Mode, OldState, Permissions, State};
@@ -20,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::api::jobs::progress::{self, Followed};
+use crate::api::reply::{Reply, ok, single_page};
 
 /// The body of a promotion or rollback.
 #[derive(Default, Deserialize, ToSchema)]
@@ -169,95 +168,72 @@ impl Followed for DeploymentStatus {
         principal: Principal,
         names: (&str, &str),
     ) -> Result<Option<Self>, ServiceError> {
-        service
-            .rollout()
-            .deployment_after(principal, names, self)
-            .await
+        let rollout = service.rollout();
+        rollout.deployment_after(principal, names, self).await
     }
 }
 
 /// Lists the deployments that are remembered, newest first.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn list(call: Call) -> Reply {
     let names = call.subscription();
-    let found = call
-        .service()
-        .rollout()
-        .deployments(call.principal, names)
-        .await?;
-    let page = Page {
-        items: found.iter().map(DeploymentView::from).collect(),
-        next: None,
-    };
-    Ok(json::answer(StatusCode::OK, &page))
+    let rollout = call.service().rollout();
+    let found = rollout.deployments(call.principal, names).await?;
+    let page = single_page(found.iter().map(DeploymentView::from));
+    Ok(ok(&page))
 }
 
 /// Shows a deployment, or streams what becomes of it.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let names = call.subscription();
     let which = which(&call)?;
-    let found = call
-        .service()
-        .rollout()
-        .deployment(call.principal, names, which);
-    let found = found.await?;
+    let rollout = call.service().rollout();
+    let found = rollout.deployment(call.principal, names, which).await?;
     progress::respond(&call, found)
 }
 
 /// Gives a subscription another plugin, or a canary.
-pub(crate) async fn deploy(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn deploy(mut call: Call) -> Reply {
     let names = (call.name("topic")?, call.name("subscription")?);
     let wanted: Deploy = json::exact_body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
-    let service = call.service();
-    let deployed = service
-        .rollout()
-        .deploy(call.principal, names, wanted, &precondition);
+    let rollout = call.service().rollout();
+    let deployed = rollout.deploy(call.principal, names, wanted, &precondition);
     let (subscription, permissions) = deployed.await?;
-    newest(
-        &call,
-        StatusCode::CREATED,
-        (&subscription, Some(&permissions)),
-    )
-    .await
+    let permissions = Some(&permissions);
+    newest(&call, StatusCode::CREATED, &subscription, permissions).await
 }
 
 /// What a plugin version may do for a subscription.
-pub(crate) async fn permissions(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn permissions(mut call: Call) -> Reply {
     let wanted: Candidate = json::body(&mut call).await?;
     let names = call.subscription();
-    let permissions = call
-        .service()
-        .catalog()
-        .permissions(call.principal, names, wanted);
-    Ok(json::answer(StatusCode::OK, &permissions.await?))
+    let catalog = call.service().catalog();
+    let permissions = catalog.permissions(call.principal, names, wanted);
+    Ok(ok(&permissions.await?))
 }
 
 /// Lets the canary or shadow handle all events.
-pub(crate) async fn promote(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn promote(mut call: Call) -> Reply {
     let names = (call.name("topic")?, call.name("subscription")?);
     let body: ReasonBody = json::body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let wanted = (which(&call)?, body.reason);
-    let service = call.service();
-    let promoted = service
-        .rollout()
-        .promote(call.principal, names, wanted, &precondition);
+    let rollout = call.service().rollout();
+    let promoted = rollout.promote(call.principal, names, wanted, &precondition);
     let subscription = promoted.await?;
-    newest(&call, StatusCode::OK, (&subscription, None)).await
+    newest(&call, StatusCode::OK, &subscription, None).await
 }
 
 /// Brings back the plugin from before a deployment.
-pub(crate) async fn roll_back(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn roll_back(mut call: Call) -> Reply {
     let names = (call.name("topic")?, call.name("subscription")?);
     let body: ReasonBody = json::body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let wanted = (which(&call)?, body.reason);
-    let service = call.service();
-    let back = service
-        .rollout()
-        .roll_back(call.principal, names, wanted, &precondition);
+    let rollout = call.service().rollout();
+    let back = rollout.roll_back(call.principal, names, wanted, &precondition);
     let subscription = back.await?;
-    newest(&call, StatusCode::OK, (&subscription, None)).await
+    newest(&call, StatusCode::OK, &subscription, None).await
 }
 
 /// The deployment that the path names.
@@ -275,25 +251,20 @@ fn which(call: &Call) -> Result<DeploymentRef, Failure> {
 async fn newest(
     call: &Call,
     status: StatusCode,
-    (subscription, permissions): (&Subscription, Option<&Permissions>),
-) -> Result<Response, Failure> {
+    subscription: &Subscription,
+    permissions: Option<&Permissions>,
+) -> Reply {
     let newest = subscription.deployments.last();
     let which = newest.map_or(DeploymentRef::Latest, |newest| {
         DeploymentRef::Number(newest.number)
     });
     let names = call.subscription();
-    let found = call
-        .service()
-        .rollout()
-        .deployment(call.principal, names, which);
-    let found = found.await?;
+    let rollout = call.service().rollout();
+    let found = rollout.deployment(call.principal, names, which).await?;
     let view = DeploymentView {
         permissions,
         ..DeploymentView::from(&found)
     };
-    Ok(json::versioned(
-        status,
-        subscription.settings.version,
-        &view,
-    ))
+    let version = subscription.settings.version;
+    Ok(json::versioned(status, version, &view))
 }

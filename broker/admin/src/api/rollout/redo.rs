@@ -1,21 +1,19 @@
 //! `/v1/topics/{topic}/subscriptions/{subscription}/redo`: what a plugin made of stored events is
 //! put right by another version.
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{json, rfc3339};
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::Name;
 use millrace_model::cursor::Start;
 use millrace_model::deployment::Candidate;
 use millrace_model::job::JobState;
-use millrace_model::redo::{Corrected, RedoTask};
+use millrace_model::redo::Corrected;
 use millrace_service::{RedoOrder, RedoStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::api::jobs::cursor::ObstacleView;
+use crate::api::reply::{Reply, accepted, ok};
 
 /// Options of a redo.
 #[derive(Deserialize, ToSchema)]
@@ -116,24 +114,18 @@ impl<'a> From<&'a (Option<Name>, Corrected)> for RedoQueueView<'a> {
 
 impl<'a> From<&'a RedoStatus> for RedoView<'a> {
     fn from(redone: &'a RedoStatus) -> Self {
-        let RedoTask {
-            plugin,
-            from,
-            to,
-            found,
-            ..
-        } = &redone.task;
         let task = &redone.task;
+        let (plugin, found) = (&task.plugin, &task.found);
         Self {
             id: task.id,
             kind: "redo",
             state: task.state,
             dry_run: task.is_dry,
             plugin: format!("{}@{}", plugin.name, plugin.version),
-            from: *from,
-            to: *to,
-            processed: task.next - from,
-            total: to + 1 - from,
+            from: task.from,
+            to: task.to,
+            processed: task.next - task.from,
+            total: task.to + 1 - task.from,
             changed: found.changed,
             examples: &found.examples,
             queues: redone.queues.iter().map(RedoQueueView::from).collect(),
@@ -150,7 +142,7 @@ impl<'a> From<&'a RedoStatus> for RedoView<'a> {
 }
 
 /// Begins a redo.
-pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn start(mut call: Call) -> Reply {
     let (body, key) = json::keyed_exact_body::<RedoBody>(&mut call).await?;
     let order = RedoOrder {
         from: body.from,
@@ -159,32 +151,25 @@ pub(crate) async fn start(mut call: Call) -> Result<Response, Failure> {
         is_dry: body.dry_run,
     };
     let place = call.subscription();
-    let redo = call
-        .service()
-        .rollout()
-        .start_redo(call.principal, place, order, key);
-    let redo = redo.await?;
-    Ok(json::answer(StatusCode::ACCEPTED, &RedoView::from(&redo)))
+    let rollout = call.service().rollout();
+    let redo = rollout
+        .start_redo(call.principal, place, order, key)
+        .await?;
+    Ok(accepted(&RedoView::from(&redo)))
 }
 
 /// Shows the last redo of a subscription.
-pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn show(call: Call) -> Reply {
     let place = call.subscription();
-    let redo = call
-        .service()
-        .rollout()
-        .last_redo(call.principal, place)
-        .await?;
-    Ok(json::answer(StatusCode::OK, &RedoView::from(&redo)))
+    let rollout = call.service().rollout();
+    let redo = rollout.last_redo(call.principal, place).await?;
+    Ok(ok(&RedoView::from(&redo)))
 }
 
 /// Cancels it.
-pub(crate) async fn stop(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn stop(call: Call) -> Reply {
     let place = call.subscription();
-    let redo = call
-        .service()
-        .rollout()
-        .stop_redo(call.principal, place)
-        .await?;
-    Ok(json::answer(StatusCode::OK, &RedoView::from(&redo)))
+    let rollout = call.service().rollout();
+    let redo = rollout.stop_redo(call.principal, place).await?;
+    Ok(ok(&RedoView::from(&redo)))
 }

@@ -3,12 +3,12 @@
 
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_model::trial::{PluginAnswer, Trial};
 use millrace_service::TrialResult;
 use serde::Serialize;
 use utoipa::ToSchema;
+
+use crate::api::reply::Reply;
 
 /// The results of a plugin trial.
 #[derive(Serialize, ToSchema)]
@@ -59,14 +59,12 @@ impl<'a> From<&'a TrialResult> for TrialResultView<'a> {
 }
 
 /// Tries a plugin version.
-pub(crate) async fn run(mut call: Call) -> Result<Response, Failure> {
+pub(crate) async fn run(mut call: Call) -> Reply {
     let trial: Trial = json::body(&mut call).await?;
     let plugin = (&call.name("plugin")?, call.param("version"));
     let service = call.service();
-    let results = service
-        .rollout()
-        .try_plugin(call.principal, plugin, trial)
-        .await?;
+    let rollout = service.rollout();
+    let results = rollout.try_plugin(call.principal, plugin, trial).await?;
     let count = |expected| {
         let results = results.iter();
         results

@@ -2,11 +2,8 @@
 
 use std::borrow::Cow;
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::json;
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
 use millrace_gateway::seal_secrets;
 use millrace_model::Name;
 use millrace_model::alarm::{HiddenUrl, NotifierConfig};
@@ -18,6 +15,7 @@ use utoipa::ToSchema;
 
 use crate::api::catalog::resource::{self, Endpoint};
 use crate::api::catalog::view::Kind;
+use crate::api::reply::{Reply, ok};
 
 impl Kind for NotifierConfig {
     const NAME: &'static str = "Notifier";
@@ -69,16 +67,13 @@ fn sealed(service: &Service, mut config: NotifierConfig) -> Result<NotifierConfi
 }
 
 /// Tells a notifier that somebody tries it.
-pub(crate) async fn test(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn test(call: Call) -> Reply {
     let name = call.param("notifier");
-    let reason = call
-        .service()
-        .observe()
-        .test_notifier(call.principal, name)
-        .await?;
+    let observe = call.service().observe();
+    let reason = observe.test_notifier(call.principal, name).await?;
     let test = NotifierTest {
         told: reason.is_none(),
         reason,
     };
-    Ok(json::answer(StatusCode::OK, &test))
+    Ok(ok(&test))
 }

@@ -1,12 +1,9 @@
 //! `GET /v1/alarm-states` and `GET /v1/alarm-log`: how alarms stand, and what they have said.
 
-use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::Page;
-use millrace_gateway::http::query::{Kind, LIMIT, Param, SEQUENCE_MAX};
-use millrace_gateway::http::{json, rfc3339};
-use millrace_gateway::problem::Failure;
-use millrace_gateway::response::Response;
+use millrace_gateway::http::query::{Kind, LIMIT, Param};
+use millrace_gateway::http::rfc3339;
 use millrace_model::alarm::{NewsKind, Record, Seen, Severity, Telling};
 use millrace_model::{Name, Timestamp};
 use millrace_service::{AlarmState, AlarmStatesQuery, AlarmView};
@@ -15,12 +12,10 @@ use serde_json::Number;
 use utoipa::ToSchema;
 
 use crate::api::observe::history::Value;
+use crate::api::param;
+use crate::api::reply::{Reply, ok};
 
-const ALARM: Param = Param {
-    name: "alarm",
-    kind: Kind::Text,
-    about: "Only this alarm.",
-};
+const ALARM: Param = param::text("alarm", "Only this alarm.");
 
 /// The parameters of the states.
 pub(crate) const STATES_OF: &[Param] = &[
@@ -31,23 +26,14 @@ pub(crate) const STATES_OF: &[Param] = &[
         about: "Only this state; all but `ok` when absent.",
     },
     LIMIT,
-    Param {
-        name: "after",
-        kind: Kind::Text,
-        about: "Only states after this one; use `next` from the previous page.",
-    },
+    param::text(
+        "after",
+        "Only states after this one; use `next` from the previous page.",
+    ),
 ];
 
 /// The parameters of the log.
-pub(crate) const LOG: &[Param] = &[
-    ALARM,
-    LIMIT,
-    Param {
-        name: "after",
-        kind: Kind::Number(0, SEQUENCE_MAX),
-        about: "Return only records older than this one; use `next` from the previous page.",
-    },
-];
+pub(crate) const LOG: &[Param] = &[ALARM, LIMIT, param::OLDER];
 
 /// The state of an alarm.
 #[derive(Clone, Copy, Serialize, ToSchema)]
@@ -134,7 +120,7 @@ pub(crate) struct StatesPage<'a> {
 }
 
 /// Lists how alarms stand.
-pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
     let limit = query.limit() as usize;
     let state = query.get("state").and_then(|word| match word {
@@ -150,11 +136,8 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
         after: query.get("after").and_then(|after| after.split_once('/')),
         limit,
     };
-    let found = call
-        .service()
-        .observe()
-        .alarm_states(call.principal, wanted)
-        .await?;
+    let observe = call.service().observe();
+    let found = observe.alarm_states(call.principal, wanted).await?;
     let states = &found.states;
     let shown = &states[..states.len().min(limit)];
     let last = shown.last().filter(|_| states.len() > limit);
@@ -163,7 +146,7 @@ pub(crate) async fn list(call: Call) -> Result<Response, Failure> {
         next: last.map(|last| format!("{}/{}", last.alarm.name, last.object)),
         partial: found.is_partial,
     };
-    Ok(json::answer(StatusCode::OK, &page))
+    Ok(ok(&page))
 }
 
 /// A record of the alarm log.
@@ -287,14 +270,12 @@ impl<'a> From<&'a Telling> for TellingView<'a> {
 }
 
 /// Lists what alarms have said, the newest first.
-pub(crate) async fn log(call: Call) -> Result<Response, Failure> {
+pub(crate) async fn log(call: Call) -> Reply {
     let query = call.query()?;
     let limit = query.limit() as usize;
     let (alarm, before) = (query.get("alarm"), query.number("after"));
-    let records = call
-        .service()
-        .observe()
-        .alarm_log(call.principal, alarm, before, limit + 1);
+    let observe = call.service().observe();
+    let records = observe.alarm_log(call.principal, alarm, before, limit + 1);
     let records = records.await?;
     let shown = &records[..records.len().min(limit)];
     let last = shown.last().filter(|_| records.len() > limit);
@@ -305,5 +286,5 @@ pub(crate) async fn log(call: Call) -> Result<Response, Failure> {
             .collect(),
         next: last.map(|last| last.number.to_string()),
     };
-    Ok(json::answer(StatusCode::OK, &page))
+    Ok(ok(&page))
 }
