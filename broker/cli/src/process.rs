@@ -7,7 +7,7 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
@@ -72,14 +72,11 @@ impl Process {
                 url,
                 last_lines,
             }),
-            Ok(None) => bail!(
-                "the server exited before it was ready:\n{}",
-                show(&last_lines)
-            ),
-            Err(_) => bail!(
-                "the server was not ready within {START_MAX:?}:\n{}",
-                show(&last_lines)
-            ),
+            Ok(None) => Err(failure("exited before it was ready", &last_lines)),
+            Err(_) => Err(failure(
+                &format!("was not ready within {START_MAX:?}"),
+                &last_lines,
+            )),
         }
     }
 
@@ -93,9 +90,8 @@ impl Process {
     /// # Errors
     /// When it has ended.
     pub fn id(&self) -> Result<u32> {
-        self.child
-            .id()
-            .with_context(|| format!("the server has exited:\n{}", show(&self.last_lines)))
+        let exited = || failure("has exited", &self.last_lines);
+        self.child.id().ok_or_else(exited)
     }
 
     /// Kills it with SIGKILL, as a crash would.
@@ -117,17 +113,12 @@ impl Process {
             .context("invalid process ID")?;
         kill_process(id, Signal::TERM).context("cannot stop the server")?;
         let Ok(status) = timeout(STOP_MAX, self.child.wait()).await else {
-            bail!(
-                "the server did not stop within {STOP_MAX:?}:\n{}",
-                show(&self.last_lines)
-            );
+            let problem = format!("did not stop within {STOP_MAX:?}");
+            return Err(failure(&problem, &self.last_lines));
         };
         let status: ExitStatus = status?;
         if !status.success() {
-            bail!(
-                "the server exited with {status}:\n{}",
-                show(&self.last_lines)
-            );
+            return Err(failure(&format!("exited with {status}"), &self.last_lines));
         }
         Ok(())
     }
@@ -196,13 +187,11 @@ fn ready_url(line: &str) -> Option<String> {
     url.starts_with("http://").then(|| url.to_owned())
 }
 
-fn show(lines: &Mutex<VecDeque<String>>) -> String {
+/// An error that ends with the last lines of the server's output.
+fn failure(problem: &str, lines: &Mutex<VecDeque<String>>) -> anyhow::Error {
     let lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
-    lines
-        .iter()
-        .map(|line| format!("  {line}"))
-        .collect::<Vec<_>>()
-        .join("\n")
+    let lines = Vec::from_iter(lines.iter().map(|line| format!("  {line}")));
+    anyhow!("the server {problem}:\n{}", lines.join("\n"))
 }
 
 #[cfg(test)]

@@ -103,10 +103,7 @@ async fn take(mut client: millrace_cli::client::Client, to: &Path) -> Result<Man
     }
     bar.finish_and_clear();
     let now = Timestamp::now().round(Unit::Second)?;
-    writer
-        .finish(now.to_string())
-        .map_err(told)
-        .map_err(Into::into)
+    Ok(writer.finish(now.to_string()).map_err(told)?)
 }
 
 fn show(out: Output, sentence: &str, manifest: &Manifest) -> Result<()> {

@@ -12,11 +12,12 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, anyhow};
 use clap::Subcommand;
 use jiff::Timestamp;
-use millrace_cli::output::{Output, OutputForm};
+use millrace_cli::output::Output;
 use millrace_model::Name;
 use millrace_trust::{Authority, Certificate, certificates, new_key, pem};
 use serde_json::{Value, json};
 
+use crate::output::OutputArg;
 use crate::secret;
 
 /// How long the certificate of an authority is good.
@@ -44,15 +45,8 @@ pub(crate) enum CertCommand {
         /// Node number and the host name or address that clients connect to; repeatable
         #[arg(long = "node", value_name = "N=HOST", required = true, value_parser = node)]
         nodes: Vec<(u64, String)>,
-        /// Output format
-        #[arg(
-            long,
-            value_name = "FORM",
-            value_enum,
-            env = "MILLRACE_OUTPUT",
-            default_value = "table"
-        )]
-        output: OutputForm,
+        #[command(flatten)]
+        output: OutputArg,
     },
     /// Create a client certificate that a user can use instead of a token
     ///
@@ -67,15 +61,8 @@ pub(crate) enum CertCommand {
         /// Validity in days, 1 to 3650
         #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3_650))]
         days: u32,
-        /// Output format
-        #[arg(
-            long,
-            value_name = "FORM",
-            value_enum,
-            env = "MILLRACE_OUTPUT",
-            default_value = "table"
-        )]
-        output: OutputForm,
+        #[command(flatten)]
+        output: OutputArg,
     },
     /// Revoke a user's client certificate
     ///
@@ -86,29 +73,15 @@ pub(crate) enum CertCommand {
         dir: PathBuf,
         /// Name of the user
         name: Name,
-        /// Output format
-        #[arg(
-            long,
-            value_name = "FORM",
-            value_enum,
-            env = "MILLRACE_OUTPUT",
-            default_value = "table"
-        )]
-        output: OutputForm,
+        #[command(flatten)]
+        output: OutputArg,
     },
     /// Show names, issuer and validity of the certificates in a file
     Show {
         /// Certificate file (PEM)
         file: PathBuf,
-        /// Output format
-        #[arg(
-            long,
-            value_name = "FORM",
-            value_enum,
-            env = "MILLRACE_OUTPUT",
-            default_value = "table"
-        )]
-        output: OutputForm,
+        #[command(flatten)]
+        output: OutputArg,
     },
 }
 
@@ -124,16 +97,16 @@ impl CertCommand {
                 for (node, host) in nodes {
                     hosts.entry(node).or_default().push(host);
                 }
-                make(&dir, &hosts, Output::new(output))
+                make(&dir, &hosts, output.into())
             }
             Self::User {
                 dir,
                 name,
                 days,
                 output,
-            } => user::make(&dir, &name, days, Output::new(output)),
-            Self::Revoke { dir, name, output } => user::revoke(&dir, &name, Output::new(output)),
-            Self::Show { file, output } => show(&file, Output::new(output)),
+            } => user::make(&dir, &name, days, output.into()),
+            Self::Revoke { dir, name, output } => user::revoke(&dir, &name, output.into()),
+            Self::Show { file, output } => show(&file, output.into()),
         }
     }
 }

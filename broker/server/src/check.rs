@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use comfy_table::Table;
-use millrace_cli::output::{self, OutputForm};
+use millrace_cli::output::{self, Output};
 use millrace_cluster::{ClusterOptions, GroupReport};
 use millrace_model::FormatVersion;
 use serde_json::json;
@@ -18,9 +18,9 @@ use serde_json::json;
 /// # Errors
 /// When the directory is damaged or in use, an invariant does not hold, or a replay gives other
 /// tables.
-pub(crate) fn run(dir: &Path, form: OutputForm) -> anyhow::Result<()> {
+pub(crate) fn run(dir: &Path, out: Output) -> anyhow::Result<()> {
     if dir.is_file() {
-        return trail::run(dir, form);
+        return trail::run(dir, out);
     }
     if !dir.join("log").is_dir() {
         bail!("{} is not a broker's data directory", dir.display());
@@ -30,11 +30,9 @@ pub(crate) fn run(dir: &Path, form: OutputForm) -> anyhow::Result<()> {
     options.format_version_max = FormatVersion::REHEARSAL;
     let reports = millrace_cluster::check(&options)
         .with_context(|| format!("{} failed the check", dir.display()))?;
-    let text = match form {
-        OutputForm::Json => {
-            json!({ "groups": reports.iter().map(object).collect::<Vec<_>>() }).to_string()
-        }
-        OutputForm::Table => table(&reports).to_string(),
+    let text = match out.is_json() {
+        true => json!({ "groups": reports.iter().map(object).collect::<Vec<_>>() }).to_string(),
+        false => table(&reports).to_string(),
     };
     output::write(format!("{text}\n").as_bytes())?;
     let bad = reports.iter().filter(|report| !passes(report)).count();
@@ -49,7 +47,7 @@ pub(crate) fn run(dir: &Path, form: OutputForm) -> anyhow::Result<()> {
             reports.len()
         );
     }
-    if form == OutputForm::Table {
+    if !out.is_json() {
         let sentence = format!("No damage found in {}.\n", dir.display());
         output::write(sentence.as_bytes())?;
     }

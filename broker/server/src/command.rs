@@ -14,13 +14,13 @@ use anyhow::Result;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use millrace_bench::{BenchArgs, FLOOR_SERVER};
-use millrace_cli::failure;
-use millrace_cli::output::{self, OutputForm};
+use millrace_cli::{failure, output};
 
 use crate::backup::{BackupArgs, RestoreArgs};
 use crate::cert::CertCommand;
 use crate::config::{self, ServeArgs, ShowArgs};
 use crate::console::{self, ConsoleArgs};
+use crate::output::OutputArg;
 use crate::serve::{self, COMPILE_PLUGIN};
 use crate::{backup, check, code, files, runtime};
 
@@ -50,15 +50,8 @@ enum Command {
     Check {
         /// Data directory, or a file written by `millrace audit --save`
         dir: PathBuf,
-        /// Output format
-        #[arg(
-            long,
-            value_name = "FORM",
-            value_enum,
-            env = "MILLRACE_OUTPUT",
-            default_value = "table"
-        )]
-        output: OutputForm,
+        #[command(flatten)]
+        output: OutputArg,
     },
     /// Export or apply the configuration, or show server settings
     #[command(subcommand)]
@@ -144,7 +137,7 @@ fn dispatch(command: Command) -> Result<ExitCode> {
             runtime::start(None)?.block_on(millrace_bench::serve_floor())?;
         }
         Command::CompilePlugin => return Ok(millrace_plugin_host::compile_plugin().into()),
-        Command::Check { dir, output } => check::run(&dir, output)?,
+        Command::Check { dir, output } => check::run(&dir, output.into())?,
         Command::Config(ConfigCommand::Client(command)) => command.run()?,
         Command::Config(ConfigCommand::Show(args)) => config::show(&args)?,
         Command::Backup(args) => backup::run(args)?,

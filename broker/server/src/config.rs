@@ -13,6 +13,8 @@ mod show;
 #[cfg(test)]
 mod tests;
 
+use std::fmt::Display;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use clap::ValueEnum;
@@ -242,9 +244,8 @@ impl Config {
         if let Some(file) = &args.config {
             layers = layers.merge(file::SettingsFile::read(file)?);
         }
-        let mut config: Self = home::expand(layers.merge(Serialized::defaults(args)))?
-            .extract()
-            .map_err(describe)?;
+        let layers = layers.merge(Serialized::defaults(args.given()?));
+        let mut config: Self = home::expand(layers)?.extract().map_err(describe)?;
         config
             .format_version_max
             .take_if(|max| *max == FIRST_RELEASE_FORMAT_MAX);
@@ -262,31 +263,14 @@ impl Config {
                 self.node
             )));
         }
-        let most = limit::DATA_GROUPS_MAX;
-        if self
-            .groups
-            .is_some_and(|groups| !(1..=most).contains(&groups))
-        {
-            return Err(Usage::new(format!("groups: must be 1 to {most}")));
-        }
-        if self
-            .threads
-            .is_some_and(|threads| !(1..=THREADS_MAX).contains(&threads))
-        {
-            return Err(Usage::new(format!("threads: must be 1 to {THREADS_MAX}")));
-        }
+        check_range("groups", self.groups, 1..=limit::DATA_GROUPS_MAX)?;
+        check_range("threads", self.threads, 1..=THREADS_MAX)?;
         if self.data.as_os_str().is_empty() {
             return Err(Usage::new("data: must not be empty"));
         }
-        if !(1..=IDLE_TIMEOUT_SECONDS_MAX).contains(&self.idle_timeout_seconds) {
-            return Err(Usage::new(format!(
-                "idle_timeout_seconds: must be 1 to {IDLE_TIMEOUT_SECONDS_MAX}"
-            )));
-        }
-        if self.drain_seconds > DRAIN_SECONDS_MAX {
-            let why = format!("drain_seconds: must be 0 to {DRAIN_SECONDS_MAX}");
-            return Err(Usage::new(why));
-        }
+        let (idle, drain) = (Some(self.idle_timeout_seconds), Some(self.drain_seconds));
+        check_range("idle_timeout_seconds", idle, 1..=IDLE_TIMEOUT_SECONDS_MAX)?;
+        check_range("drain_seconds", drain, 0..=DRAIN_SECONDS_MAX)?;
         let is_wrong = |it: &&String| *it != "*" && !is_origin(it);
         if let Some(wrong) = self.cors_origins.iter().find(is_wrong) {
             return Err(Usage::new(format!(
@@ -295,8 +279,10 @@ impl Config {
             )));
         }
         self.validate_other_apis()?;
-        self.validate_mail()?;
-        self.validate_proxy()?;
+        show::refuse_password_flag("smtp_url", self.smtp_url.as_ref())?;
+        self.mailer()?;
+        show::refuse_password_flag("outgoing_proxy", self.outgoing_proxy.as_ref())?;
+        self.proxy()?;
         self.validate_tls()?;
         self.peer_files()?;
         let (oldest, newest) = (FormatVersion::MIN, FormatVersion::MAX);
@@ -356,6 +342,18 @@ impl Config {
         }
         Ok(())
     }
+}
+
+/// Refuses a setting that is given and out of range.
+fn check_range<T>(key: &str, value: Option<T>, range: RangeInclusive<T>) -> Result<(), Usage>
+where
+    T: PartialOrd + Display,
+{
+    if value.is_none_or(|value| range.contains(&value)) {
+        return Ok(());
+    }
+    let (least, most) = range.into_inner();
+    Err(Usage::new(format!("{key}: must be {least} to {most}")))
 }
 
 /// Whether a text is an origin as browsers send it: scheme, host in small letters and port, and

@@ -12,6 +12,7 @@ mod command;
 mod config;
 mod console;
 mod files;
+mod output;
 mod permissions;
 mod runtime;
 mod secret;

@@ -20,7 +20,7 @@ pub(super) struct Report {
 }
 
 /// The items that this run copied of one list.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub(super) struct Copied {
     pub(super) resource: String,
     pub(super) copied: u64,
@@ -32,16 +32,6 @@ pub(super) struct Copied {
 pub(super) struct Line {
     resource: String,
     detail: String,
-}
-
-impl Copied {
-    pub(super) fn new(resource: &str) -> Self {
-        Self {
-            resource: resource.to_owned(),
-            copied: 0,
-            leased: 0,
-        }
-    }
 }
 
 impl Report {

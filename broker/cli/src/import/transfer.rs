@@ -47,7 +47,10 @@ impl Transfer<'_> {
     /// Copies the list. The report gets what was copied, also if an error follows.
     pub(super) async fn run(mut self, report: &mut Report) -> Result<()> {
         let mut progress = Progress {
-            copied: Copied::new(self.resource),
+            copied: Copied {
+                resource: self.resource.to_owned(),
+                ..Copied::default()
+            },
             report,
             bar: ProgressBar::hidden(),
             shown_at: Instant::now(),

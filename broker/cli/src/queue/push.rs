@@ -61,12 +61,14 @@ impl PushConfig {
     /// # Errors
     /// [`Usage`] without an endpoint, or when a file cannot be used.
     pub(super) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
+        let secrets = self.push_secret_file.as_deref();
+        let headers = self.push_header_file.as_deref();
         let Fields(given) = Fields::default()
             .with("url", self.push_url.as_ref())
             .with("format", self.push_format)
-            .with("secrets", self.secrets()?)
-            .with("headers", self.headers()?)
-            .with("ca", self.ca()?)
+            .with("secrets", secrets.map(read_secrets).transpose()?)
+            .with("headers", headers.map(read_headers).transpose()?)
+            .with("ca", self.push_ca.as_deref().map(read_ca).transpose()?)
             .with("max_in_flight", self.push_max_in_flight)
             .with("max_per_second", self.push_max_per_second)
             .with("timeout_seconds", self.push_timeout_seconds)
@@ -86,53 +88,44 @@ impl PushConfig {
         }
         Ok(Some(Value::Object(setting)))
     }
+}
 
-    fn secrets(&self) -> Result<Option<Vec<String>>, Usage> {
-        let Some(file) = &self.push_secret_file else {
-            return Ok(None);
+fn read_secrets(file: &Path) -> Result<Vec<String>, Usage> {
+    let text = read("--push-secret-file", file)?;
+    Ok(text.split_whitespace().map(str::to_owned).collect())
+}
+
+fn read_headers(file: &Path) -> Result<Map<String, Value>, Usage> {
+    let text = read("--push-header-file", file)?;
+    let mut headers = Map::new();
+    for (at, line) in text.lines().map(str::trim).enumerate() {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        // The line is not quoted: it has a secret.
+        let wrong = |why: &str| {
+            let (file, number) = (file.display(), at + 1);
+            Usage::new(format!("--push-header-file: {file}, line {number}: {why}"))
         };
-        let text = read("--push-secret-file", file)?;
-        Ok(Some(text.split_whitespace().map(str::to_owned).collect()))
+        let header = line.split_once(':');
+        let (name, value) = header.ok_or_else(|| wrong("expected `Name: value`"))?;
+        let earlier = headers.insert(name.trim().to_owned(), value.trim().into());
+        if earlier.is_some() {
+            return Err(wrong("this header is given twice"));
+        }
     }
+    Ok(headers)
+}
 
-    fn headers(&self) -> Result<Option<Map<String, Value>>, Usage> {
-        let Some(file) = &self.push_header_file else {
-            return Ok(None);
-        };
-        let text = read("--push-header-file", file)?;
-        let mut headers = Map::new();
-        for (at, line) in text.lines().map(str::trim).enumerate() {
-            if line.is_empty() || line.starts_with('#') {
-                continue;
-            }
-            // The line is not quoted: it has a secret.
-            let wrong = |why: &str| {
-                let (file, number) = (file.display(), at + 1);
-                Usage::new(format!("--push-header-file: {file}, line {number}: {why}"))
-            };
-            let header = line.split_once(':');
-            let (name, value) = header.ok_or_else(|| wrong("expected `Name: value`"))?;
-            let earlier = headers.insert(name.trim().to_owned(), value.trim().into());
-            if earlier.is_some() {
-                return Err(wrong("this header is given twice"));
-            }
-        }
-        Ok(Some(headers))
+/// The text of the file, checked here so that no private key in it is sent.
+fn read_ca(file: &Path) -> Result<String, Usage> {
+    let text = read("--push-ca", file)?;
+    if text.trim().is_empty() {
+        return Ok(String::new());
     }
-
-    /// The text of the file, checked here so that no private key in it is sent.
-    fn ca(&self) -> Result<Option<String>, Usage> {
-        let Some(file) = &self.push_ca else {
-            return Ok(None);
-        };
-        let text = read("--push-ca", file)?;
-        if text.trim().is_empty() {
-            return Ok(Some(String::new()));
-        }
-        match ClientTls::from_pem(&text) {
-            Ok(_) => Ok(Some(text)),
-            Err(why) => Err(Usage::new(format!("--push-ca: {}: {why}", file.display()))),
-        }
+    match ClientTls::from_pem(&text) {
+        Ok(_) => Ok(text),
+        Err(why) => Err(Usage::new(format!("--push-ca: {}: {why}", file.display()))),
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use millrace_cli::output::{Output, OutputForm};
+use millrace_cli::output::Output;
 use millrace_model::digest::Digest;
 use millrace_model::id::{KeyId, Revision};
 use millrace_model::trail::{Actor, Linked, Record};
@@ -34,7 +34,7 @@ struct Saved {
 ///
 /// # Errors
 /// When a record does not follow, or a line is not a record.
-pub(super) fn run(file: &Path, form: OutputForm) -> anyhow::Result<()> {
+pub(super) fn run(file: &Path, out: Output) -> anyhow::Result<()> {
     let name = file.display();
     let text = millrace_trust::text::read(file)?;
     let (mut before, mut count) = (None, 0);
@@ -53,7 +53,7 @@ pub(super) fn run(file: &Path, form: OutputForm) -> anyhow::Result<()> {
         before = Some(linked.hash);
     }
     let sentence = format!("{name} is intact: {count} changes, as the broker recorded them.");
-    Output::new(form).done(&sentence, &json!({ "changes": count }))
+    out.done(&sentence, &json!({ "changes": count }))
 }
 
 impl Saved {

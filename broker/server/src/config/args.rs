@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Arg, Args};
+use figment::value::{Dict, Value};
 use ipnet::IpNet;
+use millrace_cli::failure::Usage;
 use serde::Serialize;
 
 use super::{CeHeaders, ListenAddress, LogFormat, Members, SecretUrl};
@@ -17,25 +19,18 @@ a key in the configuration file (peer_listen). Flags override the environment, w
 overrides the file. Set MILLRACE_LOG=debug for more detailed logs.")]
 pub(crate) struct ServeArgs {
     /// Data directory [default: ./millrace-data]
-    #[arg(long, value_name = "DIR", env = "MILLRACE_DATA", hide_env = true)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "DIR", setting())]
     pub(crate) data: Option<PathBuf>,
 
     /// Address to listen on for clients [default: 127.0.0.1:7440]
     ///
     /// Host names such as `localhost:7440` are allowed. `:7440` listens on all IPv4 interfaces, and
     /// port 0 picks a free port. A non-loopback address requires --operator-tokens.
-    #[arg(
-        long,
-        value_name = "HOST:PORT",
-        env = "MILLRACE_LISTEN",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "HOST:PORT", setting())]
     pub(crate) listen: Option<ListenAddress>,
 
     /// Configuration file in TOML; examples/millrace.example.toml shows every setting
-    #[arg(long, value_name = "FILE", env = "MILLRACE_CONFIG", hide_env = true)]
+    #[arg(long, value_name = "FILE", setting())]
     #[serde(skip)]
     pub(crate) config: Option<PathBuf>,
 
@@ -45,92 +40,55 @@ pub(crate) struct ServeArgs {
     /// The node applies the file at every start, before it reports ready. It creates and updates
     /// resources but never deletes any. If any part of the file is rejected, the node changes
     /// nothing and exits. All nodes of a cluster can use the same file.
-    #[arg(long, value_name = "FILE", env = "MILLRACE_APPLY", hide_env = true)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting())]
     pub(crate) apply: Option<PathBuf>,
 
     /// Time to keep serving after SIGTERM, 0 to 600 seconds [default: 0]
     ///
     /// /readyz responds with 503 during this time, so that a load balancer stops sending requests
     /// before the port closes. Ctrl-C or a second signal ends it at once.
-    #[arg(
-        long,
-        value_name = "S",
-        env = "MILLRACE_DRAIN_SECONDS",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "S", setting())]
     pub(crate) drain_seconds: Option<u64>,
 
     /// Format of the log on standard error [default: text]
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        value_enum,
-        env = "MILLRACE_LOG_FORMAT",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FORMAT", value_enum, setting())]
     pub(crate) log_format: Option<LogFormat>,
 
     /// Number of request threads, 1 to 256 [default: the number of cores minus one]
     ///
     /// The default leaves one core for the log, the tables and the network. It is at least 1.
-    #[arg(long, value_name = "N", env = "MILLRACE_THREADS", hide_env = true)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "N", setting())]
     pub(crate) threads: Option<usize>,
 
     /// Encoding of `ce-` header values [default: percent]
     ///
     /// CloudEvents specifies percent-encoding. Use `literal` for senders that do not encode, so
     /// that % and quotes are kept unchanged.
-    #[arg(
-        long,
-        value_name = "ENCODING",
-        value_enum,
-        env = "MILLRACE_CE_HEADERS",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "ENCODING", value_enum, setting())]
     pub(crate) ce_headers: Option<CeHeaders>,
 
     /// Idle timeout of client connections, in seconds [default: 75]
     ///
     /// Set it higher than the idle timeout of any load balancer in front of the broker.
-    #[arg(
-        long,
-        value_name = "S",
-        env = "MILLRACE_IDLE_TIMEOUT_SECONDS",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "S", setting())]
     pub(crate) idle_timeout_seconds: Option<u64>,
 
     /// Allowed CORS origins, or * for all [default: none]
     ///
     /// Comma-separated, such as `https://example.com,http://localhost:3000`.
-    #[arg(
-        long,
-        value_name = "ORIGINS",
-        value_delimiter = ',',
-        env = "MILLRACE_CORS_ORIGINS",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "ORIGINS", value_delimiter = ',', setting())]
     pub(crate) cors_origins: Option<Vec<String>>,
 
     /// Disable the web console
     ///
     /// By default the console is served at /console/, and browsers are redirected to it.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_NO_CONSOLE", hide_env = true)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, switch(), setting())]
     pub(crate) no_console: Option<bool>,
 
     /// Disable the built-in documentation
     ///
     /// By default the documentation is served at /docs/.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_NO_DOCS", hide_env = true)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, switch(), setting())]
     pub(crate) no_docs: Option<bool>,
 
     /// Memory limit for the metric history, in bytes or with a unit such as 128MiB; 0 disables it
@@ -139,28 +97,14 @@ pub(crate) struct ServeArgs {
     /// The console, `GET /v1/history`, `millrace queue diagnose` and alarms use the history;
     /// without it, no alarm fires. At the limit, the node drops the details of objects that are not
     /// being viewed.
-    #[arg(
-        long,
-        value_name = "BYTES",
-        value_parser = super::file::parse_bytes,
-        env = "MILLRACE_HISTORY_BYTES_MAX",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "BYTES", value_parser = super::file::parse_bytes, setting())]
     pub(crate) history_bytes_max: Option<usize>,
 
     /// Private networks that queues and notifiers may push to [default: none]
     ///
     /// Comma-separated, such as `10.0.0.0/8,127.0.0.1/32`. Anyone who can create a queue or a
     /// notifier can send requests into these networks.
-    #[arg(
-        long,
-        value_name = "NETWORKS",
-        value_delimiter = ',',
-        env = "MILLRACE_PUSH_ALLOW",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "NETWORKS", value_delimiter = ',', setting())]
     pub(crate) push_allow: Option<Vec<IpNet>>,
 
     /// HTTP proxy for outgoing requests, as http://HOST:PORT, or `env` [default: none]
@@ -169,28 +113,14 @@ pub(crate) struct ServeArgs {
     /// HTTP_PROXY, HTTPS_PROXY, ALL_PROXY and NO_PROXY, which are otherwise ignored. Set a URL that
     /// contains a password in MILLRACE_OUTGOING_PROXY or the configuration file. The proxy resolves
     /// host names itself, so it must also block private addresses.
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "MILLRACE_OUTGOING_PROXY",
-        hide_env = true,
-        hide_env_values = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "URL", setting(), hide_env_values = true)]
     pub(crate) outgoing_proxy: Option<SecretUrl>,
 
     /// Hosts that bypass the proxy, comma-separated [default: none]
     ///
     /// A domain includes its subdomains. An address or network, such as 10.0.0.0/8, matches only
     /// URLs whose host is an IP address.
-    #[arg(
-        long,
-        value_name = "HOSTS",
-        value_delimiter = ',',
-        env = "MILLRACE_NO_PROXY",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', setting())]
     pub(crate) no_proxy: Option<Vec<String>>,
 
     /// SMTP server for email notifiers, as smtps://HOST [default: none]
@@ -198,60 +128,36 @@ pub(crate) struct ServeArgs {
     /// Flags are visible to all users of the machine, so set a URL that contains a password
     /// (smtps://USER:PASSWORD@HOST) in MILLRACE_SMTP_URL or the configuration file. For STARTTLS on
     /// port 587, use `smtp://USER:PASSWORD@HOST?tls=required`. Use the same value on all nodes.
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "MILLRACE_SMTP_URL",
-        hide_env = true,
-        hide_env_values = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "URL", setting(), hide_env_values = true)]
     pub(crate) smtp_url: Option<SecretUrl>,
 
     /// Sender address of email notifications, such as millrace@example.org
-    #[arg(
-        long,
-        value_name = "ADDRESS",
-        env = "MILLRACE_SMTP_FROM",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "ADDRESS", setting())]
     pub(crate) smtp_from: Option<String>,
 
     /// Serve the compatible APIs for the SDKs of other services [default: true]
     ///
     /// These are Amazon SQS and SNS, Tencent CMQ and Azure Event Grid. Point the SDK at the
     /// broker's address.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_OTHER_APIS", hide_env = true, help_heading = OTHERS)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, switch(), setting(), help_heading = OTHERS)]
     pub(crate) other_apis: Option<bool>,
 
     /// Separate address for the compatible APIs [default: the --listen address]
     ///
     /// Lets a firewall treat these clients separately. The native API is served on both addresses.
-    #[arg(
-        long,
-        value_name = "HOST:PORT",
-        env = "MILLRACE_OTHER_APIS_LISTEN",
-        hide_env = true,
-        help_heading = OTHERS
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "HOST:PORT", setting(), help_heading = OTHERS)]
     pub(crate) other_apis_listen: Option<ListenAddress>,
 
     /// Account ID reported to AWS SDKs, 12 digits [default: 000000000000]
-    #[arg(long, value_name = "ACCOUNT", env = "MILLRACE_AWS_ACCOUNT", hide_env = true, help_heading = OTHERS)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "ACCOUNT", setting(), help_heading = OTHERS)]
     pub(crate) aws_account: Option<String>,
 
     /// Also reject harmless requests that SQS rejects, such as a second purge within a minute
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_AWS_STRICT", hide_env = true, help_heading = OTHERS)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, switch(), setting(), help_heading = OTHERS)]
     pub(crate) aws_strict: Option<bool>,
 
     /// Public URL of a broker behind a proxy, as https://HOST [default: the host of each request]
-    #[arg(long, value_name = "URL", env = "MILLRACE_PUBLIC_URL", hide_env = true, help_heading = OTHERS)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "URL", setting(), help_heading = OTHERS)]
     pub(crate) public_url: Option<String>,
 
     /// File of operator tokens, one per line [default: none, all clients have full access]
@@ -260,13 +166,7 @@ pub(crate) struct ServeArgs {
     /// access, or as a user (`millrace user create`). A single node creates the file if it is
     /// missing. Changes are reloaded within 10 s; to rotate a token, list both the old and the new
     /// one for a while.
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "MILLRACE_OPERATOR_TOKENS",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting())]
     pub(crate) operator_tokens: Option<PathBuf>,
 
     /// File containing a secret shared by all nodes [default: none; a single node generates one]
@@ -274,93 +174,67 @@ pub(crate) struct ServeArgs {
     /// The secrets of access keys for AWS SDKs (`millrace key create --access-key`) are derived
     /// from it. All nodes need the same file. To rotate the secret, add the new one as the first
     /// line, create new access keys, then remove the old line.
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "MILLRACE_SHARED_SECRETS",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting())]
     pub(crate) shared_secrets: Option<PathBuf>,
 
     /// File of identity providers whose tokens are accepted (JSON) [default: none]
     ///
     /// The security guide describes the format. Changes are reloaded within 10 s.
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "MILLRACE_IDENTITY_PROVIDERS",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting())]
     pub(crate) identity_providers: Option<PathBuf>,
 
     /// File of public keys that plugins must be signed with (PEM) [default: no signature required]
     ///
     /// The keys must be Ed25519. The security guide explains how to sign plugins.
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "MILLRACE_PLUGIN_KEYS",
-        hide_env = true
-    )]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting())]
     pub(crate) plugin_keys: Option<PathBuf>,
 
     /// Give unauthenticated clients full access, even from other machines
     ///
     /// Requests with a user's token are still limited to that user's permissions, so you can
     /// distribute tokens before you enable --operator-tokens.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_ALLOW_NO_AUTH", hide_env = true)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, switch(), setting())]
     pub(crate) allow_no_auth: Option<bool>,
 
     /// Server certificate (PEM); enables HTTPS [default: none]
     ///
     /// Append any intermediate certificates. The certificate and key are reloaded within 10 s of a
     /// change.
-    #[arg(long, value_name = "FILE", env = "MILLRACE_TLS_CERT", hide_env = true, help_heading = TLS)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting(), help_heading = TLS)]
     pub(crate) tls_cert: Option<PathBuf>,
 
     /// Private key for --tls-cert (PEM)
-    #[arg(long, value_name = "FILE", env = "MILLRACE_TLS_KEY", hide_env = true, help_heading = TLS)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting(), help_heading = TLS)]
     pub(crate) tls_key: Option<PathBuf>,
 
     /// Serve HTTPS with a generated self-signed certificate
     ///
     /// Clients trust it with `--ca DATA/tls/certificate.pem`.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_TLS_SELF_SIGNED", hide_env = true, help_heading = TLS)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, switch(), setting(), help_heading = TLS)]
     pub(crate) tls_self_signed: Option<bool>,
 
     /// CA certificate for verifying client certificates (PEM) [default: none]
     ///
     /// `millrace cert user` creates the CA and the client certificates. Changes are reloaded within
     /// 10 s.
-    #[arg(long, value_name = "FILE", env = "MILLRACE_CLIENT_CA", hide_env = true, help_heading = TLS)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting(), help_heading = TLS)]
     pub(crate) client_ca: Option<PathBuf>,
 
     /// Revocation list for client certificates (PEM) [default: none]
     ///
     /// `millrace cert revoke` writes it. Changes are reloaded within 10 s, and requests in progress
     /// with a revoked certificate are terminated.
-    #[arg(long, value_name = "FILE", env = "MILLRACE_CLIENT_CRL", hide_env = true, help_heading = TLS)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting(), help_heading = TLS)]
     pub(crate) client_crl: Option<PathBuf>,
 
     /// Number of this node, from 1 [default: 1]
-    #[arg(long, value_name = "N", env = "MILLRACE_NODE", hide_env = true, help_heading = CLUSTER)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "N", setting(), help_heading = CLUSTER)]
     pub(crate) node: Option<u64>,
 
     /// Address to listen on for other nodes [default: 127.0.0.1:7441]
     ///
     /// Same format as --listen. A single node does not open this port.
-    #[arg(long, value_name = "HOST:PORT", env = "MILLRACE_PEER_LISTEN", hide_env = true, help_heading = CLUSTER)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "HOST:PORT", setting(), help_heading = CLUSTER)]
     pub(crate) peer_listen: Option<ListenAddress>,
 
     /// Initial members of the cluster, as 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT
@@ -368,42 +242,36 @@ pub(crate) struct ServeArgs {
     /// Use the peer addresses, and give all members the same list; they can start in any order. The
     /// list is used only at the first start. A node that joins later lists itself and some members,
     /// and waits for `millrace cluster add`.
-    #[arg(long, value_name = "MEMBERS", env = "MILLRACE_CLUSTER", hide_env = true, help_heading = CLUSTER)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "MEMBERS", setting(), help_heading = CLUSTER)]
     pub(crate) cluster: Option<Members>,
 
     /// Certificate of this node (PEM); enables TLS between nodes [default: none]
     ///
     /// `millrace cert cluster` creates the certificates of all nodes. The certificate, key and CA
     /// are reloaded within 10 s of a change.
-    #[arg(long, value_name = "FILE", env = "MILLRACE_PEER_CERT", hide_env = true, help_heading = CLUSTER)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting(), help_heading = CLUSTER)]
     pub(crate) peer_cert: Option<PathBuf>,
 
     /// Private key for --peer-cert (PEM)
-    #[arg(long, value_name = "FILE", env = "MILLRACE_PEER_KEY", hide_env = true, help_heading = CLUSTER)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting(), help_heading = CLUSTER)]
     pub(crate) peer_key: Option<PathBuf>,
 
     /// CA certificate for verifying other nodes (PEM)
-    #[arg(long, value_name = "FILE", env = "MILLRACE_PEER_CA", hide_env = true, help_heading = CLUSTER)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FILE", setting(), help_heading = CLUSTER)]
     pub(crate) peer_ca: Option<PathBuf>,
 
     /// Allow unencrypted connections between nodes
     ///
     /// Use it on a trusted network, or to enable TLS in a running cluster: restart each node with
     /// certificates and this flag, then restart each without the flag.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", env = "MILLRACE_ALLOW_PLAINTEXT_PEERS", hide_env = true, help_heading = CLUSTER)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, switch(), setting(), help_heading = CLUSTER)]
     pub(crate) allow_plaintext_peers: Option<bool>,
 
     /// Number of data groups in a new cluster, 1 to 16 [default: 1]
     ///
     /// Use the same number on all initial members; one group per two cores of a node works best. It
     /// is used only at the first start.
-    #[arg(long, value_name = "N", env = "MILLRACE_GROUPS", hide_env = true, help_heading = CLUSTER)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "N", setting(), help_heading = CLUSTER)]
     pub(crate) groups: Option<u32>,
 
     /// Highest format version for data and peer messages [default: the newest supported]
@@ -411,9 +279,44 @@ pub(crate) struct ServeArgs {
     /// To keep an upgrade reversible, start the new broker with the version that `millrace cluster
     /// status` showed before it, and remove the flag once you have verified the upgrade. Features
     /// that need newer formats stay disabled until then.
-    #[arg(long, value_name = "N", env = "MILLRACE_FORMAT_VERSION_MAX", hide_env = true, help_heading = CLUSTER)]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "N", setting(), help_heading = CLUSTER)]
     pub(crate) format_version_max: Option<u16>,
+}
+
+impl ServeArgs {
+    /// The settings that a flag or an environment variable gives.
+    pub(super) fn given(&self) -> Result<Dict, Usage> {
+        let all = Value::serialize(self).map_err(|why| Usage::new(why.kind.to_string()))?;
+        let mut given = all.into_dict().unwrap_or_default();
+        given.retain(|_, value| !matches!(value, Value::Empty(..)));
+        Ok(given)
+    }
+}
+
+/// The environment variable of a setting: `MILLRACE_PEER_LISTEN` for `peer_listen`.
+pub(super) fn variable(key: &str) -> String {
+    format!("MILLRACE_{}", key.to_uppercase())
+}
+
+trait Setting {
+    /// Also reads the flag from its [`variable`], which the help does not list.
+    fn setting(self) -> Self;
+
+    /// Makes the flag a boolean that is true when it has no value.
+    fn switch(self) -> Self;
+}
+
+impl Setting for Arg {
+    fn setting(self) -> Self {
+        // clap takes static names, and a process defines its command line only once or twice.
+        let name: &'static str = variable(self.get_id().as_str()).leak();
+        self.env(name).hide_env(true)
+    }
+
+    fn switch(self) -> Self {
+        let flag = self.value_name("BOOL").num_args(0..=1);
+        flag.default_missing_value("true")
+    }
 }
 
 /// Heading of the flags about SDKs of other services.

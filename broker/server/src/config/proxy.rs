@@ -5,7 +5,6 @@ use millrace_push::Outgoing;
 use millrace_trust::Proxy;
 
 use super::Config;
-use super::show::is_flag;
 
 impl Config {
     /// The proxy for pushes, notifiers, the keys of identity providers, and traces.
@@ -31,18 +30,5 @@ impl Config {
             proxy: self.proxy()?,
             public_url: self.public_url.clone(),
         })
-    }
-
-    /// Refuses a wrong URL, and a password that others on this machine can read.
-    pub(super) fn validate_proxy(&self) -> Result<(), Usage> {
-        let url = self.outgoing_proxy.as_ref();
-        let has_password = url.is_some_and(|url| url.0.contains('@'));
-        if has_password && is_flag("outgoing_proxy", std::env::args_os()) {
-            let why = "outgoing_proxy: a password in a flag is visible to all users of this \
-                       machine: set MILLRACE_OUTGOING_PROXY, or outgoing_proxy in the \
-                       configuration file";
-            return Err(Usage::new(why));
-        }
-        self.proxy().map(drop)
     }
 }

@@ -5,26 +5,22 @@ use std::path::Path;
 
 use anyhow::Result;
 use clap::Args;
-use millrace_cli::output::{Output, OutputForm};
+use millrace_cli::failure::Usage;
+use millrace_cli::output::Output;
 use millrace_trust::text;
 use serde_json::{Value, json};
 
-use super::{Config, ServeArgs};
+use super::args::variable;
+use super::{Config, SecretUrl, ServeArgs};
+use crate::output::OutputArg;
 
 #[derive(Debug, Args)]
 pub(crate) struct ShowArgs {
     /// Show the origin of each value: default, FILE:LINE, environment variable or flag
     #[arg(long)]
     origin: bool,
-    /// Output format
-    #[arg(
-        long,
-        value_name = "FORM",
-        value_enum,
-        env = "MILLRACE_OUTPUT",
-        default_value = "table"
-    )]
-    output: OutputForm,
+    #[command(flatten)]
+    output: OutputArg,
     #[command(flatten)]
     serve: ServeArgs,
 }
@@ -56,12 +52,12 @@ pub(crate) fn show(args: &ShowArgs) -> Result<()> {
     let columns = ["setting", "value", "origin"];
     let columns = &columns[..if args.origin { 3 } else { 2 }];
     let answer = json!({ "settings": rows });
-    Output::new(args.output).rows(&answer, "settings", columns, "")
+    Output::from(args.output).rows(&answer, "settings", columns, "")
 }
 
 /// Where the value of a setting comes from: a flag wins over a variable, and that over the file.
 fn origin(key: &str, words: &[OsString], file: Option<&Path>) -> String {
-    let variable = format!("MILLRACE_{}", key.to_uppercase());
+    let variable = variable(key);
     if is_flag(key, words.iter().cloned()) {
         return flag(key);
     }
@@ -79,8 +75,20 @@ fn flag(key: &str) -> String {
     format!("--{}", key.replace('_', "-"))
 }
 
+/// Refuses a URL whose password others on this machine can read.
+pub(super) fn refuse_password_flag(key: &str, url: Option<&SecretUrl>) -> Result<(), Usage> {
+    if url.is_some_and(|url| url.0.contains('@')) && is_flag(key, std::env::args_os()) {
+        let variable = variable(key);
+        return Err(Usage::new(format!(
+            "{key}: a password in a flag is visible to all users of this machine: set {variable}, \
+             or {key} in the configuration file"
+        )));
+    }
+    Ok(())
+}
+
 /// Whether a setting is given on a command line.
-pub(super) fn is_flag(key: &str, words: impl IntoIterator<Item = OsString>) -> bool {
+fn is_flag(key: &str, words: impl IntoIterator<Item = OsString>) -> bool {
     let flag = flag(key);
     let mut words = words.into_iter();
     words.any(|word| word.to_string_lossy().split('=').next() == Some(&*flag))

@@ -35,27 +35,13 @@ enum StopReason {
 
 /// The parts of a node that serve clients.
 pub(super) struct Lifecycle<'a> {
-    config: &'a Config,
-    cluster: &'a Arc<Cluster>,
-    service: &'a Service,
-    gateway: &'a Gateway,
+    pub(super) config: &'a Config,
+    pub(super) cluster: &'a Arc<Cluster>,
+    pub(super) service: &'a Service,
+    pub(super) gateway: &'a Gateway,
 }
 
-impl<'a> Lifecycle<'a> {
-    pub(super) fn new(
-        config: &'a Config,
-        cluster: &'a Arc<Cluster>,
-        service: &'a Service,
-        gateway: &'a Gateway,
-    ) -> Self {
-        Self {
-            config,
-            cluster,
-            service,
-            gateway,
-        }
-    }
-
+impl Lifecycle<'_> {
     /// Serves until a signal or a failure, and then lets the requests in flight finish.
     ///
     /// # Errors

@@ -90,7 +90,12 @@ pub(super) async fn run(
     let prepare = |(ledger, host)| plugins::prepare(ledger, host);
     supervisor.spawn("plugins", (ledger, host), prepare);
     supervisor.spawn("history", Arc::clone(&watcher), Watcher::run);
-    let lifecycle = Lifecycle::new(&config, &cluster, &service, &gateway);
+    let lifecycle = Lifecycle {
+        config: &config,
+        cluster: &cluster,
+        service: &service,
+        gateway: &gateway,
+    };
     let end = lifecycle.serve(listeners, startup, signals).await;
     supervisor.stop().await;
     watcher.save();
