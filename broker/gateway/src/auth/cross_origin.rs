@@ -2,7 +2,7 @@
 //!
 //! A browser sends some requests to any address that a page names, localhost included, and only
 //! hides the response. So any web page could purge the queues of a developer who opens it. Browsers
-//! state the origin of a request; other clients send neither of the two headers.
+//! identify such requests with `Origin` or `Sec-Fetch-Site`; other clients send neither header.
 
 use std::net::IpAddr;
 
@@ -20,8 +20,8 @@ const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 /// The prefix of all paths that change something or show events.
 const GUARDED: &str = "/v1/";
 
-/// Refuses the request of a page that is neither the broker's own nor of an origin that the
-/// configuration allows.
+/// Rejects requests from web pages, unless their origin is the broker's own or is allowed by the
+/// configuration.
 ///
 /// # Errors
 /// 403 `foreign_page`.
@@ -33,7 +33,7 @@ pub(crate) fn check(config: &GatewayConfig, head: &Parts) -> Result<(), Failure>
     }
 }
 
-/// The same for other protocols, whatever their paths are.
+/// Like [`check`], but for any path. Protocol adapters use this.
 ///
 /// # Errors
 /// 403 `foreign_page`.
@@ -97,7 +97,8 @@ fn is_public(config: &GatewayConfig, host: &str) -> bool {
     host::public(config).is_some_and(|(_, own)| host::without_port(own).eq_ignore_ascii_case(name))
 }
 
-/// Whether a `Host` names this machine. Clients of HTTP/1.0 may name none, and no browser is one.
+/// Whether a `Host` names this machine. An empty one counts: only HTTP/1.0 clients omit it, and
+/// browsers never do.
 fn is_local(host: &str) -> bool {
     let name = host::without_port(host);
     let address = name.trim_matches(['[', ']']).parse::<IpAddr>();

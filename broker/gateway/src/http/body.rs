@@ -22,34 +22,33 @@ pub type Body = BoxBody<Bytes, Broken>;
 /// Why a body ended early.
 pub type Broken = Box<dyn std::error::Error + Send + Sync>;
 
-/// Most bytes of an unwanted body that are read and discarded, so that a client that is still
-/// writing gets to read its answer. Past it the connection is closed.
+/// Maximum bytes of an unwanted body to read and discard, so that a client that is still writing
+/// can read the response. Beyond this, the connection is closed.
 const DISCARDED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// Longest time for reading such a body.
+/// Time limit for discarding an unwanted body.
 pub(crate) const DISCARDING_MAX: Duration = Duration::from_secs(10);
 
 /// Bytes that are discarded between two pauses, when discarding is throttled.
 const STEP_BYTES: u64 = 256 * 1024;
 
-/// Bodies up to so many bytes are read even under load: acks have such bodies, and acks free
-/// resources.
+/// Bodies up to this size are read even under load, because acks are small and free resources.
 const SMALL_BYTES_MAX: u64 = 16 * 1024;
 
-/// The body of a request until it has been read, shared by the handler, which may read it, and
-/// [`crate::server::request`], which discards the rest once the answer is ready. Many clients look
-/// for an answer only when all of their request is written, and a connection that is closed with
-/// input unread is reset.
+/// A request body that may not have been read yet. It is shared by the handler, which may read it,
+/// and [`crate::server::request`], which discards the rest once the response is ready. Many clients
+/// read the response only after writing the whole request, and closing a connection with unread
+/// input resets it.
 #[derive(Clone)]
 pub struct Unread {
     held: Arc<Mutex<Held>>,
-    /// Whether the client waits for "100 Continue": it has sent nothing yet, and reading would ask
-    /// for it.
+    /// Whether the client waits for "100 Continue". It has sent no body yet, and a read would
+    /// prompt it to.
     is_asked_for: bool,
 }
 
 enum Held {
-    /// Nobody has read all of it.
+    /// Not yet read to the end.
     Body(Body),
     /// It was read before its handler asked for it.
     Whole(Bytes),
@@ -112,7 +111,7 @@ impl Unread {
     }
 }
 
-/// Whether a request says that its body is small.
+/// Whether `Content-Length` is at most [`SMALL_BYTES_MAX`].
 pub(crate) fn is_small(headers: &HeaderMap) -> bool {
     let length = headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok());
     let length = length.and_then(|it| it.parse::<u64>().ok());
@@ -127,12 +126,12 @@ pub(crate) struct Reading<'a> {
     pub(crate) permit: &'a mut Permit,
     /// How long the body may take to arrive.
     pub(crate) time: Duration,
-    /// Most bytes of the body, and the code of a refusal past them.
+    /// Maximum body size in bytes. A larger body fails with the error code `code`.
     pub(crate) limit: usize,
     pub(crate) code: &'static str,
 }
 
-/// The whole of a body.
+/// Reads the whole body and decompresses it.
 ///
 /// # Errors
 /// 408 `request_timeout`, 413 with `code`, 415 `unsupported_encoding`, 429 `overloaded`, 400
@@ -150,7 +149,7 @@ pub(crate) async fn read(unread: &Unread, mut reading: Reading<'_>) -> Result<By
     }
 }
 
-/// The whole of a body as it was sent.
+/// Reads the whole body without decompressing it.
 ///
 /// # Errors
 /// As [`read`], except the errors about encodings.
@@ -188,8 +187,8 @@ pub(crate) async fn read_encoded(
     }
 }
 
-/// The output of `whole`, or `None` after `time`. Most bodies came with their heads, and need no
-/// timer.
+/// Awaits `whole`, or returns `None` after `time`. Most bodies arrive with the request head, so the
+/// first poll runs without a timer.
 async fn within<T>(time: Duration, whole: impl Future<Output = T>) -> Option<T> {
     let mut whole = pin!(whole);
     match futures::poll!(&mut whole) {
@@ -241,7 +240,7 @@ async fn next(body: &mut Body) -> Result<Option<Bytes>, Failure> {
     }
 }
 
-/// Reads on to the end of the body; whether it got there.
+/// Discards the rest of the body. Returns whether it reached the end.
 async fn discard(mut body: Body, pause: Duration) -> bool {
     let drained = async {
         let (mut bytes, mut steps) = (0, 0);

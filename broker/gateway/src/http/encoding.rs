@@ -1,5 +1,5 @@
-//! Content codings (RFC 9110, 8.4): bodies of requests may come in gzip or zstd, and large answers
-//! go out in gzip to clients that take it.
+//! Content codings (RFC 9110, 8.4): request bodies may use gzip or zstd, and large responses are
+//! compressed with gzip if the client accepts it.
 
 mod input;
 mod zstd;
@@ -24,40 +24,39 @@ use crate::response::{Response, WASM};
 use input::{Input, RATION_BYTES};
 use zstd::ZstdReader;
 
-/// What bodies may be encoded with.
+/// The encodings accepted for request bodies.
 const TAKEN: HeaderValue = HeaderValue::from_static("gzip, zstd");
 
-/// Bodies are decoded in steps of at most so many bytes of output, between which others are served.
+/// Maximum output of one decoding step. Other requests run between steps.
 const STEP_BYTES: usize = 64 * 1024;
 
-/// Most bytes of gzip that may give next to no output: headers, and empty blocks and members.
+/// Maximum gzip input that may produce almost no output: headers, empty blocks and empty members.
 const IDLE_BYTES_MAX: usize = 128 * 1024;
 
-/// A body that has taken so long to decode goes on in [`LANE`]. Ordinary bodies end sooner.
+/// After this much decoding time, a body moves to [`LANE`]. Ordinary bodies finish sooner.
 const INLINE_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// Slow bodies of all accounts take turns here, one step at a time.
 static LANE: LazyLock<Lane> = LazyLock::new(Lane::default);
 
-/// Answers of fewer bytes are not encoded: the bandwidth saved is not worth the CPU time.
+/// Smaller responses are not compressed: the bandwidth saved is not worth the CPU time.
 const ENCODED_BYTES_MIN: usize = 16 * 1024;
 
-/// Answers up to so many bytes are encoded by the thread that serves the request; that takes less
-/// than half a millisecond.
+/// Responses up to this size are compressed on the request thread, in under half a millisecond.
 const ENCODED_HERE_BYTES_MAX: usize = 32 * 1024;
 
-/// Limits how many answers are compressed on blocking threads at once. Further answers go out
+/// Limits how many responses are compressed on blocking threads at once. Further responses are sent
 /// uncompressed instead of waiting.
 static ELSEWHERE: Semaphore = Semaphore::const_new(2);
 
-/// What a body is encoded with.
+/// The content coding of a request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Coding {
     Gzip,
     Zstd,
 }
 
-/// How the body of a request with these headers is encoded, if it is.
+/// Parses `Content-Encoding`. Returns `None` if the body is not encoded.
 ///
 /// # Errors
 /// 415 `unsupported_encoding`.
@@ -167,7 +166,8 @@ impl Decoding {
         }
     }
 
-    /// Decodes one ration of input, or [`STEP_BYTES`] of output. Returns whether the body ended.
+    /// Decodes up to [`RATION_BYTES`] of input or [`STEP_BYTES`] of output. Returns whether the
+    /// body ended.
     fn step(&mut self) -> io::Result<bool> {
         let reader: &mut dyn io::Read = match &mut self.decoder {
             Decoder::Gzip(reader) => {
@@ -210,7 +210,7 @@ fn malformed(error: &io::Error) -> Failure {
     Failure::new("malformed_encoding", detail)
 }
 
-/// Whether a client with these headers takes answers in gzip.
+/// Whether `Accept-Encoding` allows gzip.
 pub(crate) fn takes_gzip(headers: &HeaderMap) -> bool {
     let mut takes_any = false;
     for word in tokens(headers, &ACCEPT_ENCODING) {
@@ -229,7 +229,7 @@ pub(crate) fn takes_gzip(headers: &HeaderMap) -> bool {
     takes_any
 }
 
-/// Whether an answer is worth to be encoded.
+/// Whether a response is worth compressing.
 pub(crate) fn is_large(response: &Response) -> bool {
     let is_text = || {
         response
@@ -241,7 +241,7 @@ pub(crate) fn is_large(response: &Response) -> bool {
     response.body().len() >= ENCODED_BYTES_MIN && !is_encoded && is_text()
 }
 
-/// A large answer as it goes out: in gzip to a client that takes it.
+/// Compresses a large response with gzip if the client accepts it and resources allow.
 pub(crate) async fn encoded(
     service: &Service,
     mut response: Response,
@@ -282,7 +282,7 @@ async fn gzip(text: &Bytes) -> Option<Vec<u8>> {
     tokio::task::spawn_blocking(encode).await.ok()
 }
 
-/// A text in gzip, as small as it gets: for what is encoded once and sent often.
+/// Compresses at the highest gzip level, for content that is compressed once and sent often.
 pub(crate) async fn smallest(text: Bytes) -> Option<Bytes> {
     let encode = move || gzip_now(&text, Compression::best()).into();
     tokio::task::spawn_blocking(encode).await.ok()

@@ -30,29 +30,29 @@ use crate::http::{host, span};
 use crate::problem::{self, Failure, codes};
 use crate::response::{Body, Response};
 
-/// A request of another protocol has no parameters of ours.
+/// Adapter requests take none of the native API's query parameters.
 const NO_PARAMETERS: &[Param] = &[];
 
-/// Another protocol than our own, such as that of SQS.
+/// Serves a protocol other than the native API, such as SQS.
 pub trait ProtocolAdapter: fmt::Debug + Send + Sync {
-    /// All that can be asked, as metrics name it: `sqs:SendMessage`.
+    /// All supported actions, by their names in metrics, such as `sqs:SendMessage`.
     fn actions(&self) -> Vec<&'static str>;
 
-    /// Whether a request is one of this protocol. Only asked of requests that no route takes.
+    /// Whether a request belongs to this protocol. Called only if no route matches.
     fn recognises(&self, head: &Parts) -> bool;
 
-    /// Answers a request.
+    /// Handles a request.
     fn handle(&self, request: AdapterRequest) -> BoxFuture<'static, AdapterResponse>;
 }
 
-/// The answer of a [`ProtocolAdapter`].
+/// The response of a [`ProtocolAdapter`].
 #[derive(Debug)]
 pub struct AdapterResponse {
-    /// What was asked, if the adapter knows it: one of [`ProtocolAdapter::actions`].
+    /// The requested action, if recognised: one of [`ProtocolAdapter::actions`].
     pub action: Option<&'static str>,
-    /// The code of the problem, if the request was refused: one of `broker/docs/reference/api.md`.
+    /// The error code if the request failed: see `broker/docs/reference/errors.md`.
     pub problem: Option<String>,
-    /// The answer itself.
+    /// The HTTP response.
     pub response: http::Response<Bytes>,
 }
 
@@ -63,14 +63,14 @@ pub struct AdapterRequest {
     /// The id of the request, as logs name it.
     pub id: HeaderValue,
     gateway: GatewayState,
-    /// The broker itself until it is known who asks, and then as the account of the request has it.
+    /// Unscoped until the caller is authenticated, then scoped to the request's account.
     service: Service,
     unread: Unread,
     permit: Permit,
     exchange: Arc<Exchange>,
     /// The key that the request says it is signed with.
     signer: Option<Signer>,
-    /// Who asks, as soon as that is known.
+    /// The caller, once authenticated.
     who: Option<Who>,
 }
 
@@ -81,7 +81,8 @@ impl AdapterRequest {
         &self.service
     }
 
-    /// Goes into an account: that of a header, or else `named`, or else that of whoever asks.
+    /// Scopes the request to an account: the one in `Millrace-Account`, else `named`, else the
+    /// caller's own.
     ///
     /// # Errors
     /// `invalid_account`, `rate_limited`, `quota_exceeded`.
@@ -92,13 +93,13 @@ impl AdapterRequest {
     ) -> Result<(), ServiceError> {
         let asked = account_header(&self.head.headers)?.or(named);
         let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
-        // A request that enters again is in flight once.
+        // Drop any earlier scope first, so that the request counts as in flight only once.
         self.service = service.clone();
         self.service = service.enter(principal, asked, connection)?;
         Ok(())
     }
 
-    /// Whether everybody may do everything here, so that signatures need not be right.
+    /// Whether authentication is off, in which case signatures need not be valid.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.gateway.config().tokens.is_none()
@@ -123,8 +124,8 @@ impl AdapterRequest {
             .filter_map(|host| Some(host::without_port(host)).filter(|name| *name != host))
     }
 
-    /// Lets go of the head: while a request waits, a few bytes of its head would keep the whole
-    /// buffer of its connection in memory.
+    /// Drops the headers and the URI. They share the connection's read buffer, and would keep all
+    /// of it in memory while the request waits.
     pub fn forget_head(&mut self) {
         self.head.headers = HeaderMap::new();
         self.head.uri = http::Uri::default();
@@ -148,7 +149,7 @@ impl AdapterRequest {
         let needs_nobody = self.is_open() || self.unread.is_read();
         if is_signed(&self.head) {
             self.signer = match signature::find_signer(&service, &self.head).await {
-                // SDKs sign always, with whatever key they have.
+                // SDKs always sign, with whatever key they have.
                 Err(_) if self.is_open() => None,
                 signer => Some(signer?),
             };
@@ -174,12 +175,12 @@ impl AdapterRequest {
         read.map_err(Failure::into_denied)
     }
 
-    /// The events of the body, and what is asked for beside them, in any form that our own routes
-    /// take. `place` is the `source` of a plain body.
+    /// Decodes the events and publish options, in any format that the native API accepts. `place`
+    /// becomes the `source` of a plain body.
     ///
     /// # Errors
-    /// When nothing of the request can be taken. What is wrong with one event of a batch is told by
-    /// its result.
+    /// Fails only if the whole request is invalid. An invalid event in a batch is reported in its
+    /// own result.
     pub async fn events(
         &mut self,
         place: &str,
@@ -201,12 +202,12 @@ impl AdapterRequest {
         Ok((decoded.events, decoded.options))
     }
 
-    /// Finds out who asks, by a signature of AWS or as on our own routes, and goes into the account
-    /// of the request.
+    /// Authenticates the caller, by an AWS signature or as the native API does, and enters the
+    /// request's account.
     ///
     /// # Errors
     /// Those of [`AdapterRequest::enter`], `unauthenticated`, `invalid_credentials`,
-    /// `request_expired`, `secrets_missing`, or what keeps the node from telling.
+    /// `request_expired`, `secrets_missing`, or an availability error.
     pub async fn principal(&mut self, body: &[u8]) -> Result<Principal, ServiceError> {
         let who = match (&self.signer, self.who) {
             (Some(signer), _) => signature::verify(&self.gateway, signer, &self.head, body)?,
@@ -216,10 +217,10 @@ impl AdapterRequest {
         self.recognized(who)
     }
 
-    /// Who asks, as the head of the request shows it.
+    /// Authenticates the caller from the request head alone.
     async fn shown(&self) -> Result<Who, ServiceError> {
         if is_signed(&self.head) && self.is_open() {
-            // Whoever only says that a request is signed has shown nothing.
+            // An unverified signature proves no identity.
             return Ok(Who::Anybody);
         }
         let (client, service) = (self.exchange.client(), self.gateway.service());
@@ -249,14 +250,15 @@ impl AdapterRequest {
         Ok(principal)
     }
 
-    /// Ready when nobody would read the answer any more.
+    /// Resolves once the client has stopped sending, but no sooner than `LOOK_MAX` after `begun`,
+    /// so that a receive can still lease ready messages.
     pub async fn left(&self, begun: Instant) {
         self.exchange.left().await;
         tokio::time::sleep_until((begun + LOOK_MAX).into()).await;
     }
 }
 
-/// The HTTP status with which our own routes refuse a request.
+/// The HTTP status that the native API uses for this error.
 #[must_use]
 pub fn status(denied: &ServiceError) -> StatusCode {
     codes::status(denied.code())

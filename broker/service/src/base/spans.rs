@@ -8,22 +8,22 @@ use millrace_model::trace::SPANS;
 use serde::Deserialize;
 use tracing::{Level, Span};
 
-/// Most links of a span: the limit that OpenTelemetry has.
+/// Maximum links per span, as in OpenTelemetry.
 const LINKS_MAX: usize = 128;
 
-/// The span of the way to the disks of a majority.
+/// The span of a commit, which lasts until a majority has the entry on disk.
 pub(crate) fn commit(group: GroupId) -> Span {
     tracing::info_span!(target: SPANS, "commit", "millrace.group" = group.0)
 }
 
-/// The span in which an event was made, as the event names it.
+/// The event's `traceparent` attribute, which identifies the producer's span.
 #[derive(Deserialize)]
 struct TraceContext<'event> {
     #[serde(borrow)]
     traceparent: Option<Cow<'event, str>>,
 }
 
-/// Links the present span to those in which the events of these messages were made.
+/// Links the current span to the producer span of each message.
 pub(crate) fn link(messages: &[Message]) {
     if !tracing::enabled!(target: SPANS, Level::INFO) {
         return;

@@ -15,13 +15,13 @@ use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::{CatalogApi, Principal, ServiceError};
 
-/// Events on which a version is tried: as many as one call of a plugin may have.
+/// Number of events in the purity check: the maximum for one plugin call.
 const PROBE_EVENTS: u32 = 64;
 
-/// Longest time for that trial; a slower version is taken as it is.
+/// Time limit of the purity check. A slower version is accepted unchecked.
 const PROBE_MAX: Duration = Duration::from_secs(5);
 
-/// How much of a plugin's answer an error quotes, in characters.
+/// Maximum characters of a plugin's result to quote in an error.
 const ANSWER_CHARS_MAX: usize = 200;
 
 /// The permissions of a version that was just stored.
@@ -45,10 +45,9 @@ pub struct VersionInUse {
 }
 
 impl CatalogApi<'_> {
-    /// Compares the permissions of a version that was just stored with those of the present one: in
-    /// the subscription whose plugin changed last, or for the topic that the plugin admits to, with
-    /// the configuration there. If nobody uses the plugin, only the version's own description
-    /// counts.
+    /// Compares the permissions of a newly stored version with those of the version in use (see
+    /// `in_use`), under the same configuration. If the plugin is unused, the report is based on the
+    /// version's description alone.
     pub async fn sheet(self, principal: Principal, version: &PluginVersion) -> PermissionReport {
         let sheet = self.sheet_in_place(principal, version).await;
         sheet.unwrap_or_else(|| PermissionReport {
@@ -57,7 +56,7 @@ impl CatalogApi<'_> {
         })
     }
 
-    /// Nothing that fails here may fail the request: the version is stored.
+    /// Returns `None` on any error: the version is already stored, so the request must succeed.
     async fn sheet_in_place(
         self,
         principal: Principal,
@@ -92,11 +91,12 @@ impl CatalogApi<'_> {
         })
     }
 
-    /// What a plugin version may do for a subscription, and what the present version may not.
+    /// Returns a plugin version's permissions in a subscription, including those that the current
+    /// version lacks.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`, or
-    /// what keeps the plugin from being run.
+    /// an error from running the plugin.
     pub async fn permissions(
         self,
         principal: Principal,
@@ -115,7 +115,8 @@ impl CatalogApi<'_> {
             .await
     }
 
-    /// What a plugin may do in place of the present one. Without destinations it admits events.
+    /// Returns the permissions of `plugin`, compared with those of `present`. `to` is `None` for an
+    /// admission plugin.
     async fn compare_permissions(
         self,
         (present, to): (Option<&PluginBinding>, Option<&Destinations>),
@@ -128,7 +129,7 @@ impl CatalogApi<'_> {
         let Some(present) = present.filter(is_other) else {
             return Ok(wanted);
         };
-        // A version that does not run any more has nothing to be compared with.
+        // If the current version fails its own check, skip the comparison.
         let present = self.check_plugin(&catalog, present, to).await;
         Ok(match present {
             Ok(present) => wanted.compared_with(&present),
@@ -136,8 +137,7 @@ impl CatalogApi<'_> {
         })
     }
 
-    /// Refuses a plugin that may do more than the present one, unless all of that is accepted.
-    /// Gives what it may do.
+    /// Returns the plugin's permissions, or fails if it adds any that are not in `accepted`.
     pub(crate) async fn check_consent(
         self,
         config: &SubscriptionConfig,
@@ -157,7 +157,7 @@ impl CatalogApi<'_> {
         Err(ServiceError::problem("/accept", "consent_needed", detail))
     }
 
-    /// Checks the purity of the plugins that a subscription is to have and has not.
+    /// Checks the purity of the plugins in `config` that the subscription does not already use.
     pub(crate) async fn check_new_plugins(
         self,
         principal: Principal,
@@ -176,9 +176,9 @@ impl CatalogApi<'_> {
         Ok(())
     }
 
-    /// Runs a version on the newest events that the topic keeps, all at once and each alone, and
-    /// refuses the version if an event gets two answers. An upload cannot be checked in that way:
-    /// it has neither a configuration nor events. Without destinations the plugin admits events.
+    /// Runs a version on the topic's newest retained events, as one batch and then singly, and
+    /// rejects it if the results differ. This cannot be checked at upload, when there is neither a
+    /// configuration nor events. `to` is `None` for an admission plugin.
     pub(crate) async fn check_purity(
         self,
         principal: Principal,
@@ -217,13 +217,13 @@ impl CatalogApi<'_> {
         let tried = tokio::time::timeout(PROBE_MAX, self.context.router().trial(request)).await;
         let Ok(tried) = tried else { return Ok(()) };
         for (tried, id) in tried?.iter().zip(ids) {
-            // A failure has been judged by a new instance already.
+            // Skip failures: they have already been confirmed on a fresh instance.
             let fails = |answer: &PluginAnswer| matches!(answer, PluginAnswer::Reject(_));
             if let Some(alone) = tried.alone.as_ref().filter(|alone| !fails(alone))
                 && !fails(&tried.answer)
             {
                 let (answer, alone) = (text(&tried.answer), text(alone));
-                // The answers can hold the data of the event.
+                // Results can contain event data, so quoting them requires permission to peek.
                 let first = match self.auth().authorize(principal, Action::Peek, kept).await {
                     Ok(()) => format!("{answer} for event {id} in a batch, but {alone}"),
                     Err(_) => "one result for an event in a batch, but another".to_owned(),
@@ -242,8 +242,8 @@ impl CatalogApi<'_> {
 /// Where versions of a plugin run: for a subscription, or for the topic itself.
 type InUse<'t> = (&'t Topic, Option<&'t Subscription>, &'t PluginBinding);
 
-/// The subscription whose plugin changed last, among those that have a version of this one; or the
-/// first topic to which such a version admits events.
+/// Finds where a plugin is used: the subscription with the latest deployment among those that use
+/// it, or else the first topic that uses it for admission.
 fn in_use<'t>(catalog: &'t Catalog, plugin: &Name) -> Option<InUse<'t>> {
     let routes = catalog.topics.values();
     let all = routes.flat_map(|route| {

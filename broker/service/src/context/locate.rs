@@ -18,27 +18,27 @@ use crate::base::lookup;
 use crate::context::commit::GroupResult;
 use crate::{Context, ServiceError};
 
-/// How long a request waits for a queue that moves. The group that it leaves may have to elect a
-/// leader first, which takes two seconds.
+/// Maximum wait for a moving queue. Its old group may first have to elect a leader, which takes two
+/// seconds.
 pub(crate) const MOVE_MAX: Duration = Duration::from_secs(5);
 
-/// Which queue a request means when its queue is deleted and created again.
+/// Selects the queue that a request applies to if the queue is deleted and recreated meanwhile.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Binding {
-    /// The one that has the name at each attempt.
+    /// The queue that has the name at each attempt.
     Name,
-    /// The first one that is known to have existed during the request. This node's catalog does not
-    /// prove that, so the first attempt binds only if the group says that it had the queue.
+    /// The first queue known to have existed during the request. This node's catalog may be stale,
+    /// so the first attempt binds only if the group confirms that it had the queue.
     First,
-    /// This one.
+    /// The queue with this id.
     Id(QueueId),
 }
 
 impl Context {
-    /// Does something with the queue of this name, where it is.
+    /// Runs `work` on the named queue, and retries while the queue moves.
     ///
     /// # Errors
-    /// What `work` comes to, `queue_not_found`, or `queue_moving`.
+    /// Errors from `work`, `queue_not_found`, or `queue_moving`.
     pub(crate) fn locate<T, F>(
         &self,
         name: &str,
@@ -74,14 +74,14 @@ impl Context {
                 Binding::First if attempt > 0 => binding = Binding::Id(id),
                 _ => {}
             }
-            // Handed on whole: a long poll must not keep an old catalog alive.
+            // `work` takes ownership, so that a long poll does not keep an old catalog alive.
             let refusal = match work(catalog, queue).await? {
                 Ok(done) => return Ok(done),
                 Err(Refusal::QueueMoving(_)) => {
                     if matches!(binding, Binding::First) {
                         binding = Binding::Id(id);
                     }
-                    // The groups know its id alone.
+                    // Groups know only the id, so put the name into the error.
                     moving(name)
                 }
                 // Treated as a move. If the queue was deleted, the fresh catalog will say so.
@@ -93,7 +93,7 @@ impl Context {
                 Refusal::QueueMoving(_) | Refusal::QueueNotFound(_) | Refusal::StalePlan(_)
             );
             if begun.elapsed() >= MOVE_MAX {
-                // A long poll that was served all that time.
+                // The attempt was a long poll, not a wait for the move: reset the deadline.
                 (until, attempt) = (None, 0);
             }
             let until = *until.get_or_insert_with(|| Instant::now() + MOVE_MAX);

@@ -8,20 +8,20 @@ use tokio::time::Instant;
 
 use super::network::Network;
 
-/// Most wrong tokens from one network within [`WINDOW`] that are looked at without a pause.
+/// Invalid tokens allowed per network and [`WINDOW`] before further attempts are delayed.
 const GUESSES_MAX: u32 = 20;
 
-/// Most answers to unauthenticated clients from one network within [`WINDOW`] that go out at once.
+/// Responses to unauthenticated clients per network and [`WINDOW`] before further ones are delayed.
 const ANSWERS_MAX: u32 = 1_000;
 
-/// After this time, all networks begin anew. Waiting longer after each failure, as for passwords,
-/// would gain nothing: nobody guesses a token with 256 random bits.
+/// All counts are reset at this interval. Increasing the delay after each failure, as for
+/// passwords, would gain nothing: a token with 256 random bits cannot be guessed.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Most networks that are remembered; with one more, all begin anew.
+/// Maximum networks tracked. One more resets all counts.
 const NETWORKS_MAX: usize = 10_000;
 
-/// What unauthenticated clients from each network have cost in this minute.
+/// Counts invalid tokens and unauthenticated responses per network in the current minute.
 #[derive(Debug)]
 pub(super) struct Tally(Mutex<Minute>);
 
@@ -47,7 +47,7 @@ impl Default for Tally {
 }
 
 impl Tally {
-    /// Whether so many wrong tokens came from there that each further one has to wait.
+    /// Whether the network has reached [`GUESSES_MAX`], so that further attempts are delayed.
     pub(super) fn has_guessed_enough(&self, network: Network) -> bool {
         let minute = self.minute();
         let counts = minute.networks.get(&network);
@@ -59,7 +59,7 @@ impl Tally {
         self.minute().of(network).guesses += 1;
     }
 
-    /// Counts an answer; whether it may go out at once.
+    /// Counts a response. Returns whether it may be sent without delay.
     pub(super) fn answered(&self, network: Network) -> bool {
         let mut minute = self.minute();
         let counts = minute.of(network);
@@ -67,7 +67,7 @@ impl Tally {
         counts.answers <= ANSWERS_MAX
     }
 
-    /// Forgets an answer.
+    /// Removes one response from the count, because its client has since authenticated.
     pub(super) fn forgive(&self, network: Network) {
         if let Some(counts) = self.minute().networks.get_mut(&network) {
             counts.answers = counts.answers.saturating_sub(1);

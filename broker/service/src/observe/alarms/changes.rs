@@ -6,7 +6,7 @@ use serde_json::Number;
 
 use super::rule::Verdict;
 
-/// What an alarm says at the end of a period, and how that differs from before.
+/// An alarm's state at the end of a period, and its changes since the previous one.
 pub(super) struct Changes<'c> {
     config: &'c AlarmConfig,
     at: Timestamp,
@@ -21,7 +21,7 @@ pub(super) struct Changes<'c> {
 }
 
 impl<'c> Changes<'c> {
-    /// No changes, for an alarm that fires for `before`.
+    /// Starts with no changes. `before` lists the objects for which the alarm was firing.
     pub(super) fn new(config: &'c AlarmConfig, at: Timestamp, before: &Firing) -> Self {
         Self {
             config,
@@ -85,7 +85,7 @@ impl<'c> Changes<'c> {
         self.firing.insert(name.to_owned(), fired);
     }
 
-    /// The alarm fires no more for an object. Whoever was told that it does is told that, too.
+    /// Clears the alarm for an object. A notification is sent only if one was sent for the firing.
     pub(super) fn clear(&mut self, name: &str, fired: &Fired, value: Number) {
         let mut seen = Seen::new(name, fired);
         seen.value = value;
@@ -95,7 +95,7 @@ impl<'c> Changes<'c> {
         }
     }
 
-    /// The changes to record, if there are any.
+    /// Returns the objects that are now firing, and the changes to record.
     pub(super) fn news(self) -> (Firing, Vec<News>) {
         let lists = [
             (NewsKind::Firing, false, self.notified),
@@ -111,7 +111,7 @@ impl<'c> Changes<'c> {
 
 /// A value as a JSON number: an integer if it has no fraction.
 pub(super) fn number(value: f64) -> Number {
-    /// Whole numbers below are exact.
+    /// 2^53: an `f64` represents every integer below it exactly.
     const EXACT: f64 = 9_007_199_254_740_992.0;
     if value.fract() == 0.0 && (0.0..EXACT).contains(&value) {
         #[expect(
@@ -131,7 +131,8 @@ mod tests {
 
     use super::*;
 
-    /// What comes of verdicts on one object, one a minute, while it is silenced or not.
+    /// Evaluates one object once a minute, with `(value, is_silenced)` for each step, and returns
+    /// the changes.
     fn notified(steps: &[(f64, bool)]) -> Vec<String> {
         let config = json!({"metric": "queue.ready", "threshold": 0, "repeat_seconds": 120});
         let config: AlarmConfig = serde_json::from_value(config).unwrap();

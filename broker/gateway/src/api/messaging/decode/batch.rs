@@ -41,8 +41,8 @@ pub(super) fn read(
     Ok(texts.into_iter().map(event).collect())
 }
 
-/// Reads the texts of the events, one more than allowed at most: a body of two million empty arrays
-/// must not become a list of as many.
+/// Collects the raw JSON of at most `events_max + 1` events. That is enough to detect an oversized
+/// batch without allocating a list of millions of tiny elements.
 struct Texts {
     events_max: usize,
 }
