@@ -40,8 +40,9 @@ pub(crate) enum ClusterVerb {
     },
     /// Rebuild a node that has lost its data
     ///
-    /// Run this against a different node. It removes the node, clears its data directory, and adds
-    /// it again once its broker is running.
+    /// Stop the node's broker and run this on its machine, with --server set to a healthy node. The
+    /// command removes the node, clears its data directory, and adds it again once you have started
+    /// its broker.
     Replace(replace::ReplaceArgs),
     /// Transfer leadership to a node
     Transfer {
