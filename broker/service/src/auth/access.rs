@@ -181,7 +181,7 @@ impl<'a> Auth<'a> {
     }
 
     /// The key, unless it has ended, or its user is disabled.
-    fn valid_key<'t>(self, catalog: &'t Catalog, id: KeyId) -> Option<&'t Arc<Key>> {
+    fn valid_key(self, catalog: &Catalog, id: KeyId) -> Option<&Arc<Key>> {
         let key = catalog.keys.get(&id)?;
         let is_good =
             enabled(catalog, &key.user).is_some() && !key.has_expired(self.context.clock().now());
