@@ -1,4 +1,4 @@
-//! Actions and their HTTP responses, as all protocols have them.
+//! The action type and the HTTP response builder that all protocol adapters share.
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;

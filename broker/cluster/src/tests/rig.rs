@@ -235,7 +235,7 @@ impl Rig {
         }
     }
 
-    /// Lets the leader of the first data group hand over, as it does before it stops.
+    /// Transfers the leadership of the first data group, as a stopping node does.
     pub(super) async fn hand_over(&self) {
         let (start, old) = (Instant::now(), self.leader().await);
         while self.leader().await == old {

@@ -181,7 +181,7 @@ impl Auth<'_> {
         found.ok_or_else(|| lookup::missing("user", name, Refusal::UserNotFound))
     }
 
-    /// Refuses whoever may not change the rights of others.
+    /// Fails unless the principal may change the permissions of others.
     pub(crate) async fn authorize_rights(
         self,
         principal: Principal,

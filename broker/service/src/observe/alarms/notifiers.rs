@@ -18,7 +18,7 @@ use crate::catalog::resource::{Change, NamedResource, stored};
 use crate::messaging::event::key_of;
 use crate::{Leadership, Observe, Options, Principal, ServiceError};
 
-/// How long a trial waits until the notifier has answered.
+/// Timeout of a test notification.
 const TRIAL_MAX: Duration = Duration::from_secs(25);
 
 /// How long a topic or queue remembers a notification, in milliseconds: longer than a change of
