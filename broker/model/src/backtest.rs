@@ -88,6 +88,31 @@ pub struct BacktestReport {
     pub fuel: Both,
     /// The costs of one event.
     pub costs: Costs,
+    /// The temporary states of the versions; absent unless one of them is stateful.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub state: Option<BacktestState>,
+}
+
+/// The temporary states of a backtest. The subscription's stored state is neither read nor changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BacktestState {
+    /// The state with which each version starts at `from_sequence`.
+    pub start: InitialState,
+    /// Unexpired keys after the last compared event.
+    pub keys: Both,
+    /// Bytes of these keys and their values.
+    pub bytes: Both,
+}
+
+/// The state with which a version starts a backtest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = BacktestInitialState)]
+pub enum InitialState {
+    /// No keys. The stored state would already include the events of the range.
+    #[default]
+    Empty,
 }
 
 /// Events that go to different destinations.

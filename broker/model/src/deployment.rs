@@ -85,6 +85,10 @@ impl Deployment {
         };
         let state = match &end.plugin {
             _ if end.canary.is_some() => State::Replaced,
+            // A version that migrates its own state stays deployed if the migration fails.
+            now if canary.migrates && *now == own.plugin && end.old_state.is_kept() => {
+                State::RolledBack
+            }
             now if now.as_ref() == Some(&canary.plugin) => State::Promoted,
             now if *now == own.plugin => State::RolledBack,
             _ => State::Replaced,

@@ -24,11 +24,17 @@ pub enum Scanned {
 /// The state of one subscription while its plugin handles events, one after the other: each sees
 /// what those before it have changed.
 pub trait Memory: Debug + Send + Sync + 'static {
-    /// A copy of the state, for a version of the plugin that is tried beside the one that has this;
-    /// nothing of the copy is kept. `None` while no version is tried.
+    /// A temporary overlay for the version that decides no events during a trial. `None` if there
+    /// is no trial, or if both versions decide events.
     fn beside(&self) -> Option<Arc<dyn Memory>> {
         None
     }
+
+    /// Sets the savepoint for [`Memory::undo`], in place of an earlier one.
+    fn save(&self);
+
+    /// Drops all changes since the savepoint, including those of events that have ended.
+    fn undo(&self);
 
     /// The next event was accepted at this time.
     fn begin(&self, at: Timestamp);

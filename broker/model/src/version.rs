@@ -92,6 +92,8 @@ pub enum Feature {
     CronSteps,
     /// The policy of a queue or topic can depend on TLS, have exceptions, and deny topics.
     PolicyConditions,
+    /// A trial can have a stateful version on one side only.
+    MixedTrials,
 }
 
 impl Feature {
@@ -121,6 +123,7 @@ impl Feature {
             | Self::KeyedRequests
             | Self::CronSteps
             | Self::PolicyConditions
+            | Self::MixedTrials
             | Self::BoundedRewind => FormatVersion(2),
         }
     }

@@ -38,7 +38,8 @@ pub trait Router: Send + Sync + 'static {
     fn admit(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>>;
 
     /// Runs a subscription with its own plugin and with another one on the same events, and carries
-    /// nothing out: one [`Compared`] an event, in order.
+    /// nothing out: one [`Compared`] an event, in order. With [`BacktestRequest::scratch`] it may
+    /// stop after any event. The states then have the writes of exactly the compared events.
     ///
     /// # Errors
     /// As [`Router::plan`].
@@ -174,6 +175,17 @@ pub struct BacktestRequest {
     pub events: Arc<[Event]>,
     /// When the broker accepted them.
     pub accepted_at: Timestamp,
+    /// Set if either version is stateful.
+    pub scratch: Option<Scratch>,
+}
+
+/// The inputs that a backtest of stateful versions needs besides its events.
+#[derive(Clone, Debug)]
+pub struct Scratch {
+    /// A temporary state for each of [`BacktestRequest::versions`].
+    pub states: [Arc<dyn Memory>; 2],
+    /// The acceptance time of each event. Values expire by it.
+    pub accepted_at: Vec<Timestamp>,
 }
 
 /// What a subscription makes of one event with its own plugin, and with another one.
@@ -214,6 +226,9 @@ pub struct Plan {
     pub has_failed: bool,
     /// What the plugin of the subscription remembers of it.
     pub writes: Vec<Write>,
+    /// Deliveries, by index, whose `deliverat` a plugin has changed or removed, with the new value.
+    /// The service converts it to a delay, since that depends on the current time.
+    pub rescheduled: Vec<(usize, Option<Timestamp>)>,
 }
 
 /// Why nothing of one event is accepted. The other events of the request go on.

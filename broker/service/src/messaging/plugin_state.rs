@@ -341,6 +341,16 @@ impl Memory for StepMemory {
         self.copy.as_ref().map(Self::lend)
     }
 
+    fn save(&self) {
+        let mut changes = self.changes();
+        changes.release_savepoints();
+        changes.save(0);
+    }
+
+    fn undo(&self) {
+        self.changes().roll_back(0);
+    }
+
     fn begin(&self, at: Timestamp) {
         self.changes().begin(at);
     }

@@ -22,6 +22,7 @@ async fn compared(world: &World, plugin: Value, events: Vec<Event>) -> Vec<Compa
         versions: [own, Arc::new(other)],
         events: asked.events,
         accepted_at: asked.accepted_at,
+        scratch: None,
     };
     world.host.backtest(request).await.unwrap()
 }

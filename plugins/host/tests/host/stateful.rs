@@ -22,11 +22,23 @@ struct Noted {
     now: BTreeMap<String, Value>,
     /// What stood under the keys that the present event has changed.
     before: BTreeMap<String, Option<Value>>,
+    saved: BTreeMap<String, Value>,
     /// Pages of expired values that scans have still to skip.
     expired_pages: usize,
 }
 
 impl Memory for Notes {
+    fn save(&self) {
+        let mut notes = self.0.lock().unwrap();
+        notes.saved = notes.now.clone();
+    }
+
+    fn undo(&self) {
+        let mut notes = self.0.lock().unwrap();
+        notes.before.clear();
+        notes.now = notes.saved.clone();
+    }
+
     fn begin(&self, _: Timestamp) {
         self.end(false);
     }

@@ -179,6 +179,7 @@ impl Rollout<'_> {
             versions: run.versions.clone(),
             events,
             accepted_at,
+            scratch: None,
         };
         let compared = self.context.router().backtest(request).await?;
         if compared.len() != count {
