@@ -17,7 +17,7 @@ const THREADS: u16 = 2;
 const CONNECTIONS: usize = 64;
 /// Waiting receivers of `idle`.
 const IDLE_CONNECTIONS: usize = 2000;
-/// Entries of `backlog`.
+/// Entries of `backlog`, and keys of `expiry`.
 const BACKLOG_ENTRIES: u64 = 1_000_000;
 /// Entries that `receive` finds in its queue, and `backtest` in its topic.
 const USUAL_ENTRIES: u64 = 200_000;
@@ -42,6 +42,8 @@ pub(crate) enum Scenario {
     Idle,
     /// Backtest a plugin against itself on retained events
     Backtest,
+    /// Deduplicate with event-counter, before and after --entries of its keys have expired
+    Expiry,
     /// Measure a bare HTTP echo server, as a baseline for the machine
     Floor,
 }
@@ -104,7 +106,8 @@ pub struct BenchArgs {
     /// Number of queues in fan-out
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     queues: u32,
-    /// Number of events to prefill [default: 1000000 for backlog, 200000 for receive and backtest]
+    /// Number of events to prefill [default: 1000000 for backlog and expiry, 200000 for receive and
+    /// backtest]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     entries: Option<u64>,
     /// Maximum events per receive [default: 64, or --batch if larger]
@@ -189,7 +192,7 @@ impl BenchArgs {
     }
 
     pub(crate) fn entries(&self) -> u64 {
-        let default = if self.scenario == Scenario::Backlog {
+        let default = if matches!(self.scenario, Scenario::Backlog | Scenario::Expiry) {
             BACKLOG_ENTRIES
         } else {
             USUAL_ENTRIES

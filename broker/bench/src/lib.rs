@@ -16,6 +16,7 @@ mod backtest;
 mod consumer;
 mod door;
 mod drain;
+mod expiry;
 mod floor;
 mod flow;
 mod idle;
@@ -104,6 +105,7 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
         Scenario::Backlog => backlog::run(args, &mut target).await,
         Scenario::Idle => idle::run(args, &mut target).await,
         Scenario::Backtest => backtest::run(args, &mut target).await,
+        Scenario::Expiry => expiry::run(args, &mut target).await,
         Scenario::Floor => unreachable!("handled above"),
     };
     if let Ok(report) = &mut report {

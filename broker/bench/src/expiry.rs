@@ -1,0 +1,196 @@
+//! The cost of a deduplicating plugin on a fresh state, and after many of its keys have expired.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::args::BenchArgs;
+use crate::measure::Meter;
+use crate::report::{Report, per};
+use crate::request::{Request, data};
+use crate::stage::Stage;
+use crate::tally::Tally;
+use crate::target::Target;
+use crate::wire::Wire;
+use millrace_cli::client::{Client, Endpoint};
+use millrace_cli::failure::Usage;
+use millrace_cli::output::progress;
+use millrace_cli::response::decode;
+
+/// Bytes of events that are published before the subscription has to catch up.
+const ROUND_BYTES: usize = 8 << 20;
+
+/// What an event takes in its topic besides its data, in bytes.
+const ENVELOPE_BYTES: usize = 256;
+
+/// Retention of the topic. It is reached early, so both measurements include dropping events.
+const RETENTION_BYTES: usize = 2 * ROUND_BYTES;
+
+/// The queue drops its oldest messages beyond this number, so no backlog builds up.
+const QUEUE_ENTRIES: u64 = 1_000;
+
+/// The lifetime of a key.
+const LIFETIME: Duration = Duration::from_secs(1);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Measures a tenth of `--entries` events before and after `--entries` keys have expired.
+pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
+    if args.plugin.is_some() || args.keys.is_some() || args.retention_bytes.is_some() {
+        bail!(Usage::new(
+            "--plugin, --keys and --retention-bytes do not apply to expiry"
+        ));
+    }
+    let stage = target.stage(args, 1, false).await?;
+    let mut load = UniqueEvents {
+        args,
+        subscription: deduplicate(&mut target.client, &stage).await?,
+        path: stage.publish_path(),
+        published: 0,
+    };
+    let measured = args.entries().div_ceil(10);
+    // The first event waits for the plugin to be loaded.
+    let mut unmeasured = load.publish(target, 1).await?;
+    let fresh = load.measure(target, measured).await?;
+    let rest = args.entries().saturating_sub(load.published);
+    unmeasured.add(&load.publish(target, rest).await?)?;
+    ensure!(unmeasured.errors == 0, "{:?}", unmeasured.first_error);
+    sleep(LIFETIME).await;
+    let expired = load.published;
+    let mut report = load.measure(target, measured).await?;
+    report.add_errors_of(&fresh);
+    report.put("expired_keys", per(expired, 1.0));
+    let (before, after) = (
+        fresh.server_cpu_us_per_event,
+        report.server_cpu_us_per_event,
+    );
+    report.put_some("server_cpu_us_per_event_fresh", before);
+    let ratio = after.zip(before).map(|(after, before)| after / before);
+    report.put_some("cpu_ratio", ratio);
+    Ok(report)
+}
+
+/// Makes the subscription of the stage drop repeated ids, and returns its endpoint.
+async fn deduplicate(client: &mut Client, stage: &Stage) -> Result<Endpoint> {
+    let queue = &stage.queue_names()[0];
+    let topic = Endpoint::of(["v1", "topics", stage.topic()]);
+    let retention = json!({"retention_bytes": RETENTION_BYTES});
+    client.put(topic.clone(), &retention, None).await?;
+    let bounded = json!({"max_entries": QUEUE_ENTRIES, "overflow": "drop_oldest"});
+    let endpoint = Endpoint::of(["v1", "queues", queue]);
+    client.put(endpoint, &bounded, None).await?;
+    let once = json!({"by": "id", "at_most": 1, "within_seconds": LIFETIME.as_secs()});
+    let config = json!({
+        "run": "from_events",
+        "on_failure": "retry",
+        "to": {"queue": queue},
+        "plugin": {"name": "event-counter", "version": "1.0.0", "config": once},
+    });
+    let subscription = topic.then("subscriptions").then(queue);
+    client.put(subscription.clone(), &config, None).await?;
+    Ok(subscription)
+}
+
+/// Publishes events whose ids all differ.
+struct UniqueEvents<'a> {
+    args: &'a BenchArgs,
+    subscription: Endpoint,
+    path: String,
+    published: u64,
+}
+
+#[derive(Deserialize)]
+struct Cursor {
+    lag: u64,
+    missed: u64,
+}
+
+impl UniqueEvents<'_> {
+    async fn measure(&mut self, target: &mut Target, events: u64) -> Result<Report> {
+        let meter = Meter::start(&target.probe).await?;
+        let tally = self.publish(target, events).await?;
+        let spent = meter.stop(&target.probe).await?;
+        Ok(Report::new(self.args, &tally, &spent))
+    }
+
+    /// Publishes `events`, rounded up to whole batches, and waits until the plugin has had them.
+    async fn publish(&mut self, target: &mut Target, events: u64) -> Result<Tally> {
+        let batch = self.args.batch() as u64;
+        let round = (ROUND_BYTES / (self.args.bytes() + ENVELOPE_BYTES)) as u64;
+        let (end, mut tally) = (self.published + events, Tally::new()?);
+        let bar = progress(events, "events", "publishing");
+        while self.published < end {
+            let count = round.min(end - self.published).next_multiple_of(batch);
+            tally.add(&self.send(&target.authority(), count).await?)?;
+            self.published += count;
+            self.wait_for_cursor(&mut target.client).await?;
+            bar.inc(count);
+        }
+        bar.finish_and_clear();
+        Ok(tally)
+    }
+
+    async fn send(&self, authority: &str, count: u64) -> Result<Tally> {
+        let (batch, end) = (self.args.batch() as u64, self.published + count);
+        let next = Arc::new(AtomicU64::new(self.published));
+        let mut tasks = JoinSet::new();
+        for _ in 0..self.args.connections() {
+            let mut wire = Wire::connect(authority).await?;
+            let (authority, path) = (authority.to_owned(), self.path.clone());
+            let (next, data) = (Arc::clone(&next), data(self.args.bytes()));
+            tasks.spawn(async move {
+                let mut tally = Tally::new()?;
+                while let Some(first) = Some(next.fetch_add(batch, Relaxed)).filter(|it| *it < end)
+                {
+                    let body = batch_body(first..first + batch, &data);
+                    let media_type = "application/cloudevents-batch+json";
+                    let mut request = Request::post(&authority, &path, media_type, body.as_bytes());
+                    let began = Instant::now();
+                    let reply = wire.exchange(request.keyed()).await?;
+                    if tally.judge(reply) {
+                        tally.published(reply, batch, began);
+                    }
+                }
+                Ok(tally)
+            });
+        }
+        Tally::sum(tasks).await
+    }
+
+    async fn wait_for_cursor(&self, client: &mut Client) -> Result<()> {
+        loop {
+            let cursor = client.get(self.subscription.clone().then("cursor")).await?;
+            let Cursor { lag, missed } = decode(&cursor)?;
+            ensure!(missed == 0, "the subscription missed {missed} events");
+            if lag == 0 {
+                return Ok(());
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// A batch with an event for each number. The ids are scattered over the key space, as UUIDs are.
+fn batch_body(numbers: std::ops::Range<u64>, data: &str) -> String {
+    let mut body = String::new();
+    for number in numbers {
+        // Multiplying by an odd number permutes the integers.
+        let id = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let separator = if body.is_empty() { '[' } else { ',' };
+        let _ = write!(
+            body,
+            "{separator}{{\"specversion\":\"1.0\",\"id\":\"{id:016x}\",\
+             \"source\":\"/millrace/bench\",\"type\":\"millrace.bench\",\
+             \"datacontenttype\":\"application/json\",\"data\":{data}}}"
+        );
+    }
+    body + "]"
+}
