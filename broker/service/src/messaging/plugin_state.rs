@@ -177,6 +177,12 @@ impl StepMemory {
         Some(changes)
     }
 
+    /// Frees the deleted and expired values of a state that is kept nowhere, and returns its size.
+    pub(crate) fn compact(&self) -> Size {
+        debug_assert!(self.committed.is_none(), "deletions hide committed values");
+        self.changes().compact()
+    }
+
     /// The state, for whoever plans the step.
     pub(crate) fn lend(self: &Arc<Self>) -> Arc<dyn Memory> {
         Arc::<Self>::clone(self)
@@ -233,7 +239,7 @@ impl StepMemory {
             .collect())
     }
 
-    /// Reads at most two pages of the committed state.
+    /// Reads at most two pages of the committed state, and as many of the changes.
     async fn list(
         &self,
         prefix: String,
@@ -245,12 +251,12 @@ impl StepMemory {
         loop {
             let page = self.read_page(&prefix, after.clone(), most, at).await?;
             let end = page.last().map(|(key, _)| key.clone());
-            let mut part: BTreeMap<_, _> = page
-                .into_iter()
-                .map(|(key, value)| (key, Some(value)))
-                .collect();
             let range = (after.as_deref(), end.as_deref());
-            part.extend(self.changes().part(&prefix, range, limit));
+            let (changed, cut) = self.changes().part(&prefix, range, limit);
+            let end = cut.or(end);
+            let page = page.into_iter().map(|(key, value)| (key, Some(value)));
+            let mut part: BTreeMap<_, _> = page.filter(|it| Some(&it.0) <= end.as_ref()).collect();
+            part.extend(changed);
             let values = part
                 .into_iter()
                 .filter_map(|(key, value)| Some((key, value?)));
@@ -387,93 +393,4 @@ pub(crate) fn check_not_migrating(config: &SubscriptionConfig) -> Result<(), Ser
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn value(text: &str, expires_at: Option<u64>) -> Value {
-        Value {
-            bytes: text.to_owned().into(),
-            expires_at: expires_at.map(Timestamp),
-        }
-    }
-
-    async fn put(memory: &StepMemory, key: &str, value: Option<Value>) {
-        let key = key.to_owned();
-        let written = memory.write(Write { key, value }).await;
-        assert_eq!(written, Ok(Ok(())));
-    }
-
-    async fn keys(memory: &StepMemory, prefix: &str) -> Vec<String> {
-        let entries = memory.scan(prefix.to_owned(), None, 10).await;
-        let Ok(Scanned::Entries(entries)) = entries else {
-            unreachable!("nothing is committed: {entries:?}");
-        };
-        entries.into_iter().map(|(key, _)| key).collect()
-    }
-
-    #[tokio::test]
-    async fn an_event_sees_those_before_it_and_leaves_nothing_when_it_fails() {
-        let memory = StepMemory::empty();
-        memory.begin(Timestamp(5));
-        put(&memory, "a1", Some(value("x", None))).await;
-        put(&memory, "a2", Some(value("y", Some(8)))).await;
-        put(&memory, "b", Some(value("z", None))).await;
-        put(&memory, "b", None).await;
-        assert_eq!(memory.end(true).len(), 3);
-        memory.begin(Timestamp(7));
-        assert_eq!(keys(&memory, "a").await, ["a1", "a2"]);
-        put(&memory, "a1", None).await;
-        put(&memory, "c", Some(value("x", None))).await;
-        assert_eq!(keys(&memory, "").await, ["a2", "c"]);
-        assert_eq!(memory.end(false), []);
-        memory.begin(Timestamp(8));
-        assert_eq!(keys(&memory, "").await, ["a1"], "a2 has expired");
-        let found = memory.get(vec!["a2".to_owned(), "a1".to_owned()]).await;
-        assert_eq!(found, Ok(vec![None, Some(value("x", None))]));
-    }
-
-    #[tokio::test]
-    async fn a_version_that_is_tried_goes_on_with_its_own_changes() {
-        let tried = || StepMemory {
-            copy: Some(Arc::new(StepMemory::empty().copied())),
-            ..StepMemory::empty()
-        };
-        let first = tried();
-        let copy = first.copy.as_ref().expect("a copy");
-        for (sequence, key) in [(1, "a"), (2, "b")] {
-            copy.changes().save(sequence);
-            put(copy, key, Some(value("x", None))).await;
-            assert_eq!(copy.end(true).len(), 1);
-        }
-        assert_eq!(keys(&first, "").await, [""; 0], "the present version");
-        let next = tried();
-        next.resume_canary(first.take_canary_changes(2).expect("changes"));
-        assert_eq!(keys(next.copy.as_ref().expect("a copy"), "").await, ["a"]);
-        assert_eq!(keys(copy, "").await, [""; 0]);
-    }
-
-    #[tokio::test]
-    async fn keys_values_and_changes_have_limits() {
-        let memory = StepMemory::empty();
-        memory.begin(Timestamp(0));
-        let write = |key: usize, bytes: usize| Write {
-            key: "k".repeat(key),
-            value: Some(value(&"v".repeat(bytes), None)),
-        };
-        let most = (limit::STATE_KEY_BYTES_MAX, limit::STATE_VALUE_BYTES_MAX);
-        for (write, refusal) in [
-            (write(0, 1), Err(Refusal::BadKey)),
-            (write(most.0 + 1, 1), Err(Refusal::BadKey)),
-            (write(1, most.1 + 1), Err(Refusal::TooLarge)),
-            (write(most.0, most.1), Ok(())),
-        ] {
-            assert_eq!(memory.write(write).await, Ok(refusal));
-        }
-        let mut refused = 0;
-        for _ in 0..20 {
-            let written = memory.write(write(1, most.1)).await.expect("nothing moves");
-            refused += usize::from(written.is_err());
-        }
-        assert!((1..20).contains(&refused), "{refused}");
-    }
-}
+mod tests;

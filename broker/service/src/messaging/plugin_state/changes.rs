@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use millrace_model::state::{Refusal, Value, Write};
+use millrace_model::state::{Refusal, Size, Value, Write};
 use millrace_model::{Timestamp, limit};
 
 /// What some keys had in [`Changes::left`] before they were written.
@@ -99,6 +99,25 @@ impl Changes {
         self.savepoints.clear();
     }
 
+    /// Makes all events final, and drops the deletions and the values that had expired for the last
+    /// one. Returns the size of the rest.
+    pub(crate) fn compact(&mut self) -> Size {
+        self.end(false);
+        self.release_savepoints();
+        let (at, mut bytes) = (self.at, 0);
+        self.left.retain(|key, value| {
+            let live = value.as_ref().filter(|value| value.is_there(at));
+            bytes += live.map_or(0, |value| key.len() + value.bytes.len());
+            live.is_some()
+        });
+        self.bytes = bytes;
+        Size {
+            space: 0,
+            keys: self.left.len() as u64,
+            bytes: bytes as u64,
+        }
+    }
+
     fn restore(&mut self, before: Before) {
         for (key, value) in before {
             match value {
@@ -109,13 +128,14 @@ impl Changes {
     }
 
     /// The changes of keys with a prefix that are behind `after`, and not behind `end`, up to the
-    /// one that makes `limit` live values.
+    /// one that makes `limit` live values. If a page of changes comes first, also returns the last
+    /// key of that page.
     pub(crate) fn part(
         &self,
         prefix: &str,
         (after, end): (Option<&str>, Option<&str>),
         mut limit: u32,
-    ) -> Vec<(String, Option<Value>)> {
+    ) -> (Vec<(String, Option<Value>)>, Option<String>) {
         let from = match after.filter(|after| *after >= prefix) {
             Some(after) => Bound::Excluded(after),
             None => Bound::Included(prefix),
@@ -127,7 +147,10 @@ impl Changes {
             }
             limit -= u32::from(value.as_ref().is_some_and(|it| it.is_there(self.at)));
             part.push((key.clone(), value.clone()));
+            if part.len() == limit::PAGE_ITEMS_MAX as usize {
+                return (part, Some(key.clone()));
+            }
         }
-        part
+        (part, None)
     }
 }
