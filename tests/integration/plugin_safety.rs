@@ -1,6 +1,7 @@
 //! Plugins lose no events to full queues, large batches or late failures.
 
 mod batches;
+mod delivery_time;
 mod expired;
 mod guards;
 mod partial_steps;

@@ -12,9 +12,14 @@ use millrace_model::limit::{
 };
 use millrace_model::router::{Explained, Plan, PlanError, Rejection};
 use millrace_model::state::Write;
+use millrace_model::time::Timestamp;
 
 use crate::instance::writes_bytes;
 use crate::room::Room;
+
+/// The `deliverat` that a plugin gave an event; `None` if it removed the attribute.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Due(pub(crate) Option<Timestamp>);
 
 /// An event on its way: as published, or as a plugin changed it.
 #[derive(Clone, Debug)]
@@ -27,6 +32,8 @@ pub(crate) struct Traveller {
     pub(crate) payload: u32,
     /// Delay of its deliveries, in milliseconds.
     pub(crate) delay_ms: Option<u64>,
+    /// Set if a plugin changed its delivery time. `delay_ms` takes precedence.
+    pub(crate) due: Option<Due>,
 }
 
 impl Traveller {
@@ -37,6 +44,7 @@ impl Traveller {
             changed: None,
             payload: 0,
             delay_ms: None,
+            due: None,
         }
     }
 
@@ -179,6 +187,12 @@ impl Draft {
     /// Adds a delivery, for which [`Draft::steps`] found room.
     pub(crate) fn deliver(&mut self, delivery: Delivery) {
         self.plan.deliveries.push(delivery);
+    }
+
+    /// Gives the last delivery a time other than that of the published event.
+    pub(crate) fn reschedule(&mut self, due: Due) {
+        let last = self.plan.deliveries.len() - 1;
+        self.plan.rescheduled.push((last, due.0));
     }
 
     /// Parks the event, for which [`Draft::steps`] found room.

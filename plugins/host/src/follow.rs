@@ -105,7 +105,8 @@ impl Planner<'_> {
             let is_queue = |target: &&&Target| matches!(target, Target::Queue { .. });
             let queues = output.targets.iter().filter(is_queue).count();
             kept.extend(std::iter::repeat_n(output.form, queues));
-            let traveller = self.change(here.traveller, output.changed, output.delay_ms);
+            let mut traveller = self.change(here.traveller, output.changed, output.delay_ms);
+            traveller.due = output.due.or(traveller.due);
             if self.request.explain {
                 forms.extend(output.targets.iter().map(|_| traveller.form()));
             }
@@ -197,6 +198,9 @@ impl Planner<'_> {
                         delay_ms: traveller.delay_ms,
                         marks: kind.marks(event, subscription.as_str()),
                     });
+                    if let Some(due) = traveller.due {
+                        draft.reschedule(due);
+                    }
                 }
             }
             Target::Topic(_, topic) => {

@@ -8,6 +8,7 @@ use millrace_model::limit::{DURATION_SECONDS_MAX, EVENT_DELIVERIES_MAX, EVENT_FO
 use millrace_model::{Event, Name, Notification, Timestamp, decision};
 
 use crate::contract::Output;
+use crate::draft::Due;
 use crate::edit;
 use crate::failure::Failure;
 use crate::instance::Decision;
@@ -18,6 +19,8 @@ pub(crate) struct Prepared<'r> {
     pub(crate) targets: Vec<&'r Target>,
     pub(crate) changed: Option<(Event, Bytes)>,
     pub(crate) delay_ms: Option<u64>,
+    /// Set if the plugin changed or removed `deliverat`.
+    pub(crate) due: Option<Due>,
     /// The fingerprint of the output that the topic keeps ([`decision::Edited::form`]).
     pub(crate) form: u64,
 }
@@ -45,7 +48,9 @@ impl<'r> Prepared<'r> {
             let stored = edit::stored(&event)?;
             Some((event, stored))
         };
+        let due = changed.as_ref().map(|(changed, _)| changed.deliver_at());
         Ok(Self {
+            due: due.filter(|due| *due != event.deliver_at()).map(Due),
             targets,
             changed,
             delay_ms,
@@ -112,7 +117,6 @@ impl OutputCheck {
     fn all_pass(&self, event: &Event, outputs: &[Output]) -> bool {
         let names = (&self.topic, &self.subscription.name);
         let notification = self.subscription.settings.config.notification.as_deref();
-        let own_delay_ms = event.deliver_at().map(|due| due.since(self.accepted_at));
         let (mut bytes, mut deliveries) = (0, 0);
         (1..).zip(outputs).all(|(place, output)| {
             let id = (outputs.len() > 1).then(|| edit::piece_id(event, names, place));
@@ -122,7 +126,9 @@ impl OutputCheck {
             prepared.is_ok_and(|prepared| {
                 bytes += prepared.stored_bytes();
                 deliveries += prepared.targets.len();
-                let delay_ms = prepared.delay_ms.or(own_delay_ms);
+                let due = prepared.due.map_or_else(|| event.deliver_at(), |due| due.0);
+                let until_due = due.map(|due| due.since(self.accepted_at));
+                let delay_ms = prepared.delay_ms.or(until_due);
                 let is_late = delay_ms.is_some_and(|ms| self.is_late(&prepared.targets, ms));
                 bytes <= EVENT_FORMS_BYTES_MAX && deliveries <= EVENT_DELIVERIES_MAX && !is_late
             })

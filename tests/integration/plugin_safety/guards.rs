@@ -27,7 +27,7 @@ const FAULTS: [(&str, &str); 4] = [
 ];
 
 /// Uploads the fixture `splits` with more data in its memory, and returns its binding.
-fn upload_splits(client: &Client, version: &str, data: &str) -> Value {
+pub(super) fn upload_splits(client: &Client, version: &str, data: &str) -> Value {
     let path = repository().join("plugins/host/tests/host/fixtures/splits.wat");
     let text = fs::read_to_string(path).expect("a fixture");
     let describe = r#"(func (export "describe") (result i32)"#;

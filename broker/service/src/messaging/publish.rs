@@ -282,12 +282,31 @@ impl Messaging<'_> {
     /// Exactly one plan for each event of `request`.
     pub(super) async fn plan(self, request: PlanRequest) -> Result<Vec<Plan>, ServiceError> {
         let count = request.events.len();
-        let plans = self.context.router().plan(request).await?;
+        let mut plans = self.context.router().plan(request).await?;
         if plans.len() != count {
             return Err(ServiceError::bug(
                 "the number of plans differs from the number of events",
             ));
         }
+        for plan in plans.iter_mut().filter(|it| !it.rescheduled.is_empty()) {
+            self.reschedule(plan);
+        }
         Ok(plans)
+    }
+
+    /// Delays deliveries by the `deliverat` that a plugin gave them, unless it set a delay too.
+    fn reschedule(self, plan: &mut Plan) {
+        // The queue may belong to another account.
+        let catalog = self.context.unscoped().log().catalog();
+        let now = self.context.clock().now();
+        for (index, due) in std::mem::take(&mut plan.rescheduled) {
+            let delivery = &mut plan.deliveries[index];
+            let delay_ms = due.map(|due| due.since(now)).or_else(|| {
+                // Without a delay of its own, the delivery would get that of the published event.
+                let queue = catalog.queue(delivery.queue)?;
+                Some(queue.settings.config.delay_seconds * 1_000)
+            });
+            delivery.delay_ms = delivery.delay_ms.or(delay_ms);
+        }
     }
 }
