@@ -1,12 +1,20 @@
-//! Runs long computations off the threads that serve connections, so that the work of one account
-//! does not delay that of another.
+//! Shares limited resources fairly, so that the work of one account does not delay that of another.
+//!
+//! [`Turns`] decides whose turn it is. A [`Lane`] uses it to run long computations off the threads
+//! that serve connections, and [`Background`] to run the steps of jobs, which [`StepSize`] keeps
+//! short.
 
-use std::collections::BTreeMap;
+mod background;
+mod step_size;
+mod turns;
+
 use std::num::NonZero;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use millrace_model::Account;
-use tokio::sync::Semaphore;
+
+pub use background::{Background, Pause};
+pub use step_size::StepSize;
+pub use turns::{Tenant, Turn, Turns};
 
 /// How many accounts can use all of their slots at the same time. Further accounts wait in turn.
 const BUSY_ACCOUNTS_MAX: usize = 4;
@@ -14,12 +22,7 @@ const BUSY_ACCOUNTS_MAX: usize = 4;
 /// A limit on the concurrent jobs of one kind, and with it on their memory. Each account has slots
 /// for half of the machine's cores, and its further jobs wait only for its own.
 #[derive(Debug)]
-pub struct Lane {
-    account_slots: usize,
-    slots: Arc<Semaphore>,
-    /// The slots of the accounts that have a job running or waiting.
-    accounts: Mutex<BTreeMap<Account, Weak<Semaphore>>>,
-}
+pub struct Lane(Turns);
 
 /// A job panicked, or the runtime stopped before it ran.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,11 +37,7 @@ impl Default for Lane {
 
 impl Lane {
     fn new(account_slots: usize) -> Self {
-        Self {
-            account_slots,
-            slots: Arc::new(Semaphore::new(BUSY_ACCOUNTS_MAX * account_slots)),
-            accounts: Mutex::default(),
-        }
+        Self(Turns::new(BUSY_ACCOUNTS_MAX * account_slots, account_slots))
     }
 
     /// Runs `job` on a blocking thread once `account` has a free slot. Dropping the future cancels
@@ -51,25 +50,12 @@ impl Lane {
         account: Account,
         job: impl FnOnce() -> R + Send + 'static,
     ) -> Result<R, Aborted> {
-        let own = self.slots_of(account).acquire_owned().await;
-        let shared = Arc::clone(&self.slots).acquire_owned().await;
-        let slots = (own.map_err(|_| Aborted)?, shared.map_err(|_| Aborted)?);
+        let turn = self.0.take(Tenant { account, key: 0 }).await;
         let done = tokio::task::spawn_blocking(move || {
-            let _slots = slots;
+            let _turn = turn;
             job()
         });
         done.await.map_err(|_| Aborted)
-    }
-
-    fn slots_of(&self, account: Account) -> Arc<Semaphore> {
-        let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(slots) = accounts.get(&account).and_then(Weak::upgrade) {
-            return slots;
-        }
-        accounts.retain(|_, slots| slots.strong_count() > 0);
-        let slots = Arc::new(Semaphore::new(self.account_slots));
-        accounts.insert(account, Arc::downgrade(&slots));
-        slots
     }
 }
 
