@@ -37,6 +37,8 @@ pub enum Cause {
     LeasedLimit,
     /// Pushing is paused.
     PushPaused,
+    /// A subscription that delivers to the queue is blocked or throttled.
+    FeedStalled,
     /// The queue holds dead letters from other queues.
     DeadLetters,
     /// Many messages are redelivered repeatedly.

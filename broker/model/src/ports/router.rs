@@ -341,6 +341,12 @@ pub enum PlanError {
     /// ([`crate::SubscriptionConfig::fuel_per_second`]): 429.
     #[error("{0} exceeds its `fuel_per_second` limit: publish more slowly")]
     FuelSpent(String),
+    /// Running instances hold all of the plugin memory that the account can have: 429.
+    #[error(
+        "{0} is waiting for memory, which other running plugins hold: retry later, or raise \
+         `plugin_memory_bytes_max` of the broker"
+    )]
+    MemorySpent(String),
     /// The component of a bound plugin cannot be had right now: 503.
     #[error("a plugin cannot be loaded: {0}")]
     Unavailable(String),

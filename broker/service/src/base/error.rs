@@ -130,7 +130,7 @@ impl ServiceError {
             Self::Problems(problems) => problems.first().map_or("internal", |first| &first.code),
             Self::Rejected(rejection) => rejection.code(),
             Self::Overloaded(_)
-            | Self::Planning(PlanError::Overloaded)
+            | Self::Planning(PlanError::Overloaded | PlanError::MemorySpent(_))
             | Self::Component(InvalidComponent::Overloaded) => "overloaded",
             Self::Planning(PlanError::FuelSpent(_)) => "plugin_overloaded",
             Self::Planning(PlanError::Unavailable(_))

@@ -5,8 +5,12 @@ mod findings;
 mod tests;
 mod throughput;
 
+use std::time::Duration;
+
+use futures::future::join_all;
 use millrace_model::board::Thing;
 use millrace_model::catalog::Queue;
+use millrace_model::cursor::Obstacle;
 use millrace_model::finding::Finding;
 use millrace_model::query::{Peeked, States};
 use millrace_model::subscription::DestinationRef;
@@ -17,6 +21,12 @@ use crate::catalog::detach;
 use crate::{Observe, Principal, ServiceError};
 use findings::Facts;
 use throughput::Throughput;
+
+/// Most cursors that a diagnosis reads.
+const CURSORS_MAX: usize = 64;
+
+/// How long it waits for one, whose group may have no leader.
+const CURSOR_WAIT: Duration = Duration::from_secs(2);
 
 impl Observe<'_> {
     /// Says what there is to say of a queue, the worst first; always something.
@@ -58,6 +68,10 @@ impl Observe<'_> {
             ),
             None => (Vec::new(), Vec::new()),
         };
+        let stalled = match reader {
+            Some(reader) => self.stalled(reader, &feeds).await,
+            None => Vec::new(),
+        };
         let refusing = feeds.iter().filter(|feed| feed.waits_for_queue);
         let jumped = feeds.iter().filter(|feed| {
             let flow = Throughput::read(&*self.state.watch, Thing::Topic(feed.topic), now);
@@ -71,10 +85,36 @@ impl Observe<'_> {
             has_letters,
             letters_of,
             jumped: jumped.flat_map(|feed| feed.subscriptions.clone()).collect(),
+            stalled,
             refusing: refusing.map(|feed| feed.name.clone()).collect(),
             flow,
         };
         facts.findings()
+    }
+
+    /// The subscriptions of these feeds that have a backlog and an obstacle, as `TOPIC/NAME`; only
+    /// those that the caller may see.
+    async fn stalled(self, principal: Principal, feeds: &[Feed]) -> Vec<(String, Obstacle)> {
+        let mut reads = Vec::new();
+        for feed in feeds {
+            for name in feed.followers.iter().take(CURSORS_MAX - reads.len()) {
+                reads.push(self.obstacle(principal, &feed.name, name));
+            }
+        }
+        join_all(reads).await.into_iter().flatten().collect()
+    }
+
+    async fn obstacle(
+        self,
+        principal: Principal,
+        topic: &str,
+        name: &Name,
+    ) -> Option<(String, Obstacle)> {
+        let read = self.jobs().cursor(principal, (topic, name.as_str()));
+        let (cursor, last) = tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
+        let has_backlog = cursor.lag(last) > 0;
+        let obstacle = cursor.obstacle.filter(|_| has_backlog)?;
+        Some((format!("{topic}/{name}"), obstacle))
     }
 
     /// The receive count of the first message that is not acked.
@@ -127,6 +167,11 @@ impl Observe<'_> {
                     topic: route.topic.id,
                     name: topic.to_string(),
                     waits_for_queue: own.iter().any(|it| !it.is_follower()),
+                    followers: own
+                        .iter()
+                        .filter(|it| it.is_follower() && !it.settings.config.paused)
+                        .map(|it| it.name.clone())
+                        .collect(),
                     subscriptions: own
                         .iter()
                         .map(|it| format!("{topic}/{}", it.name))
@@ -146,4 +191,6 @@ struct Feed {
     waits_for_queue: bool,
     /// The subscriptions that bring them, as `TOPIC/NAME`.
     subscriptions: Vec<String>,
+    /// The names of those that have a cursor, and are not paused.
+    followers: Vec<Name>,
 }

@@ -1,6 +1,7 @@
 //! The rules that turn the facts about a queue into findings.
 
 use millrace_model::catalog::Queue;
+use millrace_model::cursor::Obstacle;
 use millrace_model::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::queue::{Overflow, QueueCounters};
 use millrace_model::{Account, Name, limit};
@@ -42,6 +43,8 @@ pub(super) struct Facts<'q> {
     pub(super) letters_of: Vec<String>,
     /// The subscriptions that bring much more than before.
     pub(super) jumped: Vec<String>,
+    /// The subscriptions that are blocked or throttled.
+    pub(super) stalled: Vec<(String, Obstacle)>,
     /// The topics that refuse what the queue refuses, as far as the caller may see them.
     pub(super) refusing: Vec<String>,
     pub(super) flow: Throughput,
@@ -77,6 +80,7 @@ impl Facts<'_> {
             self.poison(),
             self.dying(),
             self.growing(),
+            self.stalled(),
             self.jumped(),
             self.moving(),
         ];
@@ -308,6 +312,22 @@ impl Facts<'_> {
         };
         let found = finding(Cause::ReceiversSlower, Severity::Warn, text, evidence);
         Some(found.with("Run more consumers, or let each receive more messages at once."))
+    }
+
+    fn stalled(&self) -> Option<Finding> {
+        let ((first, obstacle), others) = self.stalled.split_first()?;
+        let others = match others.len() {
+            0 => String::new(),
+            count => format!(" Other subscriptions that are held up: {count}."),
+        };
+        let Obstacle { code, detail, .. } = obstacle;
+        let text = format!("Subscription {first} is held up ({code}): {detail}.{others}");
+        let evidence = Evidence {
+            names: self.stalled.iter().map(|(name, _)| name.clone()).collect(),
+            ..Evidence::default()
+        };
+        let found = finding(Cause::FeedStalled, Severity::Warn, text, evidence);
+        Some(found.with("`millrace subscription cursor` shows the backlog and the obstacle."))
     }
 
     fn jumped(&self) -> Option<Finding> {

@@ -45,6 +45,7 @@ fn facts(queue: &Queue, ready: u64, age: u64, step: Point) -> Facts<'_> {
         has_letters: false,
         letters_of: Vec::new(),
         jumped: Vec::new(),
+        stalled: Vec::new(),
         refusing: Vec::new(),
         flow: Throughput::steps([step; 60]),
     }
