@@ -12,7 +12,9 @@ use millrace_model::cursor::Cursor;
 use millrace_model::router::MigrateRequest;
 use millrace_model::state::{Entry, Migration, Wanted};
 use millrace_model::{Answer, Proposal, Query, Refusal, Timestamp, limit};
+use tokio::time::Instant;
 
+use super::pace::Pace;
 use super::run::{PAUSE_MAX, Place};
 use crate::messaging::plugin_state::StepMemory;
 use crate::rollout::deployments::GuardDecision;
@@ -35,6 +37,7 @@ impl Jobs<'_> {
         self,
         place: Place<'_>,
         known: &mut Option<Cursor>,
+        pace: &mut Pace,
     ) -> Result<Option<Duration>, ServiceError> {
         let (_, route, subscription) = place;
         let group = route.topic.group;
@@ -55,7 +58,7 @@ impl Jobs<'_> {
             let why = "migration_timeout: the plugin has not migrated the state within an hour";
             GuardDecision::RollBack(why.to_owned())
         } else {
-            match self.migrate_part(place, &cursor, migration).await? {
+            match self.migrate_part(place, &cursor, migration, pace).await? {
                 Part::Done(part) => {
                     return match self.context.commit(group, Proposal::bare(part)).await? {
                         Ok(cursor) => {
@@ -83,6 +86,7 @@ impl Jobs<'_> {
         place: Place<'_>,
         cursor: &Cursor,
         migration: &Migration,
+        pace: &mut Pace,
     ) -> Result<Part, ServiceError> {
         let (_, route, subscription) = place;
         let group = route.topic.group;
@@ -93,7 +97,7 @@ impl Jobs<'_> {
             wanted: Wanted::Prefix {
                 prefix: String::new(),
                 after: migration.upto.clone(),
-                limit: limit::PAGE_ITEMS_MAX,
+                limit: pace.keys(),
             },
         };
         let Answer::State(old) = self.context.log().look(group, question).await? else {
@@ -109,7 +113,10 @@ impl Jobs<'_> {
         let made = self
             .messaging()
             .next_memory((group, subscription.id), (cursor.step, migration));
-        self.hand_over(place, migration.at, (old, made), part).await
+        let (keys, began) = (old.len(), Instant::now());
+        let part = self.hand_over(place, migration.at, (old, made), part).await;
+        pace.record(keys, began.elapsed(), None);
+        part
     }
 
     /// Has the plugin migrate these keys, or only the first of them if it writes a lot.

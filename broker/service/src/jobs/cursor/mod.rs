@@ -1,6 +1,7 @@
 //! Cursors and replays of subscriptions that read their topic's retained events.
 
 mod migrate;
+mod pace;
 mod run;
 mod state;
 mod step;

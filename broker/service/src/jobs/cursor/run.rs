@@ -9,13 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_lane::Tenant;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::command::Advance;
 use millrace_model::cursor::{Cursor, Obstacle};
 use millrace_model::query::{EventsWanted, KeptEvent};
 use millrace_model::{Name, Refusal, Revision, SubscriptionId, limit};
-use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
+use super::pace::{self, CursorTurns, Pace};
 use super::step::{Here, Tried};
 use crate::context::part::OwnedPart;
 use crate::jobs::JobsState;
@@ -26,11 +28,14 @@ use crate::{Jobs, Leadership, ServiceError, Stop, Supervisor, Task};
 /// How long a subscription waits for an event before it looks by itself.
 const EVENT_WAIT: Duration = Duration::from_secs(2);
 
-/// Bytes of events that the subscriptions of a node read at one time.
-const READ_BYTES: usize = 32 << 20;
+/// The read budget of each subscription: one page. The turns bound how many are in memory.
+const READ_BYTES: usize = 16 << 20;
 
-/// How many subscriptions plan and commit at one time: plans may take much memory.
-const TURNS: usize = 8;
+/// After this long, the wait for a turn is reported as an obstacle.
+const TURN_WAIT: Duration = Duration::from_secs(5);
+
+/// After this many consecutive failures to read or commit, the error is reported as an obstacle.
+const FAILURES_MAX: u32 = 3;
 
 /// The first pause before an event is tried again. Each is twice as long as the one before.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -60,14 +65,17 @@ struct Known {
     copied: Option<(u64, Changes)>,
     /// Whether the last step that was committed changed nothing.
     was_in_vain: bool,
+    pace: Pace,
+    /// An obstacle to store in the cursor before the next step.
+    unreported: Option<Obstacle>,
 }
 
 impl Jobs<'_> {
     /// Runs the `from_events` subscriptions of the topics whose group this node leads.
     pub fn run_cursors(self, supervisor: &Supervisor) {
-        let context = self.context.unscoped().isolated(READ_BYTES);
-        let (jobs, turns) = (self.with(&context).owned(), Arc::new(Semaphore::new(TURNS)));
-        let run = move |target, task| run(jobs.clone(), target, Arc::clone(&turns), task);
+        let context = self.context.unscoped();
+        let (jobs, turns) = (self.with(&context).owned(), CursorTurns::new());
+        let run = move |target, task| run(jobs.clone(), target, turns.clone(), task);
         supervisor.spawn_each("cursors", Stop::Cancel, wanted, run);
     }
 
@@ -76,29 +84,36 @@ impl Jobs<'_> {
     async fn take_on(
         self,
         (catalog, route, subscription): Place<'_>,
-        turns: &Semaphore,
+        turns: &CursorTurns,
         known: &mut Known,
     ) -> Result<Option<Duration>, ServiceError> {
         let config = &subscription.settings.config;
+        let place = (catalog, route, subscription);
+        let tenant = Tenant::of(&route.topic.name, subscription.id.0.into());
         if config.migration().is_some() {
-            let _turn = turns.acquire().await;
-            let place = (catalog, route, subscription);
-            return self.migrate(place, &mut known.cursor).await;
+            let _turn = turns.take(tenant, &known.pace).await;
+            return self
+                .migrate(place, &mut known.cursor, &mut known.pace)
+                .await;
         }
         if config.paused {
             // The task ends soon. Until then nothing may be planned, which would park the events.
             return Ok(Some(PAUSE_MAX));
+        }
+        if let Some(obstacle) = known.unreported.take() {
+            return self.report(place, &obstacle, known).await;
         }
         let group = route.topic.group;
         let cursor = match known.cursor.take() {
             Some(cursor) => cursor,
             None => self.messaging().cursor_of(group, subscription.id).await??.0,
         };
-        // An event that found no room, or no plugin to take it, is tried alone.
-        let most = match cursor.obstacle {
-            Some(_) => 1,
-            None => limit::PAGE_ITEMS_MAX,
+        let Ok(turn) = timeout(TURN_WAIT, turns.take(tenant, &known.pace)).await else {
+            known.unreported = cursor.obstacle.is_none().then(pace::no_turn);
+            return Ok(None);
         };
+        // One more than the step takes shows whether there is a backlog.
+        let most = (known.pace.items(&cursor) + 1).min(limit::PAGE_ITEMS_MAX);
         let wanted = EventsWanted::From(cursor.next);
         let mut read = self
             .messaging()
@@ -106,13 +121,14 @@ impl Jobs<'_> {
             .await?;
         let first = read.items.first().map(|(event, _)| event.sequence);
         if first.is_none() {
+            drop(turn);
             let next = self
                 .context
                 .log()
                 .next_event(group, route.topic.id, cursor.next - 1);
             // A replay wakes nobody: it is noticed after `EVENT_WAIT` at the latest. The topic may
             // have dropped what came: the group is asked for the cursor in any case.
-            let _ = tokio::time::timeout(EVENT_WAIT, next).await;
+            let _ = timeout(EVENT_WAIT, next).await;
             return Ok(None);
         }
         if first != Some(cursor.next) {
@@ -126,9 +142,33 @@ impl Jobs<'_> {
             route,
             subscription,
             cursor: &cursor,
+            blocked: None,
         };
-        let _turn = turns.acquire().await;
         self.take_step(here, &read.items, known).await
+    }
+
+    /// Stores an obstacle in the cursor by a step without events, if events are waiting.
+    async fn report(
+        self,
+        (catalog, route, subscription): Place<'_>,
+        obstacle: &Obstacle,
+        known: &mut Known,
+    ) -> Result<Option<Duration>, ServiceError> {
+        let found = self
+            .messaging()
+            .cursor_of(route.topic.group, subscription.id);
+        let (cursor, last) = found.await??;
+        if cursor.lag(last) == 0 {
+            return Ok(None);
+        }
+        let here = Here {
+            catalog,
+            route,
+            subscription,
+            cursor: &cursor,
+            blocked: Some(obstacle),
+        };
+        self.take_step(here, &[], known).await
     }
 
     /// Plans and commits a step, and keeps in `known` only what the group has applied of it.
@@ -167,9 +207,9 @@ impl Jobs<'_> {
         known: &mut Known,
     ) -> Result<Option<Duration>, ServiceError> {
         let cursor = here.cursor;
-        let earlier = (&mut known.tried, &mut known.counted);
+        let earlier = (&mut known.tried, &mut known.counted, &mut known.pace);
         let step = self.plan_step((here, memory), events, earlier);
-        let step = step.await?;
+        let step = step.await;
         let Advance { upto, obstacle, .. } = &step.command;
         // Each step removes some expired values, which may be what the plugin needs to go on.
         let may_make_room = cursor.state.keys > 0 && !known.was_in_vain;
@@ -192,6 +232,7 @@ impl Jobs<'_> {
 
 /// The longest pause before a subscription retries after this obstacle.
 fn rest(obstacle: Option<&Obstacle>) -> Option<Duration> {
+    let obstacle = obstacle.filter(|it| !pace::is_advisory(it));
     obstacle.map(|obstacle| match obstacle.plugin {
         Some(_) => PLUGIN_PAUSE_MAX,
         None => PAUSE_MAX,
@@ -216,11 +257,12 @@ fn wanted(leadership: &Leadership) -> BTreeMap<(SubscriptionId, Revision), Targe
 }
 
 /// Runs one version of a subscription.
-async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: Arc<Semaphore>, task: Task) {
+async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: CursorTurns, task: Task) {
     let (topic, name, version) = target;
-    let jobs = jobs.part();
+    let context = jobs.part().context.isolated(READ_BYTES);
+    let jobs = jobs.part().with(&context);
     let mut known = Known::default();
-    let mut pause = PAUSE;
+    let (mut pause, mut failures) = (PAUSE, 0);
     loop {
         let catalog = jobs.context.log().catalog();
         let route = catalog.topics.get(&topic);
@@ -230,7 +272,9 @@ async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: Arc<Semaphore>, 
         });
         let Some(place) = found else { return };
         let taken = task.catch_panic(jobs.take_on(place, &turns, &mut known));
-        let rest = match taken.await {
+        let taken = taken.await;
+        failures = if taken.is_err() { failures + 1 } else { 0 };
+        let rest = match taken {
             Ok(None) => {
                 pause = PAUSE;
                 continue;
@@ -239,6 +283,9 @@ async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: Arc<Semaphore>, 
             Err(denied) => {
                 let code = denied.code();
                 tracing::debug!(%topic, subscription = %name, code, %denied, "cursor step failed");
+                if failures == FAILURES_MAX {
+                    (known.unreported, failures) = (Some(pace::failure(&denied)), 0);
+                }
                 PAUSE_MAX
             }
         };

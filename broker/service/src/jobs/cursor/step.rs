@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millrace_lane::StepSize;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::command::{Advance, Replanned};
 use millrace_model::cursor::{Cursor, Obstacle, Replaying};
@@ -11,7 +12,9 @@ use millrace_model::query::KeptEvent;
 use millrace_model::router::{Rejection, Scope};
 use millrace_model::subscription::{DestinationRef, OnFailure};
 use millrace_model::{Event, Name, Proposal, Revision, SubscriptionConfig, limit};
+use tokio::time::Instant;
 
+use super::pace::{self, Pace};
 use crate::messaging::cross_group;
 use crate::messaging::plugin_state::StepMemory;
 use crate::messaging::replan::{delay_until, failed, readable, replanned, stays};
@@ -20,6 +23,9 @@ use crate::{Jobs, ServiceError};
 /// How often a plugin gets an event with `on_failure: retry`.
 const ATTEMPTS_MAX: u32 = 10;
 
+/// Most events that plugins get between two checks of a step's time and fuel: one full call.
+const SLICE_EVENTS: usize = 64;
+
 /// A subscription at its next event.
 #[derive(Clone, Copy)]
 pub(super) struct Here<'h> {
@@ -27,6 +33,8 @@ pub(super) struct Here<'h> {
     pub(super) route: &'h Arc<TopicRoute>,
     pub(super) subscription: &'h Arc<Subscription>,
     pub(super) cursor: &'h Cursor,
+    /// An obstacle that is known before the step is planned.
+    pub(super) blocked: Option<&'h Obstacle>,
 }
 
 /// The event that a plugin failed on last, and how often.
@@ -74,41 +82,70 @@ impl Tried {
 }
 
 impl Jobs<'_> {
-    /// Makes the command that takes a subscription over these events, which are the next ones. It
-    /// ends before an event that the plugin gets again, and when it is large enough. `counted`
-    /// has the events that scores and tallies have counted, and gets those that they count now.
+    /// Makes the command that takes a subscription over the first of these events, which are the
+    /// next ones. An error of planning becomes its obstacle. `counted` has the events that scores
+    /// and tallies have counted, and gets those that they count now.
     pub(super) async fn plan_step(
         self,
         (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
         events: &[(KeptEvent, Bytes)],
-        (tried, counted): (&mut Tried, &mut BTreeSet<u64>),
-    ) -> Result<Proposal<Advance>, ServiceError> {
-        let config = &here.subscription.settings.config;
-        let copy = || memory.and_then(|memory| memory.copy_changes());
-        // The group may apply only a part of the step, so a copy of the state needs a savepoint
-        // before each event.
-        let has_copy = copy().is_some();
-        let heeds_time = heeds_time(config);
-        let at = |event: &(KeptEvent, Bytes)| event.0.accepted_at;
+        (tried, counted, pace): (&mut Tried, &mut BTreeSet<u64>, &mut Pace),
+    ) -> Proposal<Advance> {
+        let topic = &here.route.topic.name;
+        let is_full = || {
+            self.messaging()
+                .storage_obstacle(topic, is_past(here, events))
+        };
         let mut step = Step {
             events: Vec::new(),
             payloads: Vec::new(),
             bytes: 0,
             upto: here.cursor.next - 1,
             since: here.route.since,
-            obstacle: self
-                .messaging()
-                .storage_obstacle(&here.route.topic.name, is_past(here, events)),
+            obstacle: here.blocked.cloned().or_else(is_full),
         };
         if step.obstacle.is_some() {
-            return Ok(step.finish(here));
+            return step.finish(here);
         }
+        let began = Instant::now();
+        let taken = &events[..events.len().min(pace.items(here.cursor) as usize)];
+        let filled = self.fill_step((here, memory), taken, (tried, counted), &mut step);
+        if let Err(error) = filled.await {
+            step.obstacle = Some(pace::failure(&error));
+        }
+        let done = events.partition_point(|(event, _)| event.sequence <= step.upto);
+        pace.record(done, began.elapsed(), step.obstacle.as_ref());
+        if done < events.len() && heeds_time(&here.subscription.settings.config) {
+            step.obstacle = step.obstacle.take().or_else(|| pace.slowness());
+        }
+        step.finish(here)
+    }
+
+    /// Adds events to a step. It ends before an event that the plugin gets again, and when it is
+    /// large enough or its time is up. After an error, the step has the events that are finished.
+    async fn fill_step(
+        self,
+        (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
+        events: &[(KeptEvent, Bytes)],
+        (tried, counted): (&mut Tried, &mut BTreeSet<u64>),
+        step: &mut Step,
+    ) -> Result<(), ServiceError> {
+        let until = Instant::now() + StepSize::TIME_MAX;
+        let copy = || memory.and_then(|memory| memory.copy_changes());
+        // The group may apply only a part of the step, so a copy of the state needs a savepoint
+        // before each event.
+        let has_copy = copy().is_some();
+        let heeds_time = heeds_time(&here.subscription.settings.config);
+        let at = |event: &(KeptEvent, Bytes)| event.0.accepted_at;
         let repeats = counted.clone();
         let is_repeat = |event: &(KeptEvent, Bytes)| repeats.contains(&event.0.sequence);
         let go_together = |one: &_, next: &_| {
             !has_copy && (!heeds_time || at(one) == at(next)) && is_repeat(one) == is_repeat(next)
         };
-        for together in events.chunk_by(go_together) {
+        let most = if heeds_time { SLICE_EVENTS } else { usize::MAX };
+        let runs = events.chunk_by(go_together);
+        let slices: Vec<_> = runs.flat_map(|run| run.chunks(most)).collect();
+        for together in slices {
             let first = together[0].0.sequence;
             if let Some(mut copy) = copy() {
                 copy.save(first);
@@ -129,7 +166,7 @@ impl Jobs<'_> {
             }
             let mut planned = planned.into_iter();
             let is_whole = planned.all(|planned| step.add(here, planned, tried));
-            if !is_whole || step.bytes >= limit::REQUEST_BYTES_MAX {
+            if !is_whole || step.bytes >= limit::REQUEST_BYTES_MAX || Instant::now() >= until {
                 break;
             }
         }
@@ -137,7 +174,7 @@ impl Jobs<'_> {
             // Each retry of a failed event counts, so that a guard ends a version that is stuck.
             counted.remove(&tried.sequence);
         }
-        Ok(step.finish(here))
+        Ok(())
     }
 
     /// Plans events that were accepted at the same time, or whose time does not matter.

@@ -1,0 +1,126 @@
+//! Keeps the steps of cursors short and fair, and names what slows a cursor down.
+
+use std::time::Duration;
+
+use millrace_lane::{StepSize, Tenant, Turn, Turns};
+use millrace_model::cursor::{Cursor, Obstacle};
+use millrace_model::limit;
+use millrace_model::router::PlanError;
+
+use crate::ServiceError;
+
+/// Steps that read, plan and commit at one time, in total and for one account. This bounds the
+/// memory of their events and plans.
+const TURNS: usize = 12;
+const ACCOUNT_TURNS: usize = 8;
+
+/// A plugin is reported as slow when its events take this long in `SLOW_STEPS` consecutive steps.
+const SLOW_EVENT: Duration = Duration::from_millis(50);
+const SLOW_STEPS: u32 = 3;
+
+/// The codes of obstacles that limit the rate of a cursor, whatever its next event is.
+const SLOW: &str = "plugin_slow";
+const THROTTLED: &str = "plugin_overloaded";
+const BUSY: &str = "overloaded";
+
+/// The turns of all cursors of a node.
+#[derive(Clone)]
+pub(super) struct CursorTurns {
+    all: Turns,
+    /// Cursors whose last step overran its time share half of the turns.
+    slow: Turns,
+}
+
+/// How fast the recent steps of a cursor were.
+#[derive(Default)]
+pub(super) struct Pace {
+    size: StepSize,
+    has_overrun: bool,
+    slow_steps: u32,
+}
+
+impl CursorTurns {
+    pub(super) fn new() -> Self {
+        Self {
+            all: Turns::new(TURNS, ACCOUNT_TURNS),
+            slow: Turns::new(TURNS / 2, ACCOUNT_TURNS / 2),
+        }
+    }
+
+    pub(super) async fn take(&self, tenant: Tenant, pace: &Pace) -> (Option<Turn>, Turn) {
+        let slow = if pace.has_overrun {
+            Some(self.slow.take(tenant).await)
+        } else {
+            None
+        };
+        (slow, self.all.take(tenant).await)
+    }
+}
+
+impl Pace {
+    /// How many keys the next step of a migration takes.
+    pub(super) fn keys(&self) -> u32 {
+        self.size.items(limit::PAGE_ITEMS_MAX)
+    }
+
+    /// How many events the next step takes. An event that is blocked is tried alone.
+    pub(super) fn items(&self, cursor: &Cursor) -> u32 {
+        match cursor.obstacle.as_ref().map(|it| it.code.as_str()) {
+            None | Some(SLOW | THROTTLED | BUSY) => self.size.items(limit::PAGE_ITEMS_MAX),
+            Some(_) => 1,
+        }
+    }
+
+    /// Records that a step finished `done` items in `time`, and ended at `obstacle`.
+    pub(super) fn record(&mut self, done: usize, time: Duration, obstacle: Option<&Obstacle>) {
+        if done == 0 && obstacle.is_some_and(|it| it.code == THROTTLED) {
+            return;
+        }
+        self.size.record(done, time);
+        self.has_overrun = time > StepSize::TIME_MAX;
+        let is_slow = time >= SLOW_EVENT.saturating_mul(u32::try_from(done).unwrap_or(u32::MAX));
+        self.slow_steps = if is_slow && done > 0 {
+            self.slow_steps.saturating_add(1)
+        } else {
+            0
+        };
+    }
+
+    /// The obstacle of a cursor that has a backlog, if its plugin is slow.
+    pub(super) fn slowness(&self) -> Option<Obstacle> {
+        (self.slow_steps >= SLOW_STEPS).then(|| {
+            let ms = SLOW_EVENT.as_millis();
+            obstacle(SLOW, format!("plugins take more than {ms} ms per event"))
+        })
+    }
+}
+
+/// Whether the cursor continues without a pause in spite of this obstacle.
+pub(super) fn is_advisory(obstacle: &Obstacle) -> bool {
+    obstacle.code == SLOW && obstacle.plugin.is_none()
+}
+
+/// The obstacle of a cursor that has long been waiting for a turn.
+pub(super) fn no_turn() -> Obstacle {
+    let detail = "the subscription is waiting for its turn behind other busy subscriptions";
+    obstacle(BUSY, detail.to_owned())
+}
+
+/// The obstacle of a cursor whose step failed.
+pub(super) fn failure(error: &ServiceError) -> Obstacle {
+    let detail = match error {
+        ServiceError::Planning(PlanError::FuelSpent(plugin)) => {
+            format!("{plugin} is throttled by `fuel_per_second`")
+        }
+        other => other.to_string(),
+    };
+    obstacle(error.code(), detail)
+}
+
+fn obstacle(code: &str, detail: String) -> Obstacle {
+    Obstacle {
+        code: code.to_owned(),
+        detail,
+        plugin: None,
+    }
+}
