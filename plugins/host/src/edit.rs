@@ -118,7 +118,9 @@ fn data_of(event: &Event, data: Bytes) -> Result<Data, Failure> {
             )))
         }
         None if is_json() => Ok(Data::Json(data)),
-        Some(_) if text.is_some() => Ok(Data::Text(data)),
+        Some(media_type) if text.is_some() && media_type::is_utf8_text(media_type) => {
+            Ok(Data::Text(data))
+        }
         _ => Ok(Data::Binary(data)),
     }
 }
@@ -289,6 +291,9 @@ mod tests {
             form(Some("text/plain"), b"\xff"),
             Ok(Data::Binary(_))
         ));
+        for binary in ["application/octet-stream", "text/csv; charset=utf-16"] {
+            assert!(matches!(form(Some(binary), b"a,b"), Ok(Data::Binary(_))));
+        }
         let deep = "[".repeat(200) + &"]".repeat(200);
         assert!(
             matches!(form(Some("application/json"), deep.as_bytes()), Err(failure) if failure.code == "plugin_contract")
