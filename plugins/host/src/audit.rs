@@ -44,7 +44,7 @@ impl Binding {
         accepted_at: Timestamp,
         verdicts: &[Verdict],
     ) {
-        if self.is_impure() || !is_due(self.next_run()) {
+        if self.remembers() || !is_due(self.next_run()) {
             return;
         }
         let Ok(turn) = Arc::clone(&self.shared.audits).try_acquire_owned() else {

@@ -57,10 +57,10 @@ pub(crate) struct Binding {
     places: Semaphore,
     stats: Arc<Stats>,
     /// Whether the answer for an event was seen to depend on other events: the plugin draws random
-    /// numbers while it decides, or remembers something. Each event is alone then, in a new
-    /// instance.
+    /// numbers while it decides, or remembers something. Each event is alone then.
     is_impure: AtomicBool,
-    /// Whether the plugin is impure because it keeps state between events.
+    /// Whether the plugin is impure because it keeps state between events. Each event gets a new
+    /// instance then.
     remembers: AtomicBool,
     /// Events in a call with which a run begins.
     batch_events: AtomicUsize,
@@ -185,7 +185,7 @@ impl Binding {
                 instance = self.fresh().await?;
                 continue;
             }
-            let is_spent = result.is_err() || self.is_impure();
+            let is_spent = result.is_err() || self.remembers() || instance.retains_random();
             match result {
                 Ok(results) => {
                     batching.succeeded(count, instance.ran(), instance.fuel());
@@ -211,7 +211,7 @@ impl Binding {
                 instance = self.fresh().await?;
             }
         }
-        if instance.keeps() && !self.is_impure() {
+        if instance.keeps() && !self.remembers() {
             self.shared.idle.put(self.number, instance);
         }
         Ok(())
@@ -326,8 +326,8 @@ impl Binding {
         self.remembers.load(Ordering::Relaxed)
     }
 
-    /// Whether each event is decided alone, in a new instance.
-    pub(crate) fn is_impure(&self) -> bool {
+    /// Whether each event is decided alone.
+    fn is_impure(&self) -> bool {
         self.is_impure.load(Ordering::Relaxed)
     }
 
@@ -358,9 +358,9 @@ impl Binding {
         self.tell(
             Level::Warn,
             format!(
-                "the result for event {event} depends on other events: from now on events are \
-             processed one at a time, which is slower; a plugin must not keep state between \
-             events"
+                "the result for event {event} depends on other events: from now on each event \
+             gets a new instance, which is slower and may change results; a plugin must not keep \
+             state between events"
             ),
         );
     }
@@ -415,10 +415,15 @@ impl Binding {
     }
 
     fn count(&self, verdicts: &[Verdict]) {
-        let failures = verdicts
-            .iter()
-            .filter_map(|verdict| verdict.said.as_ref().err());
-        failures.for_each(|failure| self.stats.failed(&failure.code));
+        let remembers = self.remembers();
+        for verdict in verdicts {
+            match &verdict.said {
+                Err(failure) => self.stats.failed(&failure.code),
+                // The result is used, but a new instance may change it: raise `plugin-fails`.
+                Ok(_) if remembers => self.stats.failed("impure_plugin"),
+                Ok(_) => {}
+            }
+        }
     }
 
     /// Writes a line of the broker's own to the log of the plugin.

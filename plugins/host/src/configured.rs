@@ -92,6 +92,11 @@ impl Configured {
         self.instance.keeps()
     }
 
+    /// Whether the plugin may have seeded a generator with the random numbers of an event.
+    pub(crate) fn retains_random(&self) -> bool {
+        self.instance.retains_random()
+    }
+
     /// Whether the plugin drew random numbers in the last call that no event had seeded.
     pub(crate) fn drew_unseeded(&self) -> bool {
         self.instance.drew_unseeded()

@@ -147,6 +147,11 @@ impl Guest {
         &mut self.random
     }
 
+    /// Whether the plugin may have seeded a generator with the random numbers of an event.
+    pub(crate) fn retains_random(&self) -> bool {
+        self.random.is_retained()
+    }
+
     /// Whether the plugin asked for random numbers in the last call while no event had seeded them.
     pub(crate) fn drew_unseeded(&self) -> bool {
         self.random.is_loose()

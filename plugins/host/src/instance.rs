@@ -224,6 +224,11 @@ impl Instance {
         Ok(said.map_err(Failure::of_plugin))
     }
 
+    /// Whether the plugin may have seeded a generator with the random numbers of an event.
+    pub(crate) fn retains_random(&self) -> bool {
+        self.store.data().retains_random()
+    }
+
     /// Whether the plugin drew random numbers in the last call that no event had seeded.
     pub(crate) fn drew_unseeded(&self) -> bool {
         self.store.data().drew_unseeded()

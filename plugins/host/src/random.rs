@@ -10,6 +10,8 @@ pub(crate) struct Random {
     is_seeded: bool,
     /// Whether a number was drawn that belongs to no event, since [`Random::begin`].
     is_loose: bool,
+    /// Whether the guest may have seeded a generator of its own with an event's numbers.
+    is_retained: bool,
 }
 
 impl Random {
@@ -25,6 +27,7 @@ impl Random {
             seed,
             is_seeded: true,
             is_loose: false,
+            is_retained: self.is_retained,
         };
     }
 
@@ -32,6 +35,16 @@ impl Random {
     /// events, or on other events of the same call.
     pub(crate) fn is_loose(&self) -> bool {
         self.is_loose
+    }
+
+    /// The guest may keep the numbers that it draws next.
+    pub(crate) fn retain(&mut self) {
+        self.is_retained |= self.is_seeded;
+    }
+
+    /// Whether an event's numbers may influence later events of this instance.
+    pub(crate) fn is_retained(&self) -> bool {
+        self.is_retained
     }
 
     /// Draws random bytes.

@@ -75,7 +75,7 @@ impl Binding {
             }
         }
         instance.lend(None);
-        if instance.keeps() {
+        if instance.keeps() && !instance.retains_random() {
             self.shared.idle.put(self.number, instance);
         }
         Ok(())
@@ -87,6 +87,9 @@ impl Binding {
         event: &Event,
         (accepted_at, memory): (Timestamp, &Arc<dyn Memory>),
     ) -> Result<Verdict, NotReady> {
+        if instance.retains_random() {
+            *instance = self.fresh().await?;
+        }
         loop {
             let was_fresh = instance.is_fresh();
             instance.lend(Some(Arc::clone(memory)));

@@ -95,9 +95,9 @@ fn link(interface: &mut LinkerInstance<'_, Guest>, name: &str) -> Result<()> {
         }),
         "io/poll" => io::poll(interface),
         "io/streams" => io::streams(interface),
-        "random/insecure" => random::numbers(interface, "get-insecure-random"),
+        "random/insecure" => random::insecure(interface),
         "random/insecure-seed" => random::seed(interface),
-        "random/random" => random::numbers(interface, "get-random"),
+        "random/random" => random::secure(interface),
         _ => Ok(()),
     }
 }

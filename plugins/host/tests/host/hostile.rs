@@ -128,6 +128,8 @@ async fn a_plugin_that_remembers_is_found_out_and_decides_alike_from_then_on() {
     );
     is_found_out(&world, &["memory"]).await;
     assert_eq!((took().await, took().await), (1, 1));
+    let metrics = world.metrics();
+    assert!(metrics.contains("code=\"impure_plugin\"}"), "{metrics}");
 }
 
 #[tokio::test]

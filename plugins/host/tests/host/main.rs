@@ -11,5 +11,6 @@ mod inspecting;
 mod languages;
 mod notifications;
 mod planning;
+mod random;
 mod stateful;
 mod support;

@@ -159,6 +159,17 @@ async fn what_a_failed_event_changed_is_gone_and_those_behind_it_wait() {
 }
 
 #[tokio::test]
+async fn a_random_seed_does_not_outlive_its_event() {
+    let world = world(fixture("recall"), json!({})).await;
+    for _ in 0..2 {
+        let request = request(&world, events(&["random", "random"]));
+        let plans = world.host.plan(request).await.unwrap();
+        let left: Vec<_> = plans.iter().map(left).collect();
+        assert_eq!(left, ["1", "2"].map(|count| Some(("seen", count))));
+    }
+}
+
+#[tokio::test]
 async fn a_failure_behind_the_next_topic_takes_back_nothing_of_the_first_plugin() {
     let mut world = world(guest("event-counter"), json!({})).await;
     let counter = json!({"name": "p", "version": "1", "config": {"by": "/customer"}});
