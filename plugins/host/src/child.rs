@@ -14,6 +14,10 @@ use rustix::process::{Resource, Rlimit, nice, setrlimit};
 use crate::engine;
 use crate::order::{ORDER_BYTES_MAX, Order, code};
 
+/// Gives the compiler a quarter of a core that a busy thread also wants. At the lowest priority it
+/// would get a seventieth, while requests wait for it.
+const NICENESS: i32 = 5;
+
 /// Compiles the component on standard input as the preceding order says, and returns the exit code
 /// of the process. The host starts `millrace compile-plugin` for it (see [`crate::Compilation`]);
 /// nobody else can use it for anything.
@@ -98,7 +102,7 @@ fn end_with_the_broker(has_component: &mpsc::Receiver<()>) {
     std::process::exit(code::FAILED.into());
 }
 
-/// Sets hard resource limits for this process, and gives it the lowest priority.
+/// Sets hard resource limits for this process, and lowers its priority.
 fn restrain(order: &Order) -> io::Result<()> {
     let limit = |resource, most| {
         let both = Rlimit {
@@ -108,9 +112,14 @@ fn restrain(order: &Order) -> io::Result<()> {
         setrlimit(resource, both)
     };
     limit(Resource::Core, 0)?;
-    limit(Resource::Cpu, order.seconds_max)?;
+    // The soft limit sends SIGXCPU. The hard one sends SIGKILL, which looks like a lack of memory.
+    let seconds = Rlimit {
+        current: Some(order.seconds_max),
+        maximum: Some(order.seconds_max + 1),
+    };
+    setrlimit(Resource::Cpu, seconds)?;
     limit(Resource::Data, data_bytes()? + order.memory_bytes_max)?;
-    nice(19)?;
+    nice(NICENESS)?;
     // When the machine has no memory left, the kernel kills this process before the broker. A
     // container may be killed as a whole, so the order also respects the limit of the cgroup.
     std::fs::write("/proc/self/oom_score_adj", "1000")

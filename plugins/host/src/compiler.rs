@@ -94,9 +94,7 @@ impl Compiler {
             bytes,
             _place: Arc::new(place),
         };
-        // A component may pass through both lanes, and may have to wait for others.
-        let patience = self.sandbox.limits.compile_time_max * 2;
-        let compiled = self.get(digest, &source, patience).await;
+        let compiled = self.get(digest, &source, self.patience()).await;
         if matches!(compiled, Err(CompileError::Invalid(_))) {
             self.cache.remove(digest);
         }
@@ -115,6 +113,24 @@ impl Compiler {
     ) -> Result<Arc<Compiled>, CompileError> {
         let patience = self.sandbox.limits.load_wait_max;
         self.get(digest, &Source::Stored(bytes), patience).await
+    }
+
+    /// Loads a version for a change of configuration, which waits as long as an upload does.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub(crate) async fn load_patiently(
+        self: &Arc<Self>,
+        digest: &str,
+        bytes: u64,
+    ) -> Result<(), CompileError> {
+        let source = Source::Stored(bytes);
+        self.get(digest, &source, self.patience()).await.map(drop)
+    }
+
+    /// A component may pass through both lanes, and may have to wait for others.
+    fn patience(&self) -> Duration {
+        self.sandbox.limits.compile_time_max * 2
     }
 
     /// Compiles a stored version. If it is `bound`, loads it into memory, and compiles it only if

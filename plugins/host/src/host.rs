@@ -120,6 +120,14 @@ impl Host {
         binding: PluginBinding,
         destinations: Vec<String>,
     ) -> Result<Wishes, ConfigureError> {
+        let compiler = &self.shared.compiler;
+        if let Err(error) = compiler
+            .load_patiently(&version.digest, version.bytes)
+            .await
+        {
+            let why = format!("{}@{}: {error}", version.name, version.version);
+            return Err(ConfigureError::Unavailable(why));
+        }
         let config = binding.config.0.to_string();
         let binding = Binding::new(&self.shared, version, config, destinations, None);
         match binding.try_out().await {

@@ -60,15 +60,15 @@ pub struct Limits {
     /// Uploads that may wait for the compiler; past it an upload is refused as overloaded. Stored
     /// versions always wait.
     pub compile_waiting_max: usize,
-    /// How long a compilation may take. It outlives the request that asked for it.
+    /// Processor time of a compilation. It outlives the request that asked for it.
     pub compile_time_max: Duration,
     /// What plans in the making may hold in memory, over all requests, in bytes. A request counts
     /// only above 64 KiB.
     pub node_plans_bytes_max: usize,
     /// Largest component that counts as small, in bytes: small ones have a compiler of their own.
     pub small_component_bytes_max: usize,
-    /// How long a small component may take to compile before it is stopped, and compiled anew among
-    /// the large ones.
+    /// Processor time after which the compilation of a small component is stopped, and started anew
+    /// among the large ones.
     pub small_compile_time_max: Duration,
     /// Memory that a compilation may take, in bytes. Components made from JavaScript and Python
     /// take 320 MB.
@@ -81,7 +81,7 @@ pub struct Limits {
     /// Bytes of compiled components on disk. Above it, those that are in no use and were made
     /// longest ago go first.
     pub cache_bytes_max: u64,
-    /// How long a request waits for a plugin that is being compiled before it is refused.
+    /// How long events wait for a plugin that is being compiled before they are refused.
     pub load_wait_max: Duration,
     /// Lines of log that one call may write.
     pub log_lines_max: u32,

@@ -23,6 +23,12 @@ const CGROUP_RESERVE_BYTES: u64 = 128 << 20;
 /// The least memory with which a compiler is started, in bytes.
 const COMPILER_BYTES_MIN: u64 = 16 << 20;
 
+/// Elapsed time after which a compiler is killed that has not used up its processor time.
+const ELAPSED_MAX: Duration = Duration::from_secs(3600);
+
+/// Shortest interval between two readings of a compiler's processor time.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// How components are compiled on this node.
 #[derive(Clone, Debug)]
 pub struct Compilation {
@@ -41,7 +47,7 @@ pub struct Compilation {
 pub(crate) enum ProcessError {
     /// The component is not good, or takes too much memory; a sentence.
     Invalid(String),
-    /// The time is over.
+    /// Its processor time is used up.
     TimedOut,
     /// The process could not do its work; a sentence.
     Failed(String),
@@ -103,7 +109,8 @@ impl CompilerProcess {
         ))
     }
 
-    /// Compiles `component` into the file `output` within `time`. The process ends when this does.
+    /// Compiles `component` into the file `output` within `time` of processor time, so that a busy
+    /// machine does not fail a good component. The process ends when this does.
     ///
     /// # Errors
     /// [`ProcessError`]; the file may be there in part.
@@ -125,14 +132,21 @@ impl CompilerProcess {
             seconds_max: time.as_secs().max(1),
         };
         let mut child = self.spawn()?;
-        let ended = tokio::time::timeout(time, run(&mut child, &order, component)).await;
+        let id = child.id();
+        let ended = tokio::select! {
+            ended = run(&mut child, &order, component) => Ok(ended),
+            () = has_computed(id, time) => Err(ProcessError::TimedOut),
+            () = tokio::time::sleep(ELAPSED_MAX) => Err(ProcessError::Failed(
+                "the compiler got too little processor time: is the machine overloaded?".into(),
+            )),
+        };
         match ended {
             Ok(Ok((status, sentence))) => self.judge(status, sentence, budget),
             Ok(Err(error)) => Err(ProcessError::Failed(format!("compiler error: {error}"))),
-            Err(_) => {
+            Err(error) => {
                 // It is killed when it is dropped, too; this waits until its memory is free.
                 let _ = child.kill().await;
-                Err(ProcessError::TimedOut)
+                Err(error)
             }
         }
     }
@@ -180,6 +194,25 @@ impl CompilerProcess {
             ))),
         }
     }
+}
+
+/// Resolves when the process has used `time` of processor time.
+async fn has_computed(id: Option<u32>, time: Duration) {
+    let mut left = time;
+    while !left.is_zero() {
+        tokio::time::sleep(left.max(POLL_INTERVAL)).await;
+        // Where it cannot be read, the process's own limit ends it.
+        left = time.saturating_sub(id.and_then(processor_time).unwrap_or_default());
+    }
+}
+
+fn processor_time(id: u32) -> Option<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
+    // `utime` and `stime` are the 12th and 13th field after the name, which may contain spaces.
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
+    let mut next = || fields.next()?.parse::<u64>().ok();
+    let ms = (next()? + next()?) * 1000 / rustix::param::clock_ticks_per_second();
+    Some(Duration::from_millis(ms))
 }
 
 /// Hands over the order and waits for the end: how it ended, and what it said.

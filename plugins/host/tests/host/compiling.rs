@@ -457,7 +457,13 @@ async fn a_compilation_that_does_not_end_is_killed() {
         ..limits()
     };
     let world = World::compiling_after(limits, "while :; do :; done");
-    let refused = world.host.inspect(fixture("moody").into()).await;
+    // The limits count processor time, so on a busy machine the compiler outlasts a request.
+    let refused = loop {
+        match world.host.inspect(fixture("moody").into()).await {
+            Err(InvalidComponent::Unavailable(why)) if why.contains("still being compiled") => {}
+            result => break result,
+        }
+    };
     let Err(InvalidComponent::Invalid(why)) = refused else {
         panic!("must be refused as invalid: {refused:?}");
     };
