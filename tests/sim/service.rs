@@ -48,6 +48,7 @@ pub(crate) fn start(cluster: &Arc<Cluster>, node: u64) -> Service {
             admin: Arc::clone(cluster) as _,
             reports: Arc::clone(cluster) as _,
             router: Arc::new(Plugins),
+            shipped: || &[],
             watch: Arc::new(Present(Arc::clone(cluster))),
             backtests: Arc::default(),
         },

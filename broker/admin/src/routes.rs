@@ -23,9 +23,7 @@ use crate::api::auth::resource_policy::{self, ResourcePolicyView};
 use crate::api::auth::session::{self, SessionView};
 use crate::api::auth::user::{self, AccessAnswer, KeyBody, KeyView, MeView, NewKeyView};
 use crate::api::catalog::dry_run::{self, DryRunBody, DryRunResponse};
-use crate::api::catalog::plugin::{
-    self, CheckView, PluginView, StoredView, SummaryView, VersionView,
-};
+use crate::api::catalog::plugin::{self, CheckView, PluginView, StoredView, VersionView};
 use crate::api::catalog::resource::{CHANGE, DELETE, READ, routes};
 use crate::api::catalog::subscription::{self, SubscriptionView};
 use crate::api::cluster::backup;
@@ -92,7 +90,7 @@ fn table() -> Vec<Route> {
         get("/v1/history", "get_history", history::show).query(history::HISTORY).gives::<HistoryView>(200).refuses(PAST),
         get("/v1/live", "get_live", live::show).query(live::LIVE).gives::<LiveView>(200).or_gives_stream().refuses(READ),
 
-        get("/v1/plugins", "list_plugins", plugin::list).query(PAGE).gives::<Page<SummaryView<'_>>>(200).refuses(READ),
+        get("/v1/plugins", "list_plugins", plugin::list).query(PAGE).gives::<plugin::ListView<'_>>(200).refuses(READ),
         get("/v1/plugins/{plugin}", "get_plugin", plugin::show).gives::<PluginView<'_>>(200).refuses(READ),
         get("/v1/plugins/{plugin}/versions/{version}", "get_plugin_version", plugin::show_version).query(plugin::SHOW).gives::<VersionView<'_>>(200).or_gives_component().refuses(ASK),
         get("/v1/plugins/{plugin}/versions/{version}/logs", "get_plugin_logs", plugin_log::read).never_held_back().query(plugin_log::READ).gives::<LogAnswer<'_>>(200).refuses(READ),

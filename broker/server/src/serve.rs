@@ -14,6 +14,7 @@ mod peers;
 mod plugins;
 mod process;
 mod shared;
+mod shipped;
 mod spans;
 mod systemd;
 mod tls;

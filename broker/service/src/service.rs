@@ -21,7 +21,7 @@ use crate::observe::ObserveState;
 use crate::rollout::RolloutState;
 use crate::{
     Admin, Auth, Backtests, CatalogApi, ClientConnection, Clock, Context, Entropy, Jobs,
-    MemoryBudget, Messaging, Observe, Part, Principal, Rollout, ServiceError,
+    MemoryBudget, Messaging, Observe, Part, Principal, Rollout, ServiceError, ShippedPlugins,
 };
 
 /// How much load a node accepts. The defaults suit most uses; each can be lowered.
@@ -58,6 +58,8 @@ pub struct Ports {
     pub reports: Arc<dyn NodeReports>,
     /// Runs filters and plugins.
     pub router: Arc<dyn Router>,
+    /// The plugin versions that need no upload. The router must be able to load them.
+    pub shipped: ShippedPlugins,
     /// Reads current and past statistics.
     pub watch: Arc<dyn Watch>,
     /// Shared with the cluster, which serves the backtests to other nodes.
@@ -197,7 +199,8 @@ fn new_context(ports: &Ports, clock: Clock, entropy: Entropy, limits: Limits) ->
     let (log, router) = (Arc::clone(&ports.log), Arc::clone(&ports.router));
     let admission = Admission::new(limits.requests, limits.request_bytes);
     let responses = MemoryBudget::new(limits.answer_bytes);
-    Context::new(log, router, clock, entropy, admission, responses)
+    let shipped = ports.shipped;
+    Context::new(log, router, shipped, clock, entropy, admission, responses)
 }
 
 impl Parts {

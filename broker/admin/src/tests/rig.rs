@@ -138,6 +138,7 @@ impl Door {
                 admin: Arc::clone(&ledger) as _,
                 reports: Arc::clone(&ledger) as _,
                 router: Arc::new(TestPlanner),
+                shipped: || &[],
                 watch: Arc::clone(&ledger) as _,
                 backtests: Arc::clone(&ledger.backtests),
             },

@@ -76,14 +76,29 @@ struct DetachedCatalog {
     state: State,
 }
 
+/// A copy gets no payloads, so it stores a plugin version with an empty component.
+fn empty_component(command: &mut CatalogCommand) {
+    match command {
+        CatalogCommand::By { command, .. } => empty_component(command),
+        CatalogCommand::PutPlugin { version } => version.bytes = 0,
+        _ => {}
+    }
+}
+
 impl CatalogCopy for DetachedCatalog {
-    fn change(&mut self, command: CatalogCommand, at: Timestamp) -> Result<Outcome, Fault> {
+    fn change(&mut self, mut command: CatalogCommand, at: Timestamp) -> Result<Outcome, Fault> {
         self.state.at = at;
         // The rows are dropped after each command, so its audit record has no predecessor.
         self.state.trail = 0;
         let rows: &mut dyn Tables = &mut MemoryTables::default();
+        empty_component(&mut command);
+        let empty = PayloadRef {
+            index: 0,
+            offset: 0,
+            len: 0,
+        };
         self.catalog
-            .change((rows, &mut self.state), command, &[], &[])
+            .change((rows, &mut self.state), command, &[empty], &[])
     }
 
     fn current(&self) -> Arc<Catalog> {

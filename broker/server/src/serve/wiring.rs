@@ -28,7 +28,8 @@ use crate::serve::filesystem::Filesystem;
 use crate::serve::lifecycle::{Lifecycle, Signals};
 use crate::serve::listeners::{Listeners, resolve};
 use crate::serve::{
-    COMPILE_PLUGIN, damage, greeting, history, plugins, process, shared, spans, systemd, tokens,
+    COMPILE_PLUGIN, damage, greeting, history, plugins, process, shared, shipped, spans, systemd,
+    tokens,
 };
 
 /// How long log and tables may take to become durable at the end.
@@ -217,6 +218,7 @@ fn front(
             admin: Arc::clone(cluster) as _,
             reports: Arc::clone(cluster) as _,
             router: Arc::clone(host) as _,
+            shipped: shipped::plugins,
             watch: Arc::clone(watcher) as _,
             backtests,
         },

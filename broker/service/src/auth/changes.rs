@@ -5,23 +5,83 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::catalog::{Queue, ResourcePolicy, Subscription, Topic};
 use millrace_model::command::CatalogCommand;
+use millrace_model::subscription::PluginBinding;
 use millrace_model::user::Key;
-use millrace_model::{GroupId, Outcome, PluginVersion, Proposal, Refusal};
+use millrace_model::{Catalog, GroupId, Outcome, PluginVersion, Proposal, Refusal};
 
 use crate::base::lookup::Put;
-use crate::{Auth, Principal, ServiceError};
+use crate::{Auth, Principal, ServiceError, ShippedPlugin};
+
+/// Explains in the audit log why a user stored a plugin without an upload.
+const FIRST_USE: &str = "first use of a shipped plugin";
 
 impl Auth<'_> {
-    /// Creates or changes something of the catalog.
+    /// Creates or changes something of the catalog, and stores the shipped plugins that it needs.
+    /// They are stored when the catalog asks for them, so a change that it refuses for an earlier
+    /// reason stores none.
     pub(crate) async fn put<T: CatalogEntry>(
         self,
         principal: Principal,
         command: CatalogCommand,
     ) -> Result<Put<T>, ServiceError> {
-        self.put_with(principal, command, Vec::new()).await
+        let mut stored = Vec::new();
+        loop {
+            let put = self.put_with(principal, command.clone(), Vec::new()).await;
+            let Err(ServiceError::Refused(Refusal::PluginNotFound(missing))) = &put else {
+                return put;
+            };
+            let missing = self.context.account().short(missing).into_owned();
+            let mut shipped = self.context.shipped().iter();
+            match shipped.find(|it| it.label() == missing) {
+                Some(plugin) if !stored.contains(&missing) => self.store(principal, plugin).await?,
+                _ => return put,
+            }
+            stored.push(missing);
+        }
     }
 
-    /// The same with the bytes that belong to the command.
+    /// Stores the shipped versions among `bindings` that the catalog lacks, and returns a catalog
+    /// that has them. The caller must be authorized to use them.
+    pub(crate) async fn store_shipped(
+        self,
+        principal: Principal,
+        bindings: &[PluginBinding],
+    ) -> Result<Arc<Catalog>, ServiceError> {
+        let mut catalog = self.context.fresh().await?;
+        for PluginBinding { name, version, .. } in bindings {
+            if catalog.plugin(name, version).is_none()
+                && let Some(plugin) = self
+                    .context
+                    .shipped()
+                    .iter()
+                    .find(|it| it.is(name, version))
+            {
+                self.store(principal, plugin).await?;
+                catalog = self.context.fresh().await?;
+            }
+        }
+        Ok(catalog)
+    }
+
+    /// Needs no permission to upload: the code comes from the broker, not from the caller.
+    async fn store(self, principal: Principal, plugin: &ShippedPlugin) -> Result<(), ServiceError> {
+        let principal = principal.via(principal.via.unwrap_or(FIRST_USE));
+        let version = PluginVersion::clone(&plugin.version);
+        let command = CatalogCommand::PutPlugin { version };
+        let component = vec![plugin.component.clone()];
+        match self
+            .put_with::<PluginVersion>(principal, command, component)
+            .await
+        {
+            // An upload came first, and the request was not checked against it.
+            Err(ServiceError::Refused(Refusal::AlreadyExists(_))) => {
+                Err(Refusal::StalePlan(self.context.revision()).into())
+            }
+            put => put.map(drop),
+        }
+    }
+
+    /// Commits a change with the bytes that belong to its command.
     pub(crate) async fn put_with<T: CatalogEntry>(
         self,
         principal: Principal,

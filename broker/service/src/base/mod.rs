@@ -6,4 +6,5 @@ pub(crate) mod entropy;
 pub(crate) mod error;
 pub(crate) mod lookup;
 pub(crate) mod precondition;
+pub(crate) mod shipped;
 pub(crate) mod spans;

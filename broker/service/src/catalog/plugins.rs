@@ -9,8 +9,7 @@ use millrace_model::document::JsonDocument;
 use millrace_model::plugin::is_version;
 use millrace_model::router::{Inspection, InvalidComponent};
 use millrace_model::{
-    Catalog, Command, GroupId, Name, Outcome, PluginVersion, Problem, Proposal, Query, Refusal,
-    limit,
+    Command, GroupId, Name, Outcome, PluginVersion, Problem, Proposal, Query, limit,
 };
 
 use crate::auth::access::{Action, Resource};
@@ -26,6 +25,16 @@ pub struct PluginVersions {
     pub versions: Vec<Arc<PluginVersion>>,
 }
 
+/// A part of the list of plugins.
+#[derive(Debug)]
+pub struct PluginList {
+    /// The stored plugins by name, one more than [`Span::limit`] if there is one.
+    pub stored: Vec<PluginVersions>,
+    /// On the first page, the shipped versions that the account has not replaced. See
+    /// [`crate::is_stored`].
+    pub shipped: Vec<Arc<PluginVersion>>,
+}
+
 /// What a component is, without being stored.
 #[derive(Debug)]
 pub struct CheckedComponent {
@@ -36,7 +45,7 @@ pub struct CheckedComponent {
 }
 
 impl CatalogApi<'_> {
-    /// Lists plugins by name, one more than [`Span::limit`] if there is one.
+    /// Lists the stored and the shipped plugins.
     ///
     /// # Errors
     /// An availability error.
@@ -44,7 +53,7 @@ impl CatalogApi<'_> {
         self,
         principal: Principal,
         span: Span<'_>,
-    ) -> Result<Vec<PluginVersions>, ServiceError> {
+    ) -> Result<PluginList, ServiceError> {
         self.auth()
             .authorize(principal, Action::List, Resource::Plugin(span.prefix))
             .await?;
@@ -59,10 +68,20 @@ impl CatalogApi<'_> {
             });
             plugin.versions.push(Arc::clone(version));
         }
-        Ok(span.of(&plugins))
+        let shipped = self.context.shipped().iter().map(|it| &it.version);
+        let shipped = shipped
+            .filter(|it| span.after.is_empty() && it.name.as_str().starts_with(span.prefix))
+            .filter_map(|it| {
+                let used = catalog.plugin(&it.name, &it.version).unwrap_or(it);
+                (used.digest == it.digest).then(|| Arc::clone(used))
+            });
+        Ok(PluginList {
+            stored: span.of(&plugins),
+            shipped: shipped.collect(),
+        })
     }
 
-    /// Shows a plugin with its versions.
+    /// Shows a plugin with its stored versions, or with the shipped ones if it has none.
     ///
     /// # Errors
     /// `plugin_not_found`, or an availability error.
@@ -77,14 +96,18 @@ impl CatalogApi<'_> {
         let catalog = self.context.fresh().await?;
         let from = catalog.plugins.range((name.clone(), String::new())..);
         let own = from.take_while(|((other, _), _)| *other == name);
-        let versions: Vec<_> = own.map(|(_, version)| Arc::clone(version)).collect();
+        let mut versions: Vec<_> = own.map(|(_, version)| Arc::clone(version)).collect();
         if versions.is_empty() {
-            return Err(Refusal::PluginNotFound(name.to_string()).into());
+            let shipped = self.context.shipped().iter().map(|it| &it.version);
+            versions.extend(shipped.filter(|it| it.name == name).cloned());
+        }
+        if versions.is_empty() {
+            return Err(self.context.plugin_not_found(&name, name.to_string()));
         }
         Ok(PluginVersions { name, versions })
     }
 
-    /// Shows a version.
+    /// Shows a stored or shipped version.
     ///
     /// # Errors
     /// `plugin_not_found`, `invalid_version`, or an availability error.
@@ -98,7 +121,8 @@ impl CatalogApi<'_> {
             .authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
             .await?;
         check_version(version)?;
-        find(&*self.context.fresh().await?, name, version)
+        let catalog = self.context.fresh().await?;
+        self.context.plugin(&catalog, name, version)
     }
 
     /// The bytes of a version's component, with their room.
@@ -116,6 +140,10 @@ impl CatalogApi<'_> {
             .await?;
         let bytes = usize::try_from(version.bytes).unwrap_or(usize::MAX);
         let charge = self.context.responses().take(bytes).await?;
+        let mut shipped = self.context.shipped().iter();
+        if let Some(shipped) = shipped.find(|it| it.version.digest == version.digest) {
+            return Ok((shipped.component.to_vec(), charge));
+        }
         let query = Query::Component(version.digest.clone());
         let component = self.context.read(GroupId::CATALOG, query);
         Ok((component.await??, charge))
@@ -246,9 +274,4 @@ pub fn check_version(version: &str) -> Result<(), ServiceError> {
     }
     let detail = "a version must be 1 to 64 letters, digits, '.', '_', '+' or '-'";
     Err(ServiceError::problem("version", "invalid_version", detail))
-}
-
-fn find(catalog: &Catalog, name: &Name, version: &str) -> Result<Arc<PluginVersion>, ServiceError> {
-    let found = catalog.plugin(name, version).cloned();
-    found.ok_or_else(|| Refusal::PluginNotFound(format!("{name}@{version}")).into())
 }

@@ -7,6 +7,7 @@ pub(crate) mod idempotency;
 pub(crate) mod leadership;
 pub(crate) mod locate;
 pub(crate) mod part;
+mod plugins;
 mod scope;
 
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ use tokio::sync::watch;
 
 use crate::limits::memory::Admission;
 use crate::limits::quotas::InFlightRequest;
-use crate::{Clock, Entropy, MemoryBudget, Permit, ServiceError};
+use crate::{Clock, Entropy, MemoryBudget, Permit, ServiceError, ShippedPlugin, ShippedPlugins};
 use scope::AccountScope;
 
 /// The handles that every part of the service needs. Cheap to clone.
@@ -53,6 +54,7 @@ struct Budgets {
 struct Node {
     log: Arc<dyn ReplicatedLog>,
     router: Arc<dyn Router>,
+    shipped: ShippedPlugins,
     clock: Clock,
     entropy: Entropy,
     admission: Admission,
@@ -67,6 +69,7 @@ impl Context {
     pub(crate) fn new(
         log: Arc<dyn ReplicatedLog>,
         router: Arc<dyn Router>,
+        shipped: ShippedPlugins,
         clock: Clock,
         entropy: Entropy,
         admission: Admission,
@@ -76,6 +79,7 @@ impl Context {
         let node = Arc::new(Node {
             log,
             router,
+            shipped,
             clock,
             entropy,
             admission,
@@ -163,6 +167,11 @@ impl Context {
             Some(scope) => scope,
             None => &*self.node().router,
         }
+    }
+
+    /// The plugin versions that are part of the binary.
+    pub(crate) fn shipped(&self) -> &'static [ShippedPlugin] {
+        (self.node().shipped)()
     }
 
     /// Collects the log lines of the account's plugins from `reports`.

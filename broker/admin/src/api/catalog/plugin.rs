@@ -12,9 +12,12 @@ use millrace_model::access::{Action, Resource};
 use millrace_model::deployment::Permissions;
 use millrace_model::plugin::{Description, PluginDestination, World};
 use millrace_model::{Name, PluginVersion, limit};
-use millrace_service::{CheckedComponent, PermissionReport, VersionInUse, check_version};
+use millrace_service::{
+    CheckedComponent, PermissionReport, VersionInUse, check_version, is_stored,
+};
 use serde::Serialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::api::reply::{Reply, no_content, ok};
@@ -37,9 +40,11 @@ pub(crate) struct VersionView<'a> {
     name: &'a str,
     /// Version, as uploaded.
     version: &'a str,
-    /// When it was uploaded.
+    /// When it was stored; the start of 1970 if it is not.
     #[schema(format = DateTime)]
     uploaded_at: String,
+    /// False for a shipped version before its first use.
+    is_stored: bool,
     #[serde(flatten)]
     component: ComponentView<'a>,
 }
@@ -119,6 +124,38 @@ pub(crate) struct SummaryView<'a> {
     versions: Vec<&'a str>,
 }
 
+/// A page of the stored plugins, and the shipped ones.
+#[derive(Serialize, ToSchema)]
+#[schema(as = PluginSummaryPage)]
+pub(crate) struct ListView<'a> {
+    /// The plugins that have stored versions.
+    #[schema(value_type = Vec<SummaryView<'a>>)]
+    items: Vec<Box<RawValue>>,
+    /// The value of `after` for the next page; absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    next: Option<String>,
+    /// The versions that need no upload, except those that the account has replaced. Only the first
+    /// page has them.
+    shipped: Vec<ShippedView<'a>>,
+}
+
+/// A plugin version that is part of the broker.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ShippedPlugin)]
+pub(crate) struct ShippedView<'a> {
+    /// Name of the plugin.
+    name: &'a str,
+    /// The version.
+    version: &'a str,
+    /// The kind of plugin.
+    world: World,
+    /// A one-sentence description.
+    description: &'a str,
+    /// Whether the account has stored it, which its first use does.
+    is_stored: bool,
+}
+
 /// A plugin with its versions.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Plugin)]
@@ -135,6 +172,7 @@ impl<'a> VersionView<'a> {
             name: version.name.as_str(),
             version: &version.version,
             uploaded_at: rfc3339::text(version.uploaded_at),
+            is_stored: is_stored(version),
             component: component(&version.digest, version.bytes, &version.description),
         }
     }
@@ -179,7 +217,7 @@ pub(crate) async fn list(call: Call) -> Reply {
     let catalog = call.service().catalog();
     let plugins = catalog.plugins(call.principal, query.span()).await?;
     let page = page::by_name(
-        &plugins,
+        &plugins.stored,
         query.limit(),
         |plugin| &plugin.name,
         |plugin| SummaryView {
@@ -191,7 +229,18 @@ pub(crate) async fn list(call: Call) -> Reply {
                 .collect(),
         },
     );
-    Ok(ok(&page))
+    let shipped = plugins.shipped.iter().map(|version| ShippedView {
+        name: version.name.as_str(),
+        version: &version.version,
+        world: version.description.world,
+        description: &version.description.description,
+        is_stored: is_stored(version),
+    });
+    Ok(ok(&ListView {
+        items: page.items,
+        next: page.next,
+        shipped: shipped.collect(),
+    }))
 }
 
 /// Shows a plugin with its versions.

@@ -1,0 +1,55 @@
+//! The plugins that are part of the binary. They are embedded in this crate, on which no other
+//! depends, so that a rebuilt component recompiles little.
+
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use millrace_model::plugin::Description;
+use millrace_model::{Name, limit};
+use millrace_service::ShippedPlugin;
+use serde::Deserialize;
+
+/// The descriptions of the components, which would otherwise have to be compiled to be listed.
+const MANIFEST: &str = include_str!("../../../../plugins/shipped.json");
+
+macro_rules! components {
+    ($($name:literal),*) => {
+        [$(($name, {
+            const BYTES: &[u8] =
+                include_bytes!(concat!("../../../../plugins/guests/dist/", $name, ".wasm"));
+            // The first use stores a component with a single command.
+            const _: () = assert!(BYTES.len() <= limit::COMPONENT_PART_BYTES);
+            BYTES
+        })),*]
+    };
+}
+
+static COMPONENTS: &[(&str, &[u8])] = &components!(
+    "attribute-filler",
+    "content-router",
+    "event-counter",
+    "field-redactor"
+);
+
+#[derive(Deserialize)]
+struct Entry {
+    name: Name,
+    version: String,
+    description: Description,
+}
+
+/// The shipped versions, by name.
+pub(super) fn plugins() -> &'static [ShippedPlugin] {
+    static PLUGINS: LazyLock<Vec<ShippedPlugin>> = LazyLock::new(|| {
+        let entries: Vec<Entry> = serde_json::from_str(MANIFEST).expect("a test generates it");
+        entries.into_iter().map(with_component).collect()
+    });
+    &PLUGINS
+}
+
+fn with_component(entry: Entry) -> ShippedPlugin {
+    let found = COMPONENTS.iter().find(|it| it.0 == entry.name.as_str());
+    let (_, component) = found.expect("each plugin of the manifest is in COMPONENTS");
+    let component = Bytes::from_static(component);
+    ShippedPlugin::new(entry.name, entry.version, entry.description, component)
+}

@@ -1,0 +1,69 @@
+//! The plugin versions that are part of the binary. An account can use one as if it were in its
+//! catalog, and the first use stores it there.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::plugin::Description;
+use millrace_model::{Name, PluginVersion, Timestamp};
+use sha2::{Digest as _, Sha256};
+
+/// The `uploaded_at` of a version that is not stored. The catalog sets the real time.
+const NOT_STORED: Timestamp = Timestamp(0);
+
+/// The largest edit distance at which a name counts as a misspelling.
+const TYPOS_MAX: usize = 2;
+
+/// Returns the shipped versions. A function, so that a broker that uses none never reads them.
+pub type ShippedPlugins = fn() -> &'static [ShippedPlugin];
+
+/// A plugin version with its component.
+#[derive(Debug)]
+pub struct ShippedPlugin {
+    /// The version as it would be stored.
+    pub version: Arc<PluginVersion>,
+    /// The component, of at most [`millrace_model::limit::COMPONENT_PART_BYTES`].
+    pub component: Bytes,
+}
+
+impl ShippedPlugin {
+    /// `description` must be what the component says of itself: it is stored unchecked.
+    #[must_use]
+    pub fn new(name: Name, version: String, description: Description, component: Bytes) -> Self {
+        let digest = Sha256::digest(&component);
+        let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+        let version = Arc::new(PluginVersion {
+            name,
+            version,
+            digest: format!("sha256:{hex}"),
+            bytes: component.len() as u64,
+            uploaded_at: NOT_STORED,
+            description,
+        });
+        Self { version, component }
+    }
+
+    /// `NAME@VERSION`.
+    pub(crate) fn label(&self) -> String {
+        format!("{}@{}", self.version.name, self.version.version)
+    }
+
+    /// Whether this is the version with this name and number.
+    pub(crate) fn is(&self, name: &Name, version: &str) -> bool {
+        self.version.name == *name && self.version.version == version
+    }
+
+    /// Whether someone who wrote `name` may have meant this plugin.
+    pub(crate) fn resembles(&self, name: &str) -> bool {
+        let (own, name) = (self.version.name.as_str(), name.to_ascii_lowercase());
+        // Every short name is within two edits of `jq`.
+        let typos = TYPOS_MAX.min(own.len() / 4);
+        strsim::damerau_levenshtein(own, &name) <= typos || own.split('-').any(|word| word == name)
+    }
+}
+
+/// Whether a version is in the catalog, unlike a shipped one before its first use.
+#[must_use]
+pub fn is_stored(version: &PluginVersion) -> bool {
+    version.uploaded_at != NOT_STORED
+}
