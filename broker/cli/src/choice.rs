@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::client::Endpoint;
-use crate::{failure, output};
+use crate::{failure, output, shipped};
 
 /// JSON given in place (`{"a": 1}`) or as the name of a file that holds it.
 #[derive(Debug, Clone, Serialize)]
@@ -74,7 +74,7 @@ impl FromStr for Start {
     }
 }
 
-/// A plugin's version, written `NAME@VERSION`.
+/// A plugin's version, written `NAME@VERSION`. The name of a shipped plugin is enough.
 #[derive(Debug, Clone)]
 pub(crate) struct PluginVersion {
     pub(crate) name: String,
@@ -85,12 +85,9 @@ impl PluginVersion {
     pub(crate) fn endpoint(&self) -> Endpoint {
         Endpoint::of(["v1", "plugins", &self.name, "versions", &self.version])
     }
-}
 
-impl FromStr for PluginVersion {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
+    /// Requires the version, also of a shipped plugin.
+    pub(crate) fn exact(text: &str) -> Result<Self, String> {
         match text.split_once('@') {
             Some((name, version)) if !name.is_empty() && !version.is_empty() => Ok(Self {
                 name: name.to_owned(),
@@ -98,6 +95,20 @@ impl FromStr for PluginVersion {
             }),
             _ => Err("expected NAME@VERSION, such as order-router@1.2.0".to_owned()),
         }
+    }
+}
+
+impl FromStr for PluginVersion {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let Some(version) = shipped::version(text) else {
+            return Self::exact(text);
+        };
+        // The user may have uploaded later versions under this name.
+        failure::note(&format!("using {text}@{version}, the shipped version"));
+        let name = text.to_owned();
+        Ok(Self { name, version })
     }
 }
 

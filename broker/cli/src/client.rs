@@ -1,6 +1,7 @@
 //! The HTTP client of the command line: one keep-alive connection to one broker.
 
 mod answer;
+mod compiling;
 mod connection;
 mod download;
 mod endpoint;
@@ -21,7 +22,7 @@ use hyper::{Method, Request, Uri};
 use millrace_trust::{ClientTls, Proxy};
 use serde::Serialize;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 pub use answer::Answer;
 pub use download::Download;
@@ -33,8 +34,7 @@ pub use payload::Payload;
 use crate::failure::{Problem, Usage};
 use crate::output::Verbatim;
 
-/// How long an answer may take: the longest long poll is 30 seconds, a large component compiles for
-/// 10 or more.
+/// How long a response may take, unless a plugin is compiled: the longest long poll is 30 seconds.
 const ANSWER_MAX: Duration = Duration::from_secs(120);
 
 /// A client of one broker. Requests go one after the other over one connection, which is made at
@@ -272,7 +272,7 @@ impl Client {
         Err(Problem::read(answer.status.as_u16(), &answer.body).into())
     }
 
-    /// Any request, and the answer whatever its status.
+    /// Any request, and the answer whatever its status. Waits while the broker compiles a plugin.
     ///
     /// # Errors
     /// When the broker cannot be reached, or a header is malformed.
@@ -283,21 +283,45 @@ impl Client {
         headers: &[(&str, &str)],
         body: Payload,
     ) -> Result<Answer> {
-        let request = self.request(method, &endpoint, headers, body)?;
+        let (bytes, upload) = body.parts();
+        let request = self.request(method.clone(), &endpoint, headers, body)?;
         if let Some(handler) = &self.local {
             return Ok(local::exchange(handler, request).await);
         }
+        let answer = if compiling::may_compile(&method, &endpoint, &bytes) {
+            compiling::with_progress(upload, self.round_trip(request, compiling::TIMEOUT)).await?
+        } else {
+            self.round_trip(request, ANSWER_MAX).await?
+        };
+        if !compiling::is_unfinished(&answer) {
+            return Ok(answer);
+        }
+        let repeated = async {
+            loop {
+                sleep(compiling::RETRY_INTERVAL).await;
+                let body = Payload::bytes(bytes.clone());
+                let request = self.request(method.clone(), &endpoint, headers, body)?;
+                let answer = self.round_trip(request, compiling::TIMEOUT).await?;
+                if !compiling::is_unfinished(&answer) {
+                    return Ok(answer);
+                }
+            }
+        };
+        compiling::with_progress(None, repeated).await
+    }
+
+    async fn round_trip(&mut self, request: Request<Payload>, limit: Duration) -> Result<Answer> {
         let mut connection = self.connected().await?;
         let talk = async {
             let response = connection.send_request(request).await?;
             let (head, body) = response.into_parts();
             Ok::<_, hyper::Error>(Answer::new(&head, body.collect().await?.to_bytes()))
         };
-        let answer = timeout(ANSWER_MAX, talk).await.with_context(|| {
+        let answer = timeout(limit, talk).await.with_context(|| {
             format!(
                 "{} did not respond within {} seconds",
                 self.url(),
-                ANSWER_MAX.as_secs()
+                limit.as_secs()
             )
         })?;
         self.connection = Some(connection);

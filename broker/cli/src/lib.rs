@@ -43,6 +43,7 @@ mod resource_policy;
 pub mod response;
 mod schedule;
 mod settle;
+mod shipped;
 mod silence;
 mod subscription;
 mod team;

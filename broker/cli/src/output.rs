@@ -6,7 +6,6 @@ mod verbatim;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
-use std::time::Duration;
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -20,9 +19,6 @@ use serde_json::value::RawValue;
 pub(crate) use escape::harmless;
 pub use escape::{one_line, safe_json};
 pub(crate) use verbatim::{Verbatim, compact, indented, inexact_number};
-
-/// How often a progress bar moves while nothing else does.
-const TICK: Duration = Duration::from_millis(100);
 
 /// Longest text of a table's cell, in characters; JSON output shows everything.
 const CELL_CHARS_MAX: usize = 160;
@@ -208,32 +204,6 @@ pub fn progress(length: u64, unit: &str, verb: &'static str) -> ProgressBar {
     ProgressBar::new(length)
         .with_style(style)
         .with_message(verb)
-}
-
-/// Waits for the answer to a request that moves a progress bar. Once the body is sent, the bar
-/// becomes a spinner with `verb` and the elapsed time.
-pub async fn answered<T>(
-    bar: &ProgressBar,
-    verb: &'static str,
-    answer: impl Future<Output = T>,
-) -> T {
-    tokio::pin!(answer);
-    loop {
-        tokio::select! {
-            answer = &mut answer => {
-                bar.finish_and_clear();
-                return answer;
-            }
-            () = tokio::time::sleep(TICK) => {
-                if Some(bar.position()) == bar.length() {
-                    let style = ProgressStyle::with_template("{spinner} {msg} {elapsed}");
-                    bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
-                    bar.set_message(verb);
-                    bar.tick();
-                }
-            }
-        }
-    }
 }
 
 /// An empty table, as all commands print them.

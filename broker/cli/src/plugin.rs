@@ -24,7 +24,6 @@ use clap::Subcommand;
 
 use crate::ClientArgs;
 use crate::choice::{PluginVersion, Target};
-use crate::client::Endpoint;
 use crate::client_args::Group;
 use crate::parked::DeprecatedVerb;
 use crate::publish::{self, PublishArgs};
@@ -41,6 +40,7 @@ pub(crate) enum PluginVerb {
     /// Upload a plugin version to the broker
     Push {
         /// Name and version, such as order-router@1.0.0
+        #[arg(value_parser = PluginVersion::exact)]
         plugin: PluginVersion,
         /// Component file [default: build the plugin in the current directory]
         file: Option<PathBuf>,
@@ -48,7 +48,7 @@ pub(crate) enum PluginVerb {
         #[arg(long, value_name = "KEY")]
         sign: Option<PathBuf>,
     },
-    /// List plugins
+    /// List stored and shipped plugins
     List(ListArgs),
     /// Show a plugin, or one version of it
     Show(remote::ShowArgs),
@@ -82,6 +82,7 @@ pub(crate) enum PluginVerb {
     /// Delete a plugin version
     Delete {
         /// Name and version
+        #[arg(value_parser = PluginVersion::exact)]
         plugin: PluginVersion,
     },
     /// Show the log of a plugin version
@@ -91,8 +92,6 @@ pub(crate) enum PluginVerb {
     #[command(flatten)]
     Deprecated(DeprecatedVerb),
 }
-
-const NONE: &str = "there are no plugins; upload one with `millrace plugin push NAME@VERSION FILE`";
 
 /// Runs a `plugin` command.
 pub(crate) async fn run(args: Group<PluginVerb>) -> Result<()> {
@@ -112,11 +111,7 @@ async fn run_remote(client: &ClientArgs, verb: PluginVerb) -> Result<()> {
         PluginVerb::Push { plugin, file, sign } => {
             remote::push(client, out, &plugin, (file, sign)).await
         }
-        PluginVerb::List(list) => {
-            let plugins = Endpoint::of(["v1", "plugins"]);
-            list.run(client, out, plugins, &["name", "versions"], NONE)
-                .await
-        }
+        PluginVerb::List(list) => remote::list(client, out, &list).await,
         PluginVerb::Show(args) => args.run(client, out).await,
         PluginVerb::Check { file } => remote::check(client, out, &file).await,
         PluginVerb::Delete { plugin } => remote::delete(client, out, &plugin).await,

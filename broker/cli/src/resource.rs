@@ -1,6 +1,7 @@
 //! List, show, create, update and delete for named resources, such as topics, queues and users.
 
 mod command;
+mod missing;
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -59,16 +60,25 @@ impl ListArgs {
         columns: &[&str],
         empty: &str,
     ) -> Result<()> {
-        let endpoint = endpoint
+        let page = client.get(self.query(endpoint)).await?;
+        out.items(&page, columns, &self.empty(empty))
+    }
+
+    /// The request for this part of a list.
+    pub(crate) fn query(&self, endpoint: Endpoint) -> Endpoint {
+        endpoint
             .query("prefix", self.prefix.as_ref())
             .query("limit", self.limit)
-            .query("after", self.after.as_ref());
-        let empty = match (&self.prefix, &self.after) {
+            .query("after", self.after.as_ref())
+    }
+
+    /// The message for an empty page; `empty` if the whole list was asked for.
+    pub(crate) fn empty(&self, empty: &str) -> String {
+        match (&self.prefix, &self.after) {
             (Some(prefix), _) => format!("no name begins with {prefix}"),
             (None, Some(name)) => format!("no name comes after {name}"),
             (None, None) => empty.to_owned(),
-        };
-        out.items(&client.get(endpoint).await?, columns, &empty)
+        }
     }
 }
 

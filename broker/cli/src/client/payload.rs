@@ -43,6 +43,11 @@ impl Payload {
         self.progress = Some(progress);
         self
     }
+
+    /// The bytes that are still to be sent, and the progress bar.
+    pub(super) fn parts(&self) -> (Bytes, Option<ProgressBar>) {
+        (self.rest.clone(), self.progress.clone())
+    }
 }
 
 impl Body for Payload {

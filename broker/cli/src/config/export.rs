@@ -7,8 +7,10 @@ use serde_json::Value;
 
 use super::document::{DEFAULT_ACCOUNT, Document};
 use super::listing::{self, ACCOUNTS, SUBSCRIPTIONS, Things};
-use crate::client::Client;
-use crate::failure;
+use crate::client::{Client, Endpoint};
+use crate::{failure, shipped};
+
+const PLUGINS: &str = "these plugins";
 
 /// Reads the configuration of every account that the client may read, or of the one that it has
 /// selected. Also returns a note for each kind of omission.
@@ -29,6 +31,7 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
     let selected = selected.filter(|account| account != DEFAULT_ACCOUNT);
     let mut omissions = Omissions::default();
     omissions.add("", &own);
+    omissions.remove_shipped(client, "").await;
     let mut accounts = BTreeMap::new();
     for account in own[ACCOUNTS].keys() {
         if let Some(selected) = &selected {
@@ -41,7 +44,11 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
         }
         match listing::shown_in(client, account).await {
             Ok(things) => {
-                omissions.add(&format!("{account}:"), &things);
+                let prefix = format!("{account}:");
+                omissions.add(&prefix, &things);
+                let previous = client.replace_account(Some(account.clone()));
+                omissions.remove_shipped(client, &prefix).await;
+                client.replace_account(previous);
                 accounts.insert(account.clone(), listing::settings(things));
             }
             Err(error) if failure::is(&error, "forbidden") => {
@@ -95,8 +102,23 @@ impl Omissions {
             .values()
             .chain(things["topics"].values());
         for plugin in bound.flat_map(plugins) {
-            add("these plugins", &plugin);
+            add(PLUGINS, &plugin);
         }
+    }
+
+    /// Removes the plugin versions of the client's account that every broker has.
+    async fn remove_shipped(&mut self, client: &mut Client, prefix: &str) {
+        let Some(omitted) = self.0.get_mut(PLUGINS) else {
+            return;
+        };
+        let first = Endpoint::of(["v1", "plugins"]).query("limit", Some(1));
+        // Without the permission to list plugins, the note names all of them.
+        let page = client.get(first).await.unwrap_or_default();
+        for plugin in shipped::listed(&page) {
+            let text = |field: &str| plugin[field].as_str().unwrap_or_default();
+            omitted.remove(&format!("{prefix}{}@{}", text("name"), text("version")));
+        }
+        self.0.retain(|_, names| !names.is_empty());
     }
 
     fn notes(self) -> impl Iterator<Item = String> {

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use hyper::Method;
 use millrace_trust::{sign_plugin, text};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{project, sheet};
 use crate::choice::{PluginVersion, Subscription};
@@ -14,9 +14,17 @@ use crate::client::{Answer, Client, Endpoint, Payload};
 
 use crate::failure::{self, Usage};
 use crate::output::{self, Output};
-use crate::resource;
+use crate::resource::{self, ListArgs};
+use crate::shipped;
 
 const VERSION_COLUMNS: [&str; 5] = ["version", "world", "uploaded_at", "bytes", "description"];
+
+const SHIPPED_COLUMNS: [&str; 5] = ["name", "version", "world", "is_stored", "description"];
+
+const SHIPPED: &str = "Shipped with the broker, and stored at first use:";
+
+const NONE: &str =
+    "there are no plugins in the catalog; upload one with `millrace plugin push NAME@VERSION FILE`";
 
 /// What can be done about the users of a version.
 const USERS: &str = "\
@@ -65,11 +73,28 @@ pub(super) async fn upload(
 ) -> Result<Answer> {
     let bytes = text::read_bytes(file)?;
     let bar = output::progress(bytes.len() as u64, "bytes", "uploading");
-    let body = Payload::bytes(bytes).with_progress(bar.clone());
+    let body = Payload::bytes(bytes).with_progress(bar);
     let mut headers = vec![("content-type", "application/wasm")];
     headers.extend(signature.as_deref().map(|it| ("plugin-signature", it)));
-    let answer = client.send(method, endpoint, &headers, body);
-    output::answered(&bar, "compiling on the nodes", answer).await
+    client.send(method, endpoint, &headers, body).await
+}
+
+/// Lists the stored plugins, and below them the shipped ones.
+pub(super) async fn list(client: &mut Client, out: Output, list: &ListArgs) -> Result<()> {
+    let page = client
+        .get(list.query(Endpoint::of(["v1", "plugins"])))
+        .await?;
+    let shipped = shipped::listed(&page);
+    let has_stored = page["items"].as_array().is_some_and(|it| !it.is_empty());
+    let empty = list.empty(NONE);
+    // "No name begins with" would be wrong above a shipped plugin that does.
+    if has_stored || shipped.is_empty() || out.is_json() || empty == NONE {
+        out.items(&page, &["name", "versions"], &empty)?;
+    }
+    if shipped.is_empty() || out.is_json() {
+        return Ok(());
+    }
+    out.headed_rows(SHIPPED, shipped, &SHIPPED_COLUMNS, &page)
 }
 
 #[derive(Debug, Args)]
@@ -88,15 +113,25 @@ impl ShowArgs {
     /// Shows a plugin, one version of it, or what that version may do; or writes its component to a
     /// file.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
-        let version = match self.plugin.parse::<PluginVersion>() {
+        let needs_version = self.wasm.is_some() || self.on.is_some();
+        let version = if needs_version {
+            self.plugin.parse()
+        } else {
+            PluginVersion::exact(&self.plugin)
+        };
+        let version = match version {
             Ok(version) => version,
-            Err(how) if self.wasm.is_some() || self.on.is_some() => {
+            Err(how) if needs_version => {
                 return Err(Usage::new(format!("a version is required: {how}")).into());
             }
             Err(_) => {
-                let answer = client
+                let mut answer = client
                     .get(Endpoint::of(["v1", "plugins", &self.plugin]))
                     .await?;
+                let versions = answer.get_mut("versions").and_then(Value::as_array_mut);
+                for version in versions.into_iter().flatten() {
+                    hide_missing_upload(out, version);
+                }
                 let empty = "the plugin has no versions";
                 return out.rows(&answer, "versions", &VERSION_COLUMNS, empty);
             }
@@ -107,8 +142,19 @@ impl ShowArgs {
                 let asked = json!({"name": version.name, "version": version.version});
                 out.object(&client.post(on.endpoint("permissions"), &asked).await?)
             }
-            (None, None) => out.object(&client.get(version.endpoint()).await?),
+            (None, None) => {
+                let mut shown = client.get(version.endpoint()).await?;
+                hide_missing_upload(out, &mut shown);
+                out.object(&shown)
+            }
         }
+    }
+}
+
+/// In a table, replaces the placeholder date of a shipped version that is not stored.
+fn hide_missing_upload(out: Output, version: &mut Value) {
+    if !out.is_json() && version["is_stored"] == false {
+        version["uploaded_at"] = json!("shipped, not stored");
     }
 }
 

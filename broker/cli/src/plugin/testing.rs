@@ -32,9 +32,10 @@ as one batch and then one at a time. No running broker is needed.
 
 Examples:
   millrace plugin test
-  millrace plugin test country.wasm --cases tests/country.json")]
+  millrace plugin test country.wasm --cases tests/country.json
+  millrace plugin test content-router@1.0.0 --cases rules-test.json")]
 pub(crate) struct TestArgs {
-    /// Plugin directory or component file
+    /// Plugin directory, component file, or shipped plugin
     #[arg(default_value = ".")]
     plugin: PathBuf,
     /// File of test cases; repeatable [default: the plugin's tests/*.json]
@@ -69,10 +70,9 @@ impl TestArgs {
             true => project::built(&self.plugin)?,
             false => self.plugin.clone(),
         };
-        let decided = decide(&component, &files, self.update).await?;
+        let (bytes, decided) = decide(&component, &files, self.update).await?;
         let rows: Vec<_> = decided.iter().map(Verbatim::view).collect();
         let results = rows.iter().map(decode).collect::<Result<Vec<_>>>()?;
-        let bytes = fs::metadata(&component).map_or(0, |file| file.len());
         let json = BTreeMap::from([
             ("bytes", Verbatim::Other(bytes.into())),
             ("results", Verbatim::Array(decided)),
@@ -107,8 +107,12 @@ fn found(folder: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Starts a temporary broker, and runs the component there on the cases of all files. Returns the
-/// result of each case, with the name of its file.
-async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Vec<Verbatim>> {
+/// component's size, and the result of each case with the name of its file.
+async fn decide(
+    component: &Path,
+    files: &[PathBuf],
+    updates: bool,
+) -> Result<(u64, Vec<Verbatim>)> {
     let trials = files.iter().map(|file| trial::read(file));
     let trials = trials.collect::<Result<Vec<_>>>()?;
     let data = TempDir::with_prefix("millrace-test-")
@@ -116,8 +120,8 @@ async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Ve
     let broker = Process::broker(data.path()).await?;
     let mut client = Client::new(broker.url())?;
     process::wait_until_ready(&mut client).await?;
-    let plugin: PluginVersion = "test@0.0.0".parse().map_err(Usage::new)?;
-    remote::upload(&mut client, Method::PUT, plugin.endpoint(), component, None).await?;
+    let plugin = provide(&mut client, component).await?;
+    let bytes = client.get(plugin.endpoint()).await?["bytes"].as_u64();
     let mut decided = Vec::new();
     for (file, cases) in files.iter().zip(trials) {
         let answer = trial::run(&mut client, &plugin, &cases).await;
@@ -135,7 +139,19 @@ async fn decide(component: &Path, files: &[PathBuf], updates: bool) -> Result<Ve
         }
     }
     broker.kill().await?;
-    Ok(decided)
+    Ok((bytes.unwrap_or_default(), decided))
+}
+
+/// Uploads the file `component`. If there is none, it may name a shipped version.
+async fn provide(client: &mut Client, component: &Path) -> Result<PluginVersion> {
+    let name = component.to_str().filter(|_| !component.exists());
+    let name = name.filter(|name| !name.contains('/') && !name.ends_with(".wasm"));
+    if let Some(shipped) = name.and_then(|name| name.parse().ok()) {
+        return Ok(shipped);
+    }
+    let plugin = PluginVersion::exact("test@0.0.0").map_err(Usage::new)?;
+    remote::upload(client, Method::PUT, plugin.endpoint(), component, None).await?;
+    Ok(plugin)
 }
 
 fn summary(component: &Path, bytes: u64, results: &[trial::CaseResult]) -> String {

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use serde_json::Value;
 
-use super::{Collection, Fields, Kind, ListArgs};
+use super::{Collection, Fields, Kind, ListArgs, missing};
 use crate::failure::Usage;
 use crate::{ClientArgs, choice};
 
@@ -62,6 +62,10 @@ impl<R: Resource, V: Verbs> ResourceArgs<R, V> {
             && let Some(topic) = given.get_one::<String>(TOPIC)
         {
             all.endpoint = all.of_topic(topic);
+            if verb == "create" && given.get_flag(CREATE_MISSING) {
+                let fields = R::from_arg_matches(given)?.fields(&Value::Null)?;
+                missing::create(&mut all, topic, &fields).await?;
+            }
         }
         match verb {
             "create" => R::from_arg_matches(given)?.create(&mut all, name).await,
@@ -105,6 +109,7 @@ impl<R: Resource, V: Verbs> Args for ResourceArgs<R, V> {
 
 const TOPIC: &str = "topic";
 const UNSET: &str = "unset";
+const CREATE_MISSING: &str = "create-missing";
 
 fn with_verbs(parent: Command, mut verbs: Vec<Command>, own: &Command) -> Command {
     for verb in own.get_subcommands().cloned() {
@@ -134,7 +139,12 @@ fn standard_verbs(kind: &Kind, options: fn(Command) -> Command) -> Vec<Command> 
         let flag = Arg::new(flag).long(flag).action(ArgAction::SetTrue);
         flag.help(help)
     });
-    let create = options(named("create")).after_help(kind.examples);
+    let missing = kind.is_per_topic.then(|| {
+        let flag = Arg::new(CREATE_MISSING).long(CREATE_MISSING);
+        let help = "Also create the topic and the destinations, if they do not exist";
+        flag.action(ArgAction::SetTrue).help(help)
+    });
+    let create = options(named("create").args(missing)).after_help(kind.examples);
     let update = options(named("update")).after_help(kind.update_examples);
     let list = ListArgs::augment_args(Command::new("list"));
     let is_vowel = kind.noun.starts_with(['a', 'e', 'i', 'o']);

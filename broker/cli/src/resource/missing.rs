@@ -1,0 +1,36 @@
+//! `subscription create --create-missing`: creates the topics and queues that a subscription names.
+
+use anyhow::{Context as _, Result};
+use serde_json::{Value, json};
+
+use super::{Collection, Fields};
+use crate::client::Endpoint;
+
+/// Creates `topic` and the destinations in `fields` with default settings, unless they exist.
+pub(super) async fn create(all: &mut Collection, topic: &str, fields: &Fields) -> Result<()> {
+    // Without a destination the subscription is refused, so nothing is created for it.
+    let Some(to) = fields.0.get("to") else {
+        return Ok(());
+    };
+    let named = to["destinations"].as_object().into_iter();
+    let destinations = named.flat_map(|named| named.values()).chain([to]);
+    let destinations = destinations.filter_map(destination);
+    for (noun, name) in [("topic", topic)].into_iter().chain(destinations) {
+        let endpoint = Endpoint::of(["v1", &format!("{noun}s"), name]);
+        let created = all.client.create(endpoint, &json!({})).await;
+        let created = created.with_context(|| format!("cannot create {noun} {name}"))?;
+        // JSON output is one document: the subscription.
+        if created.is_some() && !all.out.is_json() {
+            all.out
+                .done(&format!("{noun} {name} created"), &Value::Null)?;
+        }
+    }
+    Ok(())
+}
+
+/// The kind and name of a destination, unless it belongs to another account.
+fn destination(to: &Value) -> Option<(&'static str, &str)> {
+    let named = |noun: &'static str| Some((noun, to[noun].as_str()?));
+    let found = named("queue").or_else(|| named("topic"));
+    found.filter(|(_, name)| !name.contains(':'))
+}
