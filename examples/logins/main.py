@@ -7,7 +7,6 @@ import sys
 import time
 import urllib.request
 from collections import Counter
-from pathlib import Path
 
 SERVER = os.environ["MILLRACE_SERVER"]
 USERS = ["ann", "bob", "eve", "Ann", "EVE"]
@@ -22,7 +21,7 @@ SUBSCRIPTIONS = {
 
 def call(method, path, body=None, kind="application/json"):
     """Sends a request, and gives the answer."""
-    data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
+    data = body if body is None else json.dumps(body).encode()
     request = urllib.request.Request(SERVER + path, data, {"content-type": kind}, method=method)
     with urllib.request.urlopen(request, timeout=60) as answer:
         return json.load(answer)
@@ -79,8 +78,6 @@ def ignore_case():
 
 
 def main():
-    component = Path(os.environ["PLUGINS"], "event-counter.wasm").read_bytes()
-    call("PUT", "/v1/plugins/event-counter/versions/1.0.0", component, "application/wasm")
     call("PUT", LOGINS, {})
     for name, config in SUBSCRIPTIONS.items():
         call("PUT", f"/v1/queues/{name}", {})

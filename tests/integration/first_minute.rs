@@ -119,7 +119,10 @@ fn empty_tables_say_so_in_words() {
     said(&broker, &["topic", "create", "empty"]);
     said(&broker, &["queue", "create", "empty"]);
     let cases: [(&[&str], &str); 6] = [
-        (&["plugin", "list"], "there are no plugins"),
+        (
+            &["plugin", "list", "--prefix", "x"],
+            "no name begins with x",
+        ),
         (&["queue", "list", "--prefix", "x"], "no name begins with x"),
         (
             &["subscription", "list", "empty"],
