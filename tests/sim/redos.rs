@@ -102,11 +102,12 @@ impl Client {
         let start = StartRedo {
             subscription: route.subscriptions[&name(CORRECTED)].id,
             topic: route.topic.id,
-            plugin: PluginBinding {
+            pipeline: PluginBinding {
                 name: name(PLUGIN),
                 version: RIGHT.to_owned(),
                 config: JsonDocument(serde_json::json!({})),
-            },
+            }
+            .into(),
             is_dry: false,
             from,
             to,

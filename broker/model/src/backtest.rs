@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::decimal::Decimal;
-use crate::deployment::Candidate;
+use crate::deployment::{Candidate, Candidates};
 use crate::digest::{self, Digest};
 use crate::score::Both;
 
@@ -20,7 +20,13 @@ pub use task::{BacktestTask, BacktestsWanted, LocalBacktests};
 #[serde(deny_unknown_fields)]
 pub struct Backtest {
     /// The candidate plugin version.
-    pub plugin: Candidate,
+    #[serde(default)]
+    #[schema(nullable = false)]
+    pub plugin: Option<Candidate>,
+    /// Instead of `plugin`, a pipeline; empty for no plugin.
+    #[serde(default)]
+    #[schema(nullable = false, max_items = 8)]
+    pub plugins: Option<Vec<Candidate>>,
     /// Number of recent events to compare.
     #[serde(default, deserialize_with = "crate::whole::optional")]
     #[schema(minimum = 1)]
@@ -40,6 +46,12 @@ pub struct Backtest {
 }
 
 impl Backtest {
+    /// The version to compare.
+    #[must_use]
+    pub fn candidates(&self) -> Candidates<'_> {
+        Candidates::of(self.plugin.as_ref(), self.plugins.as_deref())
+    }
+
     /// Whether an event is to be compared.
     #[must_use]
     pub fn takes(&self, sequence: u64) -> bool {
@@ -60,7 +72,7 @@ pub struct BacktestReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub from: Option<String>,
-    /// The plugin version that was compared with it, as `name@version`.
+    /// The version that was compared with it: `name@version`, `a@1 | b@2` for a pipeline, or `none`.
     pub to: String,
     /// The first sequence of the range.
     pub from_sequence: u64,

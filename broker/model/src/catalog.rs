@@ -261,9 +261,7 @@ impl Former {
     pub fn new(topic: TopicId, until: Revision, before: &Subscription) -> Self {
         let mut subscription = before.clone();
         subscription.deployments.clear();
-        let config = &mut subscription.settings.config;
-        let canary = config.canary.as_mut().map(|canary| &mut canary.plugin);
-        for plugin in config.plugin.iter_mut().chain(canary) {
+        for plugin in subscription.settings.config.all_plugins_mut() {
             plugin.config = JsonDocument(serde_json::json!({}));
         }
         Self {

@@ -2,16 +2,15 @@
 //! before.
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
-use crate::document::JsonDocument;
+pub use crate::candidate::{Candidate, Candidates};
 use crate::id::Revision;
-use crate::name::Name;
+use crate::pipeline::{Pipeline, PluginBinding};
 use crate::plugin::{Description, PluginLimits, Wishes, World};
 use crate::problem::Problem;
 use crate::score::{Figures, Guard};
-use crate::subscription::{Canary, PluginBinding};
+use crate::subscription::Canary;
 use crate::time::Timestamp;
 use crate::trail::Actor;
 
@@ -27,8 +26,9 @@ pub struct Deployment {
     pub at: Timestamp,
     /// Who made it; `None` when the broker did, since a guard said so.
     pub by: Option<Actor>,
-    /// The plugin that the change set; `None` if it removed the plugin.
-    pub plugin: Option<PluginBinding>,
+    /// The version that the change set.
+    #[serde(default, rename = "plugin")]
+    pub pipeline: Pipeline,
     /// The canary that the change set; `None` if the subscription has none since.
     pub canary: Option<Canary>,
     /// The reason that was given for the change.
@@ -37,6 +37,9 @@ pub struct Deployment {
     pub score: Option<Figures>,
     /// What happens to the state of the plugin before.
     pub old_state: OldState,
+    /// Whether it is the first one of a subscription that ran without a plugin until then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_no_plugin: bool,
 }
 
 /// What is remembered of a change of plugins.
@@ -66,16 +69,34 @@ pub enum State {
 }
 
 impl Deployment {
+    /// The version from before the deployment at `place` of a history; for a canary, the one that
+    /// kept running beside it. `None` if there was none, or it is no longer in the history.
+    #[must_use]
+    pub fn previous(all: &[Self], place: usize) -> Option<&[PluginBinding]> {
+        let own = &all[place];
+        match place.checked_sub(1) {
+            _ if own.canary.is_some() => Some(&own.pipeline),
+            Some(before) => Some(&all[before].pipeline),
+            None => own.follows_no_plugin.then_some(&[]),
+        }
+    }
+
+    /// The version that is deployed: the canary, if there is one.
+    #[must_use]
+    pub fn deployed(&self) -> &[PluginBinding] {
+        self.canary.as_ref().map_or(&self.pipeline, Canary::stages)
+    }
+
     /// What became of the deployment at `place` of a history, and the deployment that ended it.
     #[must_use]
     pub fn fate(all: &[Self], place: usize) -> (State, Option<&Self>) {
         let (own, later) = (&all[place], &all[place + 1..]);
         let Some(canary) = &own.canary else {
-            let end = later.iter().find(|later| later.plugin != own.plugin);
-            let before = place.checked_sub(1).map(|before| &all[before].plugin);
+            let end = later.iter().find(|later| later.pipeline != own.pipeline);
+            let before = Self::previous(all, place);
             let state = match end {
                 None => State::Promoted,
-                Some(end) if Some(&end.plugin) == before => State::RolledBack,
+                Some(end) if Some(&end.pipeline[..]) == before => State::RolledBack,
                 Some(_) => State::Replaced,
             };
             return (state, end);
@@ -83,14 +104,14 @@ impl Deployment {
         let Some(end) = later.first() else {
             return (State::Running, None);
         };
-        let state = match &end.plugin {
+        let state = match &end.pipeline {
             _ if end.canary.is_some() => State::Replaced,
             // A version that migrates its own state stays deployed if the migration fails.
-            now if canary.migrates && *now == own.plugin && end.old_state.is_kept() => {
+            now if canary.migrates && *now == own.pipeline && end.old_state.is_kept() => {
                 State::RolledBack
             }
-            now if now.as_ref() == Some(&canary.plugin) => State::Promoted,
-            now if *now == own.plugin => State::RolledBack,
+            now if now[..] == *canary.stages() => State::Promoted,
+            now if *now == own.pipeline => State::RolledBack,
             _ => State::Replaced,
         };
         (state, Some(end))
@@ -150,7 +171,13 @@ impl OldState {
 #[serde(deny_unknown_fields)]
 pub struct Deploy {
     /// The plugin to deploy.
-    pub plugin: Candidate,
+    #[serde(default)]
+    #[schema(nullable = false)]
+    pub plugin: Option<Candidate>,
+    /// Instead of `plugin`, a pipeline; empty for no plugin.
+    #[serde(default)]
+    #[schema(nullable = false, max_items = 8)]
+    pub plugins: Option<Vec<Candidate>>,
     /// How it replaces the current version. Default: immediately.
     #[serde(default)]
     pub mode: Mode,
@@ -174,6 +201,12 @@ pub struct Deploy {
 }
 
 impl Deploy {
+    /// The version to deploy.
+    #[must_use]
+    pub fn candidates(&self) -> Candidates<'_> {
+        Candidates::of(self.plugin.as_ref(), self.plugins.as_deref())
+    }
+
     /// The share of events that the version begins with; `None` when it takes the place of the
     /// present one for good.
     ///
@@ -244,6 +277,24 @@ impl Permissions {
         }
     }
 
+    /// What two stages of a pipeline may do together.
+    #[must_use]
+    pub fn union(mut self, other: Self) -> Self {
+        let is_free = |it: &Self| it.world != World::Filter && it.destinations.is_empty();
+        match is_free(&self) || is_free(&other) {
+            true => self.destinations.clear(),
+            false => merge(&mut self.destinations, other.destinations),
+        }
+        self.world = self.world.max(other.world);
+        merge(&mut self.imports, other.imports);
+        if let Some(attributes) = other.attributes {
+            merge(self.attributes.get_or_insert_default(), attributes);
+        }
+        self.data = self.data.max(other.data);
+        self.migrates |= other.migrates;
+        self
+    }
+
     /// The same, with what `present` may not do.
     #[must_use]
     pub fn compared_with(mut self, present: &Self) -> Self {
@@ -278,43 +329,22 @@ impl Permissions {
     }
 }
 
+fn merge(own: &mut Vec<String>, mut others: Vec<String>) {
+    others.retain(|one| !own.contains(one));
+    own.append(&mut others);
+}
+
 fn add_missing(added: &mut Vec<String>, kind: &str, own: &[String], others: &[String]) {
     let missing = own.iter().filter(|one| !others.contains(one));
     added.extend(missing.map(|one| format!("{kind}:{one}")));
 }
 
-/// A plugin version for a subscription.
-#[derive(Clone, Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Candidate {
-    /// Name of the plugin.
-    #[schema(value_type = String)]
-    pub name: Name,
-    /// Version of the plugin.
-    pub version: String,
-    /// Its configuration; when absent, that of the subscription if it has a version of the same
-    /// plugin, else `{}`.
-    #[serde(default)]
-    pub config: Option<JsonDocument>,
-}
-
-impl Candidate {
-    /// The plugin for a subscription that has `present` now.
-    #[must_use]
-    pub fn binding(self, present: Option<&PluginBinding>) -> PluginBinding {
-        let own = present.filter(|own| own.name == self.name);
-        let config = self.config.or_else(|| own.map(|own| own.config.clone()));
-        PluginBinding {
-            name: self.name,
-            version: self.version,
-            config: config.unwrap_or_else(|| JsonDocument(Value::Object(Map::new()))),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
+    use crate::document::JsonDocument;
 
     fn permissions(world: World, lists: [&[&str]; 3], data: bool) -> Permissions {
         let texts = |list: &[&str]| list.iter().map(|text| (*text).to_owned()).collect();
@@ -368,23 +398,19 @@ mod tests {
             version: version.to_owned(),
             config: JsonDocument(Value::Null),
         };
-        let canary = |version: &str| Canary {
-            plugin: binding(version),
-            share_percent: 10,
-            guard: Guard::default(),
-            migrates: false,
-        };
+        let canary = |version: &str| Canary::new(binding(version).into(), 10, Guard::default());
         let numbered = (1..).zip(all);
         let deployment = |(number, (plugin, other)): (u64, &(&str, Option<&str>))| Deployment {
             number,
             revision: Revision(number),
             at: Timestamp(number),
             by: None,
-            plugin: Some(binding(plugin)),
+            pipeline: binding(plugin).into(),
             canary: other.map(canary),
             reason: None,
             score: None,
             old_state: OldState::Keep,
+            follows_no_plugin: false,
         };
         numbered.map(deployment).collect()
     }

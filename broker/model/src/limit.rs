@@ -253,6 +253,12 @@ pub const PARK_DETAIL_BYTES_MAX: usize = 1_024;
 /// Most destinations that one subscription declares.
 pub const DESTINATIONS_MAX: usize = 256;
 
+/// Most stages of a pipeline.
+pub const PIPELINE_STAGES_MAX: usize = 8;
+
+/// Most outputs of one event that a stage of a pipeline passes to the next one.
+pub const PIPELINE_OUTPUTS_MAX: usize = 1_000;
+
 /// Largest configuration document of one plugin binding, in bytes.
 pub const PLUGIN_CONFIG_BYTES_MAX: usize = 256 * 1024;
 

@@ -8,7 +8,7 @@ use crate::cursor::Obstacle;
 use crate::encoding::json_text;
 use crate::id::{QueueId, TopicId};
 use crate::job::{JobState, long_job};
-use crate::subscription::PluginBinding;
+use crate::pipeline::Pipeline;
 use crate::time::Timestamp;
 
 /// Sequences of changed events that a redo tells of.
@@ -23,9 +23,9 @@ pub struct RedoTask {
     pub id: u64,
     /// The topic of the subscription.
     pub topic: TopicId,
-    /// The plugin that decides now, under its full name.
+    /// The plugins that decide now, under their full names.
     #[serde(with = "json_text")]
-    pub plugin: PluginBinding,
+    pub pipeline: Pipeline,
     /// Whether it only counts what it would change.
     pub is_dry: bool,
     /// The first event.

@@ -1,4 +1,4 @@
-//! Subscriptions: topic → optional filter → optional plugin → one or several destinations.
+//! Subscriptions: topic → optional filter → optional plugins → one or several destinations.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use utoipa::ToSchema;
 
 use crate::cursor::{Run, Start};
 use crate::digest::{Digest, Digester};
-use crate::document::JsonDocument;
-use crate::encoding::json_text;
 use crate::event::Event;
 use crate::filter::FilterConfig;
 use crate::labels::Labels;
 use crate::limit;
 use crate::name::Name;
 use crate::notification::Notification;
+pub use crate::pipeline::PluginBinding;
+use crate::pipeline::{Fields, Pipeline};
 use crate::problem::{self, Problem};
 use crate::score::Guard;
 
@@ -32,11 +32,16 @@ pub struct SubscriptionConfig {
     /// The plugin that filters, routes or transforms.
     #[serde(default)]
     pub plugin: Option<PluginBinding>,
+    /// Instead of `plugin`, a pipeline: each plugin gets the outputs of the one before. A list of
+    /// one is stored as `plugin`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, max_items = 8)]
+    pub plugins: Option<Vec<PluginBinding>>,
     /// Another version that handles a share of the events instead of the plugin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub canary: Option<Canary>,
-    /// Maximum WebAssembly instructions per second for the plugin, per node. Publishes above the
+    /// Maximum WebAssembly instructions per second for all plugins, per node. Publishes above the
     /// limit wait up to two seconds, and are then rejected. Default: unlimited.
     #[serde(
         default,
@@ -72,27 +77,18 @@ pub struct SubscriptionConfig {
     pub labels: Labels,
 }
 
-json_text::texts!(PluginBinding);
-
-/// A plugin version with its configuration, as a subscription or a topic uses it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct PluginBinding {
-    /// Name of the plugin.
-    pub name: Name,
-    /// Version of the plugin, as it was uploaded.
-    pub version: String,
-    /// The plugin's configuration document; `{}` when absent.
-    #[serde(default = "empty_object")]
-    pub config: JsonDocument,
-}
-
 /// A plugin version that is tested on a share of the events, or alongside the current one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Canary {
-    /// The version.
-    pub plugin: PluginBinding,
+    /// The version, if it is one plugin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub plugin: Option<PluginBinding>,
+    /// Instead of `plugin`, a pipeline; empty for no plugin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, max_items = 8)]
+    pub plugins: Option<Vec<PluginBinding>>,
     /// The share of the events that it handles, 0 to 100 percent. Events with the same
     /// `partitionkey` are handled by the same version; those without one are assigned by `source`
     /// and `id`. With 0 it is a *shadow*: it runs on every event in the background, and its
@@ -112,6 +108,42 @@ pub struct Canary {
 }
 
 impl Canary {
+    /// A canary that migrates no state.
+    #[must_use]
+    pub fn new(pipeline: Pipeline, share_percent: u8, guard: Guard) -> Self {
+        let (plugin, plugins) = pipeline.into_fields();
+        Self {
+            plugin,
+            plugins,
+            share_percent,
+            guard,
+            migrates: false,
+        }
+    }
+
+    /// The plugins of the version, in order.
+    #[must_use]
+    pub fn stages(&self) -> &[PluginBinding] {
+        self.fields().stages()
+    }
+
+    /// The plugins of the version, for changing them in place.
+    pub fn stages_mut(&mut self) -> impl Iterator<Item = &mut PluginBinding> {
+        self.plugin
+            .iter_mut()
+            .chain(self.plugins.iter_mut().flatten())
+    }
+
+    /// The fields that hold the version.
+    #[must_use]
+    pub fn fields(&self) -> Fields<'_, PluginBinding> {
+        Fields {
+            parent: "/canary",
+            plugin: self.plugin.as_ref(),
+            plugins: self.plugins.as_deref(),
+        }
+    }
+
     /// Whether the canary handles an event. The answer depends on the event alone, and a larger
     /// share has the events of a smaller one.
     #[must_use]
@@ -122,7 +154,9 @@ impl Canary {
             None => [&*event.source, &*event.id],
         };
         let mut digester = Digester::default();
-        digester.row(self.plugin.version.as_bytes(), b"");
+        for stage in self.stages() {
+            digester.row(stage.version.as_bytes(), b"");
+        }
         digester.row(parts[0].as_bytes(), parts[1].as_bytes());
         let Digest([first, second, ..]) = digester.finish();
         let number = u16::from_le_bytes([first, second]);
@@ -137,6 +171,7 @@ impl Canary {
 
     fn problems(&self) -> Vec<Problem> {
         let mut problems = problem::below("/canary/guard", self.guard.problems());
+        problems.extend(self.fields().problem(true));
         if self.share_percent > 100 {
             let detail = format!("must be 0 to 100, got {}", self.share_percent);
             problems.push(Problem::new(
@@ -152,24 +187,6 @@ impl Canary {
         }
         problems
     }
-}
-
-impl PluginBinding {
-    /// What is wrong with the binding, which stands at `pointer`, before anybody asks the plugin.
-    #[must_use]
-    pub fn problem(&self, pointer: &str) -> Option<Problem> {
-        let most = limit::PLUGIN_CONFIG_BYTES_MAX;
-        let pointer = format!("{pointer}/config");
-        if self.config.0.to_string().len() > most {
-            let detail = format!("must be at most {most} bytes");
-            return Some(Problem::new(pointer, "out_of_range", detail));
-        }
-        self.config.depth_problem(&pointer)
-    }
-}
-
-fn empty_object() -> JsonDocument {
-    JsonDocument(serde_json::json!({}))
 }
 
 /// Where a subscription delivers.
@@ -249,8 +266,9 @@ impl SubscriptionConfig {
             let detail = format!("must name 1 to {} destinations", limit::DESTINATIONS_MAX);
             problems.push(Problem::new("/to/destinations", "out_of_range", detail));
         }
-        let plugins = self.plugins();
-        problems.extend(plugins.filter_map(|(pointer, plugin)| plugin.problem(pointer)));
+        problems.extend(self.fields().problem(false));
+        let plugins = self.located_plugins();
+        problems.extend(plugins.filter_map(|(pointer, plugin)| plugin.problem(&pointer)));
         if let Some(fuel) = self
             .fuel_per_second
             .filter(|it| *it < limit::FUEL_PER_SECOND_MIN)
@@ -262,11 +280,12 @@ impl SubscriptionConfig {
         let notification = self.notification.as_deref().into_iter();
         problems.extend(notification.flat_map(Notification::problems));
         problems.extend(self.labels.problems());
-        if self.canary.is_some() && self.plugin.is_none() {
-            let detail = "a canary requires a plugin that handles the other events";
+        let has_plugins = self.all_plugins().next().is_some();
+        if self.canary.is_some() && !has_plugins {
+            let detail = "neither the subscription nor its canary has a plugin";
             problems.push(Problem::new("/canary", "invalid_value", detail));
         }
-        if self.unmatched && self.plugin.is_some() {
+        if self.unmatched && has_plugins {
             let detail = "an `unmatched` subscription cannot have a plugin: send to a topic \
                  whose subscriptions have one";
             problems.push(Problem::new("/plugin", "conflicting_settings", detail));
@@ -306,26 +325,68 @@ impl SubscriptionConfig {
         problems
     }
 
-    /// All plugins that the subscription uses, each with its place in the configuration.
-    pub fn plugins(&self) -> impl Iterator<Item = (&'static str, &PluginBinding)> {
-        let plugin = self.plugin.iter().map(|plugin| ("/plugin", plugin));
-        let canary = self.canary.iter();
-        plugin.chain(canary.map(|canary| ("/canary/plugin", &canary.plugin)))
+    /// The plugins of the current version, in order.
+    #[must_use]
+    pub fn stages(&self) -> &[PluginBinding] {
+        self.fields().stages()
     }
 
-    /// The plugin that takes over as soon as it has migrated the state.
+    /// The fields that hold the current version.
     #[must_use]
-    pub fn migration(&self) -> Option<&PluginBinding> {
+    pub fn fields(&self) -> Fields<'_, PluginBinding> {
+        Fields {
+            parent: "",
+            plugin: self.plugin.as_ref(),
+            plugins: self.plugins.as_deref(),
+        }
+    }
+
+    /// Replaces the current version.
+    pub fn set_pipeline(&mut self, pipeline: Pipeline) {
+        (self.plugin, self.plugins) = pipeline.into_fields();
+        self.plugins.take_if(|stages| stages.is_empty());
+    }
+
+    /// Brings both versions into their stored form, in which equal versions have equal fields.
+    pub fn normalize(&mut self) {
+        self.set_pipeline(self.stages().into());
+        if let Some(canary) = &mut self.canary {
+            (canary.plugin, canary.plugins) = Pipeline::from(canary.stages()).into_fields();
+        }
+    }
+
+    /// The plugins of the current version and of the canary.
+    pub fn all_plugins(&self) -> impl Iterator<Item = &PluginBinding> {
+        let canary = self.canary.iter().flat_map(Canary::stages);
+        self.stages().iter().chain(canary)
+    }
+
+    /// As [`Self::all_plugins`], for changing them in place.
+    pub fn all_plugins_mut(&mut self) -> impl Iterator<Item = &mut PluginBinding> {
+        let canary = self.canary.iter_mut().flat_map(Canary::stages_mut);
+        let listed = self.plugins.iter_mut().flatten();
+        self.plugin.iter_mut().chain(listed).chain(canary)
+    }
+
+    /// As [`Self::all_plugins`], each with its JSON Pointer.
+    pub fn located_plugins(&self) -> impl Iterator<Item = (String, &PluginBinding)> {
+        let canary = self.canary.iter().flat_map(|it| it.fields().located());
+        self.fields().located().chain(canary)
+    }
+
+    /// The version that takes over as soon as it has migrated the state.
+    #[must_use]
+    pub fn migration(&self) -> Option<&[PluginBinding]> {
         let canary = self.canary.as_ref().filter(|canary| canary.migrates);
-        canary.map(|canary| &canary.plugin)
+        canary.map(Canary::stages)
     }
 
-    /// The plugin that handles an event.
+    /// The version that handles an event.
     #[must_use]
-    pub fn plugin_for(&self, event: &Event) -> Option<&PluginBinding> {
+    pub fn stages_for(&self, event: &Event) -> &[PluginBinding] {
         match &self.canary {
-            Some(canary) if canary.takes(event) => Some(&canary.plugin),
-            _ => self.plugin.as_ref(),
+            Some(canary) if canary.takes(event) => canary.stages(),
+            _ => self.stages(),
         }
     }
 }

@@ -92,6 +92,10 @@ pub enum Feature {
     CronSteps,
     /// The policy of a queue or topic can depend on TLS, have exceptions, and deny topics.
     PolicyConditions,
+    /// A subscription, a canary or a redo can have several plugins.
+    Pipelines,
+    /// No plugin is a version: it can be a canary, have one, be restored, and decide in a redo.
+    EmptyPipelines,
     /// A trial can have a stateful version on one side only.
     MixedTrials,
 }
@@ -123,6 +127,8 @@ impl Feature {
             | Self::KeyedRequests
             | Self::CronSteps
             | Self::PolicyConditions
+            | Self::Pipelines
+            | Self::EmptyPipelines
             | Self::MixedTrials
             | Self::BoundedRewind => FormatVersion(2),
         }

@@ -25,17 +25,20 @@ pub(crate) async fn run(
 ) -> Result<Vec<Admitted>, PlanError> {
     let route = routes.get(shared, &request.route, &request.catalog).await?;
     let events: Vec<&Event> = request.events.iter().collect();
-    let Some(binding) = &route.admission else {
+    let Some(chain) = &route.admission else {
         return Ok(iter::repeat_n(Ok(None), events.len()).collect());
     };
     let room = shared.room();
-    let verdicts = decide(binding, &events, (request.accepted_at, None), &room).await?;
+    let verdicts = decide(chain, &events, (request.accepted_at, None), &room).await?;
     let admitted = events.into_iter().zip(verdicts).map(|(event, verdict)| {
         let admitted = follow(event, verdict.said);
-        binding.stats().decided(match admitted {
-            Ok(_) => Word::Delivered,
-            Err(_) => Word::Rejected,
-        });
+        chain.count(
+            0,
+            match admitted {
+                Ok(_) => Word::Delivered,
+                Err(_) => Word::Rejected,
+            },
+        );
         admitted
     });
     Ok(admitted.collect())

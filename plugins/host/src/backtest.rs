@@ -93,14 +93,10 @@ async fn said(
     accepted_at: Timestamp,
     room: &Room<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
-    if let Some(binding) = &route.subscriptions[0].binding {
-        return binding.run(events, accepted_at, room).await;
+    if let Some(chain) = &route.subscriptions[0].chain {
+        return chain.run(events, accepted_at, room).await;
     }
-    let goes_on = |_| Verdict {
-        said: Ok(Decision::Keep(true)),
-        fuel: 0,
-        time: Duration::ZERO,
-    };
+    let goes_on = |_| Verdict::of(Ok(Decision::Keep(true)));
     Ok(events.iter().map(goes_on).collect())
 }
 

@@ -38,6 +38,21 @@ pub(crate) struct Verdict {
     pub(crate) fuel: u64,
     /// Its part of the time that the call took, waiting included; zero for a failed one.
     pub(crate) time: Duration,
+    /// The index of the last stage that got the event: the one that failed on it or dropped it, if
+    /// one did.
+    pub(crate) stage: usize,
+}
+
+impl Verdict {
+    /// A verdict that used no fuel and no time.
+    pub(crate) fn of(said: Result<Decision, Failure>) -> Self {
+        Self {
+            said,
+            fuel: 0,
+            time: Duration::ZERO,
+            stage: 0,
+        }
+    }
 }
 
 /// One binding. It bounds how many of its calls run and wait at a time: a plugin that never returns
@@ -68,6 +83,9 @@ pub(crate) struct Binding {
     runs: AtomicU64,
     /// The fuel account of the subscription.
     account: Arc<Account>,
+    /// Whether a run waits for fuel. Only the first stage of a pipeline does: a later one that gave
+    /// up would waste the work of those before it, on every attempt.
+    pub(crate) waits_for_fuel: bool,
 }
 
 /// Why a binding has no instance to run.
@@ -111,6 +129,7 @@ impl Binding {
             batch_events: AtomicUsize::new(limits.batch_events_max),
             runs: AtomicU64::new(0),
             account: account.unwrap_or_else(|| Arc::new(Account::new(None))),
+            waits_for_fuel: true,
             shared: Arc::clone(shared),
             plugin,
             version,
@@ -289,7 +308,11 @@ impl Binding {
             Ok(said) => {
                 let fuel = fuel / events.len() as u64;
                 let time = time / u32::try_from(events.len()).unwrap_or(u32::MAX);
-                let verdicts = said.into_iter().map(|said| Verdict { said, fuel, time });
+                let verdicts = said.into_iter().map(|said| Verdict {
+                    fuel,
+                    time,
+                    ..Verdict::of(said)
+                });
                 Ok(Ok(verdicts.collect()))
             }
             Err(CallError::Failed(failure)) => Ok(Err(failure)),
@@ -300,7 +323,7 @@ impl Binding {
     /// Waits until the subscription has used no more instructions than it may.
     async fn settle(&self) -> Result<(), PlanError> {
         let debt = self.account.debt();
-        if debt.is_zero() {
+        if debt.is_zero() || !self.waits_for_fuel {
             return Ok(());
         }
         let most = self.shared.sandbox.limits.binding_wait_max;
@@ -309,11 +332,6 @@ impl Binding {
             true => Ok(()),
             false => Err(PlanError::FuelSpent(self.plugin.clone())),
         }
-    }
-
-    /// The names by which the plugin knows its destinations.
-    pub(crate) fn destinations(&self) -> &[String] {
-        &self.destinations
     }
 
     /// The counters of this plugin version for its subscription.
@@ -433,7 +451,7 @@ impl Binding {
 }
 
 /// The verdict, if there is room for it.
-fn kept(room: &Room<'_>, verdict: Verdict) -> Result<Verdict, PlanError> {
+pub(crate) fn kept(room: &Room<'_>, verdict: Verdict) -> Result<Verdict, PlanError> {
     let said = verdict.said.as_ref();
     let bytes = said.map_or_else(Failure::bytes, Decision::bytes);
     if room.take(size_of::<Verdict>() + bytes)? {
@@ -453,9 +471,8 @@ fn fail_all(
     verdicts: &mut Vec<Verdict>,
 ) -> Result<(), PlanError> {
     for _ in 0..count {
-        let said = Err(failure.clone());
-        let time = Duration::ZERO;
-        verdicts.push(kept(room, Verdict { said, fuel, time })?);
+        let failed = Verdict::of(Err(failure.clone()));
+        verdicts.push(kept(room, Verdict { fuel, ..failed })?);
     }
     Ok(())
 }

@@ -11,7 +11,8 @@ use millrace_model::job::DutyCycle;
 use millrace_model::score::{DeploymentId, Score, Tally};
 use tokio::time::Instant;
 
-use crate::binding::{Binding, Verdict};
+use crate::binding::Verdict;
+use crate::chain::Chain;
 use crate::contract::{AttributeEdit, Output, Payload};
 use crate::edit;
 use crate::instance::Decision;
@@ -22,7 +23,7 @@ use crate::shared::Shared;
 /// The two versions of a deployment.
 pub(crate) struct Comparison {
     /// The version that runs second, only for comparison.
-    other: Arc<Binding>,
+    other: Arc<Chain>,
     /// Whether `other` is the new version, which is then a shadow and decides no events.
     is_shadow: bool,
     score: Counted,
@@ -39,7 +40,7 @@ impl Comparison {
     /// Compares `present` with `new`, which handles no events as a shadow.
     pub(crate) fn new(
         deployment: DeploymentId,
-        (present, new): (&Arc<Binding>, &Arc<Binding>),
+        (present, new): (&Arc<Chain>, &Arc<Chain>),
         is_shadow: bool,
     ) -> Self {
         Self {
@@ -62,7 +63,7 @@ impl Comparison {
     /// `decider` is the version that has decided.
     pub(crate) fn add(
         self: &Arc<Self>,
-        decider: &Arc<Binding>,
+        decider: &Arc<Chain>,
         events: &[&Event],
         verdicts: &[Verdict],
         check: OutputCheck,
@@ -82,7 +83,7 @@ impl Comparison {
         });
     }
 
-    async fn run(&self, decider: &Binding, decided: Decided) {
+    async fn run(&self, decider: &Chain, decided: Decided) {
         let shared: &Shared = &self.other.shared;
         let Ok(_turn) = shared.side_lane.turn.acquire().await else {
             return;
@@ -98,7 +99,7 @@ impl Comparison {
         tokio::time::sleep(DutyCycle::BACKGROUND.pause_after(began.elapsed())).await;
     }
 
-    async fn judge(&self, decider: &Binding, decided: &Decided, others: &[Verdict]) {
+    async fn judge(&self, decider: &Chain, decided: &Decided, others: &[Verdict]) {
         let mut run = Score::default();
         for ((event, own), other) in decided.events.iter().zip(&decided.verdicts).zip(others) {
             let both = if self.is_shadow {

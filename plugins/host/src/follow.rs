@@ -10,7 +10,8 @@ use millrace_model::limit::ROW_BYTES;
 use millrace_model::router::{Explained, PlanError, Rejection, Scope};
 use millrace_model::subscription::OnFailure;
 
-use crate::binding::Verdict;
+use crate::binding::{Binding, Verdict};
+use crate::chain::Chain;
 use crate::contract::Output;
 use crate::draft::Traveller;
 use crate::edit;
@@ -44,9 +45,13 @@ impl Planner<'_> {
 
     /// A subscription whose plugin ran.
     pub(crate) fn follow(&mut self, here: Here<'_>, verdict: Verdict) -> Result<(), PlanError> {
-        let Verdict { said, fuel, time } = verdict;
-        let here = Here { fuel, ..here };
-        match said {
+        let (fuel, stage) = (verdict.fuel, verdict.stage);
+        let here = Here {
+            fuel,
+            stage,
+            ..here
+        };
+        match verdict.said {
             Ok(Decision::Keep(true)) => self.send(here, Vec::new()),
             Ok(Decision::To(names)) if !names.is_empty() => self.send(here, names),
             Ok(Decision::Outputs(outputs)) if !outputs.is_empty() => {
@@ -55,13 +60,18 @@ impl Planner<'_> {
             Ok(Decision::Handled(outputs, writes)) => {
                 self.drafts[here.traveller.index].remember(&self.room, writes)?;
                 let said = Ok(Decision::Outputs(outputs));
-                self.follow(here, Verdict { said, fuel, time })
+                self.follow(here, Verdict { said, ..verdict })
             }
             Ok(Decision::NoRoom) => {
                 self.drafts[here.traveller.index].end(&self.room, Rejection::PlansTooLarge);
                 Ok(())
             }
-            Ok(_) => self.note(here, Note::of(Word::Dropped, None)),
+            Ok(_) => {
+                let chain = here.chain(&self.request.events);
+                let stage = chain.and_then(|chain| chain.stage_name(stage));
+                let reason = stage.map(|stage| format!("{stage} dropped it"));
+                self.note(here, Note::of(Word::Dropped, reason.as_deref()))
+            }
             Err(failure) => self.fail(here, failure),
         }
     }
@@ -220,9 +230,8 @@ impl Planner<'_> {
     /// Handles a decision that cannot be carried out. If a plugin made it, it is a failure of that
     /// plugin, which its binding has not seen.
     fn fail_output(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
-        let event = here.traveller.event(&self.request.events);
         let counts = failure.code != QUEUE_GONE && !self.is_repeat();
-        if let Some(binding) = here.ready.binding_for(event).filter(|_| counts) {
+        if let Some(binding) = here.binding(&self.request.events).filter(|_| counts) {
             binding.stats().failed(&failure.code);
         }
         self.fail(here, failure)
@@ -230,6 +239,10 @@ impl Planner<'_> {
 
     /// Handles an event that a plugin failed on, as the subscription wants it.
     fn fail(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
+        let failure = match here.chain(&self.request.events) {
+            Some(chain) => chain.blame(here.stage, failure),
+            None => failure,
+        };
         // A failure at a later topic does not undo the state writes of the first plugin.
         let is_first = match &self.request.scope {
             Scope::Follow(own) | Scope::Repeat(own) | Scope::Redrive(own) => {
@@ -288,7 +301,8 @@ impl Planner<'_> {
             here.traveller.payload,
             failure.code,
             failure.detail,
-            here.plugin(&self.request.events),
+            here.binding(&self.request.events)
+                .map(|it| it.plugin.clone()),
         );
         park.fuel = here.fuel;
         let texts =
@@ -320,7 +334,7 @@ impl Planner<'_> {
             }
         }
         if self.request.explain {
-            let plugin = here.plugin(&self.request.events);
+            let plugin = here.chain(&self.request.events).map(|it| it.label.clone());
             let explained = note.explained(here, &self.request.route.topic.name, plugin);
             let draft = &mut self.drafts[here.traveller.index];
             if draft.hold(&self.room, bytes(&explained))? {
@@ -409,11 +423,15 @@ impl<'h> Here<'h> {
         (self.route.topic(), &self.ready.subscription.name)
     }
 
-    /// The plugin version that handles the event.
-    fn plugin(self, events: &[Event]) -> Option<String> {
-        let event = self.traveller.event(events);
-        let binding = self.ready.binding_for(event);
-        binding.map(|binding| binding.plugin.clone())
+    /// The version that handles the event, unless it has no plugin.
+    fn chain(self, events: &[Event]) -> Option<&'h Chain> {
+        let chain = self.ready.chain_for(self.traveller.event(events));
+        chain.map(|chain| &**chain).filter(|it| !it.is_empty())
+    }
+
+    /// The last stage that got the event.
+    fn binding(self, events: &[Event]) -> Option<&'h Binding> {
+        self.chain(events)?.stage(self.stage)
     }
 
     /// Counts what became of an event that a plugin decided.
@@ -421,8 +439,8 @@ impl<'h> Here<'h> {
         if outcome == Word::Filtered || !self.ready.runs_plugin() {
             return;
         }
-        if let Some(binding) = self.ready.binding_for(self.traveller.event(events)) {
-            binding.stats().decided(outcome);
+        if let Some(chain) = self.chain(events) {
+            chain.count(self.stage, outcome);
         }
     }
 }

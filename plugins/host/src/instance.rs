@@ -76,7 +76,8 @@ pub(crate) fn writes_bytes(writes: &[Write]) -> usize {
     bytes.sum()
 }
 
-fn output_bytes(output: &Output) -> usize {
+/// About how much memory an output takes.
+pub(crate) fn output_bytes(output: &Output) -> usize {
     let edits = output.attributes.iter();
     let edits = edits.map(|edit| edit.name.len() + edit.value.as_ref().map_or(0, String::len));
     let data = match &output.payload {

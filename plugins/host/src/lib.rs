@@ -46,6 +46,7 @@ mod batching;
 mod binding;
 mod cache;
 mod cgroup;
+mod chain;
 mod child;
 mod clock;
 mod comparison;

@@ -20,7 +20,8 @@ pub(crate) async fn run(
 ) -> Result<Result<Migrated, Obstacle>, PlanError> {
     let route = routes.get(shared, &request.route, &request.catalog).await?;
     let route = route.with_only(shared, &request.subscription, &request.catalog)?;
-    let binding = route.subscriptions[0].canary.as_ref();
+    let canary = route.subscriptions[0].canary.as_ref();
+    let binding = canary.and_then(|chain| chain.stateful());
     let nobody = || PlanError::Unavailable("there is no plugin version to migrate to".to_owned());
     let binding = binding.ok_or_else(nobody)?;
     let migrated = binding.migrate(&request.old, (request.at, &request.memory));

@@ -37,10 +37,7 @@ impl<'r> Prepared<'r> {
     ) -> Result<Self, Failure> {
         let targets = targets.chosen(&output.to)?;
         let delay_ms = output.delay_ms;
-        if delay_ms.is_some_and(|ms| ms > DURATION_SECONDS_MAX * 1000) {
-            let detail = "the plugin delayed an event by more than 100 years";
-            return Err(Failure::contract(detail));
-        }
+        check_delay(delay_ms)?;
         let changed = if place == 1 && edit::is_untouched(&output) {
             None
         } else {
@@ -85,6 +82,15 @@ impl<'r> Prepared<'r> {
     pub(crate) fn stored_bytes(&self) -> usize {
         self.changed.as_ref().map_or(0, |(_, stored)| stored.len())
     }
+}
+
+/// Refuses a delay that no queue can have.
+pub(crate) fn check_delay(delay_ms: Option<u64>) -> Result<(), Failure> {
+    if delay_ms.is_some_and(|ms| ms > DURATION_SECONDS_MAX * 1000) {
+        let detail = "the plugin delayed an event by more than 100 years";
+        return Err(Failure::contract(detail));
+    }
+    Ok(())
 }
 
 /// Finds out whether a subscription could carry out a decision, without planning it. The guard

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::account::Account;
 
 /// The subscription that a plugin runs for.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Owner {
     pub(crate) topic: String,
     pub(crate) subscription: String,

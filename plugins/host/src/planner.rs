@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::vec;
 
-use crate::binding::{Binding, Verdict};
+use crate::binding::Verdict;
+use crate::chain::{Chain, Run};
 use crate::draft::{Draft, Traveller};
 use crate::outputs::OutputCheck;
 use crate::pace::Pace;
@@ -57,6 +58,8 @@ pub(crate) struct Here<'h> {
     pub(crate) traveller: &'h Traveller,
     /// Instructions that the subscription's plugin used for the event.
     pub(crate) fuel: u64,
+    /// The last stage that got the event ([`Verdict::stage`]).
+    pub(crate) stage: usize,
 }
 
 /// The verdicts of the plugins at one topic, by index of the subscription. Each has the index of
@@ -131,6 +134,7 @@ impl<'p> Planner<'p> {
             ready: &route.subscriptions[0],
             traveller: &Traveller::published(index),
             fuel: 0,
+            stage: 0,
         };
         self.follow(here, verdict)?;
         self.onward.clear();
@@ -222,6 +226,7 @@ impl<'p> Planner<'p> {
                     ready: &route.subscriptions[at],
                     traveller,
                     fuel: 0,
+                    stage: 0,
                 };
                 if !here.ready.runs_plugin() {
                     self.forward(here, &sight)?;
@@ -301,23 +306,23 @@ impl<'p> Planner<'p> {
                     .into_iter()
                     .partition(|place| ready.is_for_canary(event(place))),
             };
-            let run = async |binding: &Option<Arc<Binding>>, places: Vec<usize>, is_shadowed| {
+            let run = async |chain: &Option<Arc<Chain>>, places: Vec<usize>, is_shadowed| {
                 if places.is_empty() {
                     return Ok(Vec::new());
                 }
-                let binding = binding.as_ref().expect("only who has a plugin is asked");
+                let chain = chain.as_ref().expect("only who has a plugin is asked");
                 let events: Vec<&Event> = places.iter().map(event).collect();
                 let with = (request.accepted_at, request.memory.as_ref());
-                let verdicts = decide(binding, &events, with, answers).await?;
+                let verdicts = decide(chain, &events, with, answers).await?;
                 let comparison = ready.comparison.as_ref();
                 if let Some(it) = comparison.filter(|it| it.is_shadow() == is_shadowed)
                     && let Some(check) = check()
                 {
-                    it.add(binding, &events, &verdicts, check);
+                    it.add(chain, &events, &verdicts, check);
                 }
                 Ok::<Vec<_>, PlanError>(places.into_iter().zip(verdicts).collect())
             };
-            let present = run(&ready.binding, own, true);
+            let present = run(&ready.chain, own, true);
             let (mut said, others) = try_join(present, run(&ready.canary, canary, false)).await?;
             if !others.is_empty() {
                 said.extend(others);
@@ -363,25 +368,23 @@ impl<'p> Planner<'p> {
     }
 }
 
-/// Runs a plugin in a span of its own, and repeats the run now and then in the background as an
+/// Runs a version in a span of its own, and repeats the run now and then in the background as an
 /// audit, unless the plugin is stateful.
 pub(crate) async fn decide(
-    binding: &Arc<Binding>,
+    chain: &Chain,
     events: &[&Event],
     (accepted_at, memory): (Timestamp, Option<&Arc<dyn Memory>>),
     answers: &Room<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
-    let span = begin(binding, events.len());
-    if let Some(memory) = memory.filter(|_| binding.is_stateful()) {
-        let run = binding.handle(events, accepted_at, memory, answers);
-        let verdicts = run.instrument(span.clone()).await?;
-        end(&span, &verdicts);
-        return Ok(verdicts);
-    }
-    let run = binding.run(events, accepted_at, answers);
+    let span = begin(chain, events.len());
+    let run = Run {
+        accepted_at,
+        memory,
+        audits: true,
+    };
+    let run = chain.decide(events, run, answers);
     let verdicts = run.instrument(span.clone()).await?;
     end(&span, &verdicts);
-    binding.audit(events, accepted_at, &verdicts);
     Ok(verdicts)
 }
 
@@ -411,11 +414,11 @@ async fn decide_both(
 }
 
 /// The span of a plugin that runs: see [`SPANS`].
-fn begin(binding: &Binding, events: usize) -> Span {
+fn begin(chain: &Chain, events: usize) -> Span {
     info_span!(
         target: SPANS,
         "run",
-        "otel.name" = format!("run {}", binding.plugin),
+        "otel.name" = format!("run {}", chain.label),
         "messaging.batch.message_count" = events,
         "millrace.plugin.fuel" = Empty,
         "error.type" = Empty,

@@ -175,9 +175,8 @@ impl Prepared {
 fn bound(catalog: &Catalog) -> Versions<'_> {
     let bound = catalog.topics.values().flat_map(|route| {
         let subscriptions = route.subscriptions.values();
-        let plugins = subscriptions.flat_map(|one| one.settings.config.plugins());
+        let plugins = subscriptions.flat_map(|one| one.settings.config.all_plugins());
         let admission = route.topic.settings.config.admission.iter();
-        let plugins = plugins.map(|(_, binding)| binding);
         plugins.chain(admission.map(|admission| &admission.plugin))
     });
     bound

@@ -9,11 +9,10 @@ use millrace_model::filter::{Filter, Index, Places};
 use millrace_model::id::{Revision, TopicId};
 use millrace_model::router::PlanError;
 use millrace_model::score::DeploymentId;
-use millrace_model::subscription::PluginBinding;
 use millrace_model::{Event, Name, Notification};
 
 use crate::account::Account;
-use crate::binding::Binding;
+use crate::chain::{Chain, Site};
 use crate::comparison::Comparison;
 use crate::owner::Owner;
 use crate::shared::Shared;
@@ -34,9 +33,10 @@ pub(crate) struct Ready {
     pub(crate) subscription: Arc<Subscription>,
     pub(crate) filter: Option<Arc<Filter>>,
     pub(crate) targets: Targets,
-    pub(crate) binding: Option<Arc<Binding>>,
-    /// The plugin that handles a share of the events, or none as a shadow.
-    pub(crate) canary: Option<Arc<Binding>>,
+    /// The current version; `None` if neither it nor a canary has a plugin.
+    pub(crate) chain: Option<Arc<Chain>>,
+    /// The version that handles a share of the events, or none as a shadow.
+    pub(crate) canary: Option<Arc<Chain>>,
     /// The plugin and its canary, side by side.
     pub(crate) comparison: Option<Arc<Comparison>>,
     /// Counts the decisions about published events.
@@ -60,7 +60,7 @@ pub(crate) struct ReadyRoute {
     /// Finds the subscriptions whose filters may take an event.
     pub(crate) index: Index,
     /// The plugin that admits events to the topic.
-    pub(crate) admission: Option<Arc<Binding>>,
+    pub(crate) admission: Option<Arc<Chain>>,
     /// Whether a plugin decides for any of them.
     pub(crate) has_plugins: bool,
     /// How many events were published.
@@ -290,33 +290,39 @@ impl Ready {
                 subscription: Arc::clone(subscription),
                 filter: before.filter.clone(),
                 targets,
-                binding: before.binding.clone(),
+                chain: before.chain.clone(),
                 canary: before.canary.clone(),
                 comparison: before.comparison.clone(),
                 tally: Arc::default(),
             });
         }
         let account = Arc::new(Account::new(config.fuel_per_second));
-        let bind = |plugin, account: &Arc<Account>| {
+        let bind = |stages, account: &Arc<Account>| {
             let owner = route.map(|route| Owner {
                 topic: route.topic.name.to_string(),
                 subscription: subscription.name.to_string(),
                 account: Arc::clone(account),
             });
-            binding(shared, plugin, catalog, targets.names(), owner)
+            let site = Site {
+                topic: topic.clone(),
+                subscription: subscription.name.clone(),
+                destinations: targets.names(),
+            };
+            Chain::new(shared, catalog, stages, site, owner.as_ref()).map(Arc::new)
         };
-        let binding = config.plugin.as_ref().map(|plugin| bind(plugin, &account));
+        let has_plugins = config.all_plugins().next().is_some();
+        let chain = has_plugins.then(|| bind(config.stages(), &account));
         let canary = config.canary.as_ref().map(|canary| {
             // A shadow has its own account, so that its fuel does not throttle publishes.
             let own = (canary.share_percent == 0).then(|| Arc::new(Account::new(None)));
-            bind(&canary.plugin, own.as_ref().unwrap_or(&account))
+            bind(canary.stages(), own.as_ref().unwrap_or(&account))
         });
-        let (binding, canary) = (binding.transpose()?, canary.transpose()?);
+        let (chain, canary) = (chain.transpose()?, canary.transpose()?);
         Ok(Self {
             subscription: Arc::clone(subscription),
             filter: filter(subscription)?,
-            comparison: comparison(subscription, binding.as_ref(), canary.as_ref()),
-            binding,
+            comparison: comparison(subscription, chain.as_ref(), canary.as_ref()),
+            chain,
             canary,
             targets,
             tally: Arc::default(),
@@ -330,10 +336,10 @@ impl Ready {
     }
 
     /// The plugin version that handles an event.
-    pub(crate) fn binding_for(&self, event: &Event) -> Option<&Arc<Binding>> {
+    pub(crate) fn chain_for(&self, event: &Event) -> Option<&Arc<Chain>> {
         match self.is_for_canary(event) {
             true => self.canary.as_ref(),
-            false => self.binding.as_ref(),
+            false => self.chain.as_ref(),
         }
     }
 
@@ -354,7 +360,7 @@ impl Ready {
 
     /// Whether a plugin decides for the subscription.
     pub(crate) fn runs_plugin(&self) -> bool {
-        self.binding.is_some() && !self.subscription.settings.config.paused
+        self.chain.is_some() && !self.subscription.settings.config.paused
     }
 }
 
@@ -374,36 +380,13 @@ fn filter(subscription: &Subscription) -> Result<Option<Arc<Filter>>, PlanError>
         .map_err(bad)
 }
 
-fn binding(
-    shared: &Arc<Shared>,
-    binding: &PluginBinding,
-    catalog: &Catalog,
-    destinations: Vec<String>,
-    owner: Option<Owner>,
-) -> Result<Arc<Binding>, PlanError> {
-    let Some(version) = catalog.plugin(&binding.name, &binding.version) else {
-        return Err(PlanError::Unavailable(format!(
-            "{}@{} is not in the catalog",
-            binding.name, binding.version
-        )));
-    };
-    let config = binding.config.0.to_string();
-    Ok(Arc::new(Binding::new(
-        shared,
-        Arc::clone(version),
-        config,
-        destinations,
-        owner,
-    )))
-}
-
 /// The plugin that admits events to a topic: the same as `before`, if it did not change.
 fn admission(
     shared: &Arc<Shared>,
     route: &TopicRoute,
     catalog: &Catalog,
     before: Option<&ReadyRoute>,
-) -> Result<Option<Arc<Binding>>, PlanError> {
+) -> Result<Option<Arc<Chain>>, PlanError> {
     let wanted = |route: &TopicRoute| route.topic.settings.config.admission.clone();
     let Some(config) = wanted(route) else {
         return Ok(None);
@@ -417,14 +400,21 @@ fn admission(
         subscription: ADMISSION.to_owned(),
         account: Arc::new(Account::new(None)),
     };
-    binding(shared, &config.plugin, catalog, Vec::new(), Some(owner)).map(Some)
+    let site = Site {
+        topic: route.topic.name.clone(),
+        subscription: route.topic.name.clone(),
+        destinations: Vec::new(),
+    };
+    let stages = std::slice::from_ref(&config.plugin);
+    let chain = Chain::new(shared, catalog, stages, site, Some(&owner))?;
+    Ok(Some(Arc::new(chain)))
 }
 
 /// The plugin of a subscription beside its canary, for the deployment that is open.
 fn comparison(
     subscription: &Subscription,
-    binding: Option<&Arc<Binding>>,
-    canary: Option<&Arc<Binding>>,
+    chain: Option<&Arc<Chain>>,
+    canary: Option<&Arc<Chain>>,
 ) -> Option<Arc<Comparison>> {
     let config = subscription.settings.config.canary.as_ref();
     let config = config.filter(|canary| !canary.migrates)?;
@@ -432,7 +422,7 @@ fn comparison(
         subscription: subscription.id,
         number: subscription.deployments.last()?.number,
     };
-    let both = (binding?, canary?);
+    let both = (chain?, canary?);
     let comparison = Comparison::new(deployment, both, config.is_shadow());
     Some(Arc::new(comparison))
 }

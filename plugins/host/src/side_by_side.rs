@@ -10,7 +10,8 @@ use millrace_model::memory::Memory;
 use millrace_model::router::PlanError;
 use millrace_model::time::Timestamp;
 
-use crate::binding::{Binding, Verdict};
+use crate::binding::Verdict;
+use crate::chain::Chain;
 use crate::comparison::Comparison;
 use crate::instance::Decision;
 use crate::outputs::OutputCheck;
@@ -21,8 +22,8 @@ use crate::room::Room;
 pub(crate) struct SideBySide<'r> {
     ready: &'r Ready,
     /// The version whose state counts.
-    pub(crate) present: &'r Binding,
-    new: &'r Binding,
+    pub(crate) present: &'r Chain,
+    new: &'r Chain,
     comparison: &'r Comparison,
     memory: &'r Arc<dyn Memory>,
     copy: Arc<dyn Memory>,
@@ -40,7 +41,7 @@ impl<'r> SideBySide<'r> {
         let memory = memory?;
         Some(Self {
             ready,
-            present: ready.binding.as_ref().filter(|it| it.is_stateful())?,
+            present: ready.chain.as_ref().filter(|it| it.is_stateful())?,
             new: ready.canary.as_ref()?,
             comparison: ready.comparison.as_ref()?,
             memory,
@@ -53,7 +54,7 @@ impl<'r> SideBySide<'r> {
     /// [`Decision::NoRoom`].
     ///
     /// # Errors
-    /// As [`Binding::handle`].
+    /// As [`Chain::handle`].
     pub(crate) async fn handle(
         &self,
         events: &[&Event],

@@ -119,7 +119,8 @@ fn gone(queue: &Name) -> Failure {
     Failure::new(QUEUE_GONE, format!("queue {queue} does not exist"))
 }
 
-fn unknown(name: &str) -> Failure {
+/// The failure of an output that names an undeclared destination.
+pub(crate) fn unknown(name: &str) -> Failure {
     let name: String = name.chars().take(limit::NAME_BYTES_MAX).collect();
     let detail = format!("the subscription declares no destination {name:?}");
     Failure::new("unknown_destination", detail)

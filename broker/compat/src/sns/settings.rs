@@ -55,6 +55,7 @@ pub(super) fn new(
         filter: None,
         unmatched: false,
         plugin: None,
+        plugins: None,
         canary: None,
         fuel_per_second: None,
         to: Destinations::Queue(queue),

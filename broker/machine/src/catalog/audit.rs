@@ -133,8 +133,8 @@ fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
             };
             let mut to = config.to.iter();
             let reached = to.all(|(_, to)| is_elsewhere(to) || is_there(catalog, to));
-            let mut plugins = config.plugins();
-            let bound = plugins.all(|(_, it)| is_bound(it));
+            let mut plugins = config.all_plugins();
+            let bound = plugins.all(is_bound);
             let name = || within(topic, &subscription.name);
             if !reached || !bound {
                 violations.push(format!(

@@ -87,7 +87,7 @@ impl Changing<'_> {
         }
         let before = before.map(|before| &before.settings.config);
         let is_same = |before: &SubscriptionConfig| {
-            (&before.plugin, &before.canary) == (&config.plugin, &config.canary)
+            (before.stages(), &before.canary) == (config.stages(), &config.canary)
         };
         if before.is_some_and(is_same) {
             return;

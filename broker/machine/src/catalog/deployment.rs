@@ -1,6 +1,7 @@
 //! Which changes of its plugin a subscription remembers.
 
 use millrace_model::deployment::{Cause, Deployment};
+use millrace_model::subscription::Canary;
 use millrace_model::trail::Actor;
 use millrace_model::{SubscriptionConfig, Versioned, limit};
 
@@ -27,11 +28,12 @@ pub(super) fn record(
         revision: settings.version,
         at: settings.updated_at,
         by,
-        plugin: config.plugin.clone(),
+        pipeline: config.stages().into(),
         canary: config.canary.clone(),
         reason: cause.reason,
         score: None,
         old_state: cause.old_state,
+        follows_no_plugin: false,
     });
     let is_full = |all: &[Deployment]| {
         let bytes: usize = all.iter().map(config_bytes).sum();
@@ -46,14 +48,14 @@ pub(super) fn record(
 /// Whether a subscription has the plugin and the canary of its last deployment.
 pub(super) fn is_last(all: &[Deployment], config: &SubscriptionConfig) -> bool {
     match all.last() {
-        Some(last) => (&last.plugin, &last.canary) == (&config.plugin, &config.canary),
-        None => config.plugins().next().is_none(),
+        Some(last) => (&last.pipeline[..], &last.canary) == (config.stages(), &config.canary),
+        None => config.all_plugins().next().is_none(),
     }
 }
 
 fn config_bytes(deployment: &Deployment) -> usize {
-    let canary = deployment.canary.as_ref().map(|canary| &canary.plugin);
-    let plugins = deployment.plugin.iter().chain(canary);
+    let canary = deployment.canary.iter().flat_map(Canary::stages);
+    let plugins = deployment.pipeline.iter().chain(canary);
     plugins
         .map(|plugin| plugin.config.0.to_string().len())
         .sum()

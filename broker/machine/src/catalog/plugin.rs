@@ -92,8 +92,8 @@ impl Changing<'_> {
             return Some(format!("topic {:?}", topic.name));
         }
         let user = self.subscriptions().find(|(_, subscription)| {
-            let mut bindings = subscription.settings.config.plugins();
-            bindings.any(|(_, binding)| is_it(binding))
+            let mut bindings = subscription.settings.config.all_plugins();
+            bindings.any(is_it)
         });
         user.map(|(topic, subscription)| {
             format!("subscription {:?}", within(topic, &subscription.name))

@@ -8,8 +8,8 @@ use millrace_model::command::{Change, Expect};
 use millrace_model::deployment::Cause;
 use millrace_model::subscription::{DestinationRef, PluginBinding};
 use millrace_model::{
-    Catalog, GroupId, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId, limit,
-    row,
+    Catalog, Feature, GroupId, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId,
+    limit, row,
 };
 
 use super::account::Limited;
@@ -45,7 +45,7 @@ impl Changing<'_> {
             });
         }
         self.check_destinations(&route, &config)?;
-        self.check_plugins(config.plugins().map(|(_, plugin)| plugin))?;
+        self.check_plugins(config.all_plugins())?;
         self.check_run(&route, before.as_deref(), &config)?;
         let id = match &before {
             Some(before) => before.id,
@@ -57,7 +57,10 @@ impl Changing<'_> {
         self.tell_run(&route, (id, before.as_deref()), run);
         let history = before.as_ref().map(|before| &before.deployments[..]);
         let history = history.unwrap_or_default();
-        let deployments = deployment::record(history, &settings, self.actor.take(), cause);
+        let mut deployments = deployment::record(history, &settings, self.actor.take(), cause);
+        if let ([], [first]) = (history, &mut deployments[..]) {
+            first.follows_no_plugin = before.is_some() && self.catalog.has(Feature::EmptyPipelines);
+        }
         let subscription = Arc::new(Subscription {
             id,
             name: name.clone(),

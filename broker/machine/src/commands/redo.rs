@@ -199,7 +199,7 @@ impl Machine<dyn Tables> {
         let task = RedoTask {
             id: last.map_or(1, |last| last.id + 1),
             topic: start.topic,
-            plugin: start.plugin,
+            pipeline: start.pipeline,
             is_dry: start.is_dry,
             from: start.from.max(1),
             to: start.to.max(start.from),
@@ -344,7 +344,7 @@ impl Machine<dyn Tables> {
         self.take_back(&corrected)?;
         let places = [&[corrected.payload], own].concat();
         let sent = self.send_missing(&corrected, &places)?;
-        let plugin = format!("{}@{}", task.plugin.name, task.plugin.version);
+        let plugin = task.pipeline.to_string();
         let decisions = Some(corrected.decisions(plugin, sent));
         Ok(Ok(Done { decisions, is_left }))
     }

@@ -166,12 +166,10 @@ fn subscription(to: &[(bool, u8)], plugin: Option<u8>) -> SubscriptionConfig {
         unmatched: false,
         filter: None,
         plugin: plugin.map(binding),
-        canary: plugin.filter(|version| *version > 1).map(|version| Canary {
-            plugin: binding(version - 1),
-            share_percent: 10,
-            guard: Guard::default(),
-            migrates: false,
-        }),
+        plugins: None,
+        canary: plugin
+            .filter(|version| *version > 1)
+            .map(|version| Canary::new(binding(version - 1).into(), 10, Guard::default())),
         fuel_per_second: None,
         to: Destinations::Destinations(to.collect()),
         run: match plugin {

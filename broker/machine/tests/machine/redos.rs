@@ -30,11 +30,12 @@ pub(crate) fn command(
         "start-redo" => Some(Command::StartRedo(StartRedo {
             subscription: subscription(),
             topic: TopicId(line.id(1)),
-            plugin: PluginBinding {
+            pipeline: PluginBinding {
                 name: Name::new("router").unwrap(),
                 version: "2".to_owned(),
                 config: JsonDocument(serde_json::json!({})),
-            },
+            }
+            .into(),
             is_dry: line.words.contains(&"dry"),
             from: line.number("from").unwrap(),
             to: line.number("to").unwrap(),

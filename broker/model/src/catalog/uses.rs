@@ -68,7 +68,7 @@ impl Uses {
     /// Notes a subscription of `topic`.
     pub fn add_subscription(&mut self, topic: &Name, config: &SubscriptionConfig) {
         self.each_tie(topic, config, |ties, to| ties.add(to, topic));
-        for (_, plugin) in config.plugins() {
+        for plugin in config.all_plugins() {
             add(&mut self.plugins, version(plugin));
         }
     }
@@ -76,7 +76,7 @@ impl Uses {
     /// Notes that a subscription of `topic` is gone, or is about to change.
     pub fn remove_subscription(&mut self, topic: &Name, config: &SubscriptionConfig) {
         self.each_tie(topic, config, |ties, to| ties.remove(to, topic));
-        for (_, plugin) in config.plugins() {
+        for plugin in config.all_plugins() {
             remove(&mut self.plugins, &version(plugin));
         }
     }

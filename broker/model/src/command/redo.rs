@@ -8,8 +8,8 @@ use crate::decision::{Decision, Made};
 use crate::encoding::{self, json_text};
 use crate::id::{QueueId, Revision, SubscriptionId, TopicId};
 use crate::limit;
+use crate::pipeline::Pipeline;
 use crate::redo::Corrected;
-use crate::subscription::PluginBinding;
 
 /// Begins a redo. One of a subscription runs at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,9 +18,9 @@ pub struct StartRedo {
     pub subscription: SubscriptionId,
     /// Its topic.
     pub topic: TopicId,
-    /// The plugin that is to decide, under its full name.
+    /// The plugins that are to decide, under their full names.
     #[serde(with = "json_text")]
-    pub plugin: PluginBinding,
+    pub pipeline: Pipeline,
     /// Whether nothing is to be changed.
     pub is_dry: bool,
     /// The first event.

@@ -13,7 +13,7 @@ use crate::outcome::Outcome;
 use crate::plugin::PluginVersion;
 use crate::queue::QueueConfig;
 use crate::schedule::ScheduleConfig;
-use crate::subscription::{Destination, Destinations, PluginBinding, SubscriptionConfig};
+use crate::subscription::{Canary, Destination, Destinations, PluginBinding, SubscriptionConfig};
 use crate::topic::TopicConfig;
 use crate::user::{AccountConfig, CollaboratorConfig, Key, TeamConfig, UserConfig};
 
@@ -185,8 +185,7 @@ impl Names for TopicConfig {
 
 impl Names for SubscriptionConfig {
     fn names(&mut self, change: Change<'_>) {
-        let canary = self.canary.iter_mut().map(|canary| &mut canary.plugin);
-        let plugins = self.plugin.iter_mut().chain(canary);
+        let plugins = self.all_plugins_mut();
         plugins.for_each(|plugin| plugin.names(change));
         let notification = self.notification.iter_mut();
         let dead_letter = notification.flat_map(|it| &mut it.dead_letter);
@@ -200,8 +199,8 @@ impl Names for Deployment {
     fn names(&mut self, change: Change<'_>) {
         let by = self.by.iter_mut().flat_map(|by| &mut by.user);
         by.for_each(|user| change(Role::Any, user));
-        let canary = self.canary.iter_mut().map(|canary| &mut canary.plugin);
-        let plugins = self.plugin.iter_mut().chain(canary);
+        let canary = self.canary.iter_mut().flat_map(Canary::stages_mut);
+        let plugins = self.pipeline.iter_mut().chain(canary);
         plugins.for_each(|plugin| plugin.names(change));
     }
 }

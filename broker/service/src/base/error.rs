@@ -176,6 +176,27 @@ impl ServiceError {
         told.pointer = told.pointer.filter(|pointer| !pointer.is_empty());
         told
     }
+
+    /// Moves the pointers of an error about a plugin from `/plugin` to `place`, where the request
+    /// has that plugin.
+    pub(crate) fn at_plugin(self, place: &str) -> Self {
+        let has_pointers = matches!(
+            self,
+            Self::Problem(_) | Self::Problems(_) | Self::Configuration(_)
+        );
+        if !has_pointers || place == "/plugin" {
+            return self;
+        }
+        let mut told = self.told();
+        let errors = told.errors.iter_mut().map(|error| &mut error.pointer);
+        for pointer in told.pointer.iter_mut().chain(errors) {
+            let rest = pointer.strip_prefix("/plugin");
+            if let Some(rest) = rest.filter(|rest| rest.is_empty() || rest.starts_with('/')) {
+                *pointer = format!("{place}{rest}");
+            }
+        }
+        Refusal::Declined(Box::new(told)).into()
+    }
 }
 
 fn unavailable(cause: &Unavailable) -> &'static str {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::{Subscription, Topic};
-use millrace_model::deployment::{Candidate, Permissions};
+use millrace_model::deployment::{Candidates, Permissions};
+use millrace_model::pipeline::Fields;
 use millrace_model::plugin::World;
 use millrace_model::subscription::{Destinations, PluginBinding};
 use millrace_model::trial::{PluginAnswer, TrialRequest};
@@ -13,6 +14,7 @@ use millrace_model::{Catalog, Event, Name, PluginVersion, Refusal, SubscriptionC
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
+use crate::catalog::pipeline::Proposed;
 use crate::{CatalogApi, Principal, ServiceError};
 
 /// Number of events in the purity check: the maximum for one plugin call.
@@ -73,16 +75,20 @@ impl CatalogApi<'_> {
             .authorize(principal, Action::Get, resource)
             .await
             .ok()?;
-        let wanted = Candidate {
-            name: version.name.clone(),
+        let plugin = PluginBinding {
             version: version.version.clone(),
-            config: None,
+            ..present.clone()
         };
-        let plugin = wanted.binding(Some(present));
+        let wanted = Proposed::of(Fields {
+            parent: "",
+            plugin: Some(&plugin),
+            plugins: None,
+        });
         let to = subscription.map(|own| &own.settings.config.to);
-        let permissions = self.compare_permissions((Some(present), to), &plugin);
+        let stages = std::slice::from_ref(present);
+        let permissions = self.compare_permissions((stages, to), &wanted);
         Some(PermissionReport {
-            permissions: permissions.await.ok()?,
+            permissions: permissions.await.ok()??,
             present: Some(VersionInUse {
                 topic: topic.name.clone(),
                 subscription: subscription.map(|own| own.name.clone()),
@@ -101,59 +107,71 @@ impl CatalogApi<'_> {
         self,
         principal: Principal,
         (topic, name): (&str, &str),
-        wanted: Candidate,
+        wanted: Candidates<'_>,
     ) -> Result<Permissions, ServiceError> {
-        let plugin = Resource::Plugin(wanted.name.as_str());
-        self.auth()
-            .authorize(principal, Action::Use, plugin)
-            .await?;
+        self.authorize_candidates(principal, &wanted).await?;
         let subscription = self.subscription(principal, topic, name).await?;
         let config = &subscription.settings.config;
-        let present = config.plugin.as_ref();
-        let plugin = wanted.binding(present);
-        self.compare_permissions((present, Some(&config.to)), &plugin)
-            .await
-    }
-
-    /// Returns the permissions of `plugin`, compared with those of `present`. `to` is `None` for an
-    /// admission plugin.
-    async fn compare_permissions(
-        self,
-        (present, to): (Option<&PluginBinding>, Option<&Destinations>),
-        plugin: &PluginBinding,
-    ) -> Result<Permissions, ServiceError> {
-        let catalog = self.context.fresh().await?;
-        let wanted = self.check_plugin(&catalog, plugin, to).await?;
-        let is_other =
-            |own: &&PluginBinding| (&own.name, &own.version) != (&plugin.name, &plugin.version);
-        let Some(present) = present.filter(is_other) else {
-            return Ok(wanted);
-        };
-        // If the current version fails its own check, skip the comparison.
-        let present = self.check_plugin(&catalog, present, to).await;
-        Ok(match present {
-            Ok(present) => wanted.compared_with(&present),
-            Err(_) => wanted,
+        let wanted = Proposed::new(&wanted, config.stages())?;
+        let permissions = self.compare_permissions((config.stages(), Some(&config.to)), &wanted);
+        permissions.await?.ok_or_else(|| {
+            let detail = "name at least one plugin: only plugins have permissions";
+            ServiceError::problem("/plugins", "out_of_range", detail)
         })
     }
 
-    /// Returns the plugin's permissions, or fails if it adds any that are not in `accepted`.
+    /// Returns the permissions of all stages of `wanted` together, or `None` if it has no stages.
+    /// Those that new plugin versions add to the permissions of `present` need consent. `to` is
+    /// `None` for an admission plugin.
+    async fn compare_permissions(
+        self,
+        (present, to): (&[PluginBinding], Option<&Destinations>),
+        wanted: &Proposed,
+    ) -> Result<Option<Permissions>, ServiceError> {
+        let catalog = self.context.fresh().await?;
+        let each = self.check_stages(&catalog, wanted, to).await?;
+        let is_new = |stage: &PluginBinding| {
+            let mut present = present.iter();
+            present.all(|own| (&own.name, &own.version) != (&stage.name, &stage.version))
+        };
+        let stages = wanted.pipeline.iter().zip(&each);
+        let new = stages.filter_map(|(stage, own)| is_new(stage).then(|| own.clone()));
+        let new = new.reduce(Permissions::union);
+        let all = each.into_iter().reduce(Permissions::union);
+        let Some(new) = new else {
+            return Ok(all);
+        };
+        let mut granted = Vec::new();
+        for stage in present {
+            // If the current version fails its own check, skip the comparison.
+            match self.check_plugin(&catalog, stage, to).await {
+                Ok(own) => granted.push(own),
+                Err(_) => return Ok(all),
+            }
+        }
+        let granted = granted.into_iter().reduce(Permissions::union);
+        let added = granted.map(|granted| new.compared_with(&granted).added);
+        let added = added.unwrap_or_default();
+        Ok(all.map(|all| Permissions { added, ..all }))
+    }
+
+    /// Returns the permissions of a version, `None` if it has no plugin. Fails if it adds any that
+    /// are not in `accepted`.
     pub(crate) async fn check_consent(
         self,
         config: &SubscriptionConfig,
-        plugin: &PluginBinding,
+        wanted: &Proposed,
         accepted: &[String],
-    ) -> Result<Permissions, ServiceError> {
-        let present = (config.plugin.as_ref(), Some(&config.to));
-        let permissions = self.compare_permissions(present, plugin).await?;
-        let mut added = permissions.added.clone();
+    ) -> Result<Option<Permissions>, ServiceError> {
+        let present = (config.stages(), Some(&config.to));
+        let permissions = self.compare_permissions(present, wanted).await?;
+        let mut added: Vec<_> = permissions.iter().flat_map(|it| it.added.clone()).collect();
         added.retain(|one| !accepted.contains(one));
         if added.is_empty() {
             return Ok(permissions);
         }
-        let (name, version, added) = (&plugin.name, &plugin.version, added.join(", "));
-        let detail =
-            format!("{name}@{version} has permissions that the current version lacks: {added}");
+        let (version, added) = (&wanted.pipeline, added.join(", "));
+        let detail = format!("{version} has permissions that the current version lacks: {added}");
         Err(ServiceError::problem("/accept", "consent_needed", detail))
     }
 
@@ -165,13 +183,28 @@ impl CatalogApi<'_> {
         present: Option<&Subscription>,
         config: &SubscriptionConfig,
     ) -> Result<(), ServiceError> {
-        let own = present.map(|it| it.settings.config.plugins());
-        let own: Vec<_> = own.into_iter().flatten().map(|(_, own)| own).collect();
-        let wanted = config.plugins().map(|(_, binding)| binding);
-        let new: Vec<_> = wanted.filter(|binding| !own.contains(binding)).collect();
-        for binding in new {
-            self.check_purity(principal, topic, Some(&config.to), binding)
-                .await?;
+        let own = present.map(|it| it.settings.config.all_plugins());
+        let own: Vec<_> = own.into_iter().flatten().collect();
+        let wanted = config.located_plugins();
+        let new: Vec<_> = wanted.filter(|(_, it)| !own.contains(it)).collect();
+        for (pointer, binding) in new {
+            let checked = self.check_purity(principal, topic, Some(&config.to), binding);
+            checked.await.map_err(|error| error.at_plugin(&pointer))?;
+        }
+        Ok(())
+    }
+
+    /// Checks the purity of each stage of a version.
+    pub(crate) async fn check_purity_of_stages(
+        self,
+        principal: Principal,
+        topic: &str,
+        to: Option<&Destinations>,
+        version: &Proposed,
+    ) -> Result<(), ServiceError> {
+        for (pointer, stage) in version.located() {
+            let checked = self.check_purity(principal, topic, to, stage);
+            checked.await.map_err(|error| error.at_plugin(pointer))?;
         }
         Ok(())
     }
@@ -248,9 +281,9 @@ fn in_use<'t>(catalog: &'t Catalog, plugin: &Name) -> Option<InUse<'t>> {
     let routes = catalog.topics.values();
     let all = routes.flat_map(|route| {
         let own = route.subscriptions.values();
-        own.filter_map(move |one| {
-            let present = one.settings.config.plugin.as_ref()?;
-            Some((&*route.topic, Some(&**one), present))
+        own.flat_map(move |one| {
+            let stages = one.settings.config.stages().iter();
+            stages.map(move |present| (&*route.topic, Some(&**one), present))
         })
     });
     let own = all.filter(|(.., present)| present.name == *plugin);

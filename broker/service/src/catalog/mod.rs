@@ -6,6 +6,7 @@ pub(crate) mod close;
 pub(crate) mod detach;
 pub(crate) mod effects;
 pub(crate) mod moves;
+pub(crate) mod pipeline;
 pub(crate) mod plugins;
 pub(crate) mod pushes;
 pub(crate) mod queues;

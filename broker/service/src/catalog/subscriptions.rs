@@ -8,12 +8,13 @@ use millrace_model::deployment::{Cause, Permissions};
 use millrace_model::filter::FilterConfig;
 use millrace_model::plugin::World;
 use millrace_model::score::{DeploymentId, Score};
-use millrace_model::subscription::{DestinationRef, Destinations, PluginBinding};
+use millrace_model::subscription::{Canary, DestinationRef, Destinations, PluginBinding};
 use millrace_model::{Catalog, Name, Refusal, Revision, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::error::in_plugin_config;
 use crate::base::lookup;
+use crate::catalog::pipeline::{self, Proposed};
 use crate::{CatalogApi, Precondition, Principal, Put, ServiceError, Span, Subscribed};
 
 impl CatalogApi<'_> {
@@ -136,7 +137,7 @@ impl CatalogApi<'_> {
             .await?;
         self.authorize_destinations(principal, topic.as_str(), config)
             .await?;
-        for (_, binding) in config.plugins() {
+        for binding in config.all_plugins() {
             let plugin = Resource::Plugin(binding.name.as_str());
             self.auth()
                 .authorize(principal, Action::Use, plugin)
@@ -154,8 +155,11 @@ impl CatalogApi<'_> {
             ServiceError::check(problem.into_iter().collect())?;
         }
         let expect = precondition.expect(version(&catalog, topic, name))?;
-        for (_, binding) in config.plugins() {
-            self.check_plugin(&catalog, binding, Some(&config.to))
+        pipeline::check_format(&catalog, config)?;
+        let canary = config.canary.as_ref().map(Canary::fields);
+        let versions = [Some(config.fields()), canary].map(|it| it.map(Proposed::of));
+        for version in versions.iter().flatten() {
+            self.check_stages(&catalog, version, Some(&config.to))
                 .await?;
         }
         check_memory(&catalog, config)?;
@@ -184,9 +188,10 @@ impl CatalogApi<'_> {
         self,
         principal: Principal,
         (topic, name): (Name, Name),
-        (config, cause): (SubscriptionConfig, Cause),
+        (mut config, cause): (SubscriptionConfig, Cause),
         (present, expect): (Option<Arc<Subscription>>, Expect),
     ) -> Result<Put<Subscription>, ServiceError> {
+        config.normalize();
         let ends = present.filter(|it| it.settings.config.canary != config.canary);
         let score = match ends {
             Some(present) => self.score(&present).await,
@@ -285,19 +290,20 @@ fn version(catalog: &Catalog, topic: &Name, name: &Name) -> Option<Revision> {
 /// Refuses settings under which a stateful plugin cannot work: it needs the events in order, each
 /// once.
 fn check_memory(catalog: &Catalog, config: &SubscriptionConfig) -> Result<(), ServiceError> {
-    let described = |plugin: &PluginBinding| {
+    let migrates = |plugin: &PluginBinding| {
         let version = catalog.plugin(&plugin.name, &plugin.version);
-        version.map(|version| &version.description)
+        version.is_some_and(|version| version.description.migrates)
     };
-    let all = config.plugins().filter_map(|(_, plugin)| described(plugin));
-    let all: Vec<_> = all.map(|it| it.world == World::Stateful).collect();
-    let remembers = all.contains(&true);
-    let is_tried = config.canary.as_ref().is_some_and(|it| !it.migrates);
-    let are_alike = config.plugin.is_some() && !all.contains(&false);
-    let migration = config.migration().and_then(described);
+    let present = pipeline::is_stateful(catalog, config.stages());
+    let canary = config.canary.as_ref();
+    let next = canary.is_some_and(|it| pipeline::is_stateful(catalog, it.stages()));
+    let remembers = present || next;
+    let is_tried = canary.is_some_and(|it| !it.migrates);
+    let are_alike = present == next;
+    let migration = config.migration();
     let (pointer, detail) = if remembers && config.run.is_at_publish() {
         ("/run", "a stateful plugin requires `run: from_events`")
-    } else if migration.is_some_and(|it| !it.migrates) {
+    } else if migration.is_some_and(|stages| !stages.iter().any(migrates)) {
         let detail = "the version does not export `migrate`: keep the state as it is, or reset it";
         ("/canary/migrates", detail)
     } else if remembers && is_tried && !are_alike {

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::cursor::Cursor;
 use millrace_model::memory::{Memory, Moved, Scanned};
+use millrace_model::pipeline::label;
 use millrace_model::plugin::World;
 use millrace_model::state::{Entry, Migration, Refusal, Size, Value, Wanted, Write};
-use millrace_model::subscription::PluginBinding;
 use millrace_model::{
     Answer, BoxFuture, GroupId, Query, SubscriptionConfig, SubscriptionId, Timestamp, limit,
 };
@@ -74,9 +74,9 @@ impl Messaging<'_> {
         (route, subscription): (&TopicRoute, &Subscription),
         cursor: Option<&Cursor>,
     ) -> Result<Option<Arc<StepMemory>>, ServiceError> {
-        let plugin = subscription.settings.config.plugin.as_ref();
-        let version = plugin.and_then(|it| catalog.plugin(&it.name, &it.version));
-        if version.is_none_or(|version| version.description.world != World::Stateful) {
+        let stages = subscription.settings.config.stages().iter();
+        let mut versions = stages.filter_map(|it| catalog.plugin(&it.name, &it.version));
+        if versions.all(|version| version.description.world != World::Stateful) {
             return Ok(None);
         }
         let group = route.topic.group;
@@ -385,10 +385,10 @@ impl Memory for StepMemory {
 
 /// Refuses to change a plugin's state while the next plugin migrates it.
 pub(crate) fn check_not_migrating(config: &SubscriptionConfig) -> Result<(), ServiceError> {
-    let Some(PluginBinding { name, version, .. }) = config.migration() else {
+    let Some(version) = config.migration().map(label) else {
         return Ok(());
     };
-    let detail = format!("{name}@{version} is migrating the state: wait until it has taken over");
+    let detail = format!("{version} is migrating the state: wait until it has taken over");
     Err(ServiceError::problem("", "deployment_open", detail))
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::decision::Verdict;
+use millrace_model::pipeline::{self, NO_PLUGIN};
 use millrace_model::plugin_log::{LogPosition, LogQuery};
 use millrace_model::query::KeptEvent;
 use millrace_model::subscription::DestinationRef;
@@ -167,7 +168,10 @@ impl Explainer<'_> {
             let mut made = by_subscription(&decisions);
             let account = self.observe.context.account();
             let redone_by = decisions.redone_by.as_ref();
-            self.redone_by = redone_by.map(|plugin| account.short(plugin).into_owned());
+            self.redone_by = redone_by.map(|label| match label.as_str() {
+                NO_PLUGIN => label.clone(),
+                _ => account.short(label).into_owned(),
+            });
             if at > 0 {
                 self.explain_topics(revision, made, &|_| false).await?;
                 continue;
@@ -309,16 +313,16 @@ impl Explainer<'_> {
             to.push(self.parked_place(made.subscription, sequence).await?);
         }
         let config = subscription.map(|one| &one.settings.config);
-        let plugin = config.and_then(|config| match &self.event {
-            Some(event) => config.plugin_for(event),
-            None => config.plugin.as_ref(),
+        let stages = config.map(|config| match &self.event {
+            Some(event) => config.stages_for(event),
+            None => config.stages(),
         });
-        let plugin = plugin.map(|plugin| format!("{}@{}", plugin.name, plugin.version));
+        let plugin = self.redone_by.clone().or(stages.map(pipeline::label));
         self.explained.push(SubscriptionDecision {
             topic: self.elsewhere(stop),
             name: subscription.map(|one| one.name.clone()),
             outcome: made.outcome,
-            plugin: self.redone_by.clone().or(plugin),
+            plugin: plugin.filter(|label| label != NO_PLUGIN),
             fuel: u64::from(made.fuel) * Decision::FUEL_UNIT,
             edited_bytes: made.edited.map_or(0, |edited| edited.bytes),
             reason: made.reason.or(made.outcome.reason().map(str::to_owned)),

@@ -13,13 +13,15 @@ use std::time::Duration;
 use self::run::Run;
 use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask, BacktestsWanted};
 use millrace_model::catalog::{Subscription, TopicRoute};
+use millrace_model::pipeline::{SEPARATOR, label};
 use millrace_model::plugin::World;
-use millrace_model::subscription::{OnFailure, PluginBinding};
-use millrace_model::{Catalog, Timestamp, Unavailable};
+use millrace_model::subscription::OnFailure;
+use millrace_model::{Catalog, Pipeline, Timestamp, Unavailable};
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
+use crate::catalog::pipeline::Proposed;
 use crate::{Principal, Rollout, ServiceError};
 
 /// How many events are compared when the request does not say it.
@@ -49,21 +51,20 @@ impl Rollout<'_> {
         wanted: Backtest,
     ) -> Result<BacktestTask, ServiceError> {
         self.authorize_backtest(principal, names).await?;
-        let plugin = Resource::Plugin(wanted.plugin.name.as_str());
-        self.auth()
-            .authorize(principal, Action::Use, plugin)
+        let candidates = wanted.candidates();
+        self.catalog()
+            .authorize_candidates(principal, &candidates)
             .await?;
         let catalog = self.context.fresh().await?;
         let (route, present) = lookup::subscription(&catalog, names.0, names.1)?;
-        let own = present.settings.config.plugin.as_ref();
-        let binding = wanted.plugin.clone().binding(own);
-        let to = &present.settings.config.to;
+        let config = &present.settings.config;
+        let proposed = Proposed::new(&candidates, config.stages())?;
         self.catalog()
-            .check_plugin(&catalog, &binding, Some(to))
+            .check_stages(&catalog, &proposed, Some(&config.to))
             .await?;
         let versions = [
-            with_plugin(present, present.settings.config.plugin.clone()),
-            with_plugin(present, Some(binding)),
+            with_pipeline(present, config.stages().into()),
+            with_pipeline(present, proposed.pipeline),
         ];
         // A configuration that cannot be deployed need not be compared.
         ServiceError::check(versions[1].settings.config.problems())?;
@@ -71,7 +72,7 @@ impl Rollout<'_> {
         let report = self.range(route, &wanted).await?;
         let report = BacktestReport {
             from: plugin_of(&versions[0]),
-            to: plugin_of(&versions[1]).unwrap_or_default(),
+            to: label(versions[1].settings.config.stages()),
             ..report
         };
         let begins = (self.context.log().status().node, self.context.clock().now());
@@ -140,10 +141,13 @@ impl Rollout<'_> {
         id: u64,
     ) -> Result<BacktestTask, ServiceError> {
         let task = self.backtest(principal, names, id).await?;
-        let plugin = task.report.to.split('@').next().unwrap_or_default();
-        self.auth()
-            .authorize(principal, Action::Use, Resource::Plugin(plugin))
-            .await?;
+        for stage in task.report.to.split(SEPARATOR) {
+            if let Some((plugin, _)) = stage.split_once('@') {
+                self.auth()
+                    .authorize(principal, Action::Use, Resource::Plugin(plugin))
+                    .await?;
+            }
+        }
         let wanted = (Some(id), Some(self.context.clock().now()));
         one(id, self.ask_backtests(principal, names, wanted).await?)
     }
@@ -260,13 +264,11 @@ fn one(
 }
 
 /// The subscription with a plugin version. It parks on failure, so that failures show in the plan.
-pub(crate) fn with_plugin(
-    present: &Subscription,
-    plugin: Option<PluginBinding>,
-) -> Arc<Subscription> {
+pub(crate) fn with_pipeline(present: &Subscription, pipeline: Pipeline) -> Arc<Subscription> {
     let mut one = present.clone();
     let config = &mut one.settings.config;
-    (config.plugin, config.canary) = (plugin, None);
+    config.set_pipeline(pipeline);
+    config.canary = None;
     (config.paused, config.on_failure) = (false, OnFailure::Park);
     Arc::new(one)
 }
@@ -275,8 +277,8 @@ pub(crate) fn with_plugin(
 fn check_worlds(catalog: &Catalog, versions: &Versions) -> Result<(), ServiceError> {
     let plugins = versions
         .iter()
-        .flat_map(|one| one.settings.config.plugins());
-    let mut found = plugins.filter_map(|(_, it)| catalog.plugin(&it.name, &it.version));
+        .flat_map(|one| one.settings.config.all_plugins());
+    let mut found = plugins.filter_map(|it| catalog.plugin(&it.name, &it.version));
     if found.any(|version| version.description.world == World::Stateful) {
         let detail = "a stateful plugin cannot be compared: try it with `millrace \
                       plugin try`, or in another subscription";
@@ -286,6 +288,6 @@ fn check_worlds(catalog: &Catalog, versions: &Versions) -> Result<(), ServiceErr
 }
 
 fn plugin_of(subscription: &Subscription) -> Option<String> {
-    let plugin = subscription.settings.config.plugin.as_ref()?;
-    Some(format!("{}@{}", plugin.name, plugin.version))
+    let stages = subscription.settings.config.stages();
+    (!stages.is_empty()).then(|| label(stages))
 }

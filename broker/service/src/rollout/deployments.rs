@@ -8,13 +8,15 @@ use std::sync::Arc;
 
 use millrace_model::catalog::Subscription;
 use millrace_model::deployment::{Cause, Deploy, Deployment, Mode, OldState, Permissions};
+use millrace_model::pipeline::label;
 use millrace_model::plugin::World;
 use millrace_model::score::Guard;
 use millrace_model::subscription::{Canary, PluginBinding};
-use millrace_model::{Name, SubscriptionConfig, limit, problem};
+use millrace_model::{Name, Pipeline, SubscriptionConfig, limit, problem};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::precondition::Tag;
+use crate::catalog::pipeline::Proposed;
 use crate::messaging::plugin_state::check_not_migrating;
 use crate::{Precondition, Principal, Rollout, ServiceError};
 
@@ -36,7 +38,7 @@ pub enum DeploymentRef {
 
 impl Rollout<'_> {
     /// Gives a subscription another plugin, version or configuration, or a canary. The rest of its
-    /// configuration stays. Gives also what the version may do.
+    /// configuration stays. Gives also what the version may do, unless it has no plugin.
     ///
     /// # Errors
     /// As [`crate::CatalogApi::put_subscription`]; `subscription_not_found`, `consent_needed`,
@@ -47,14 +49,14 @@ impl Rollout<'_> {
         names: (Name, Name),
         wanted: Deploy,
         precondition: &Precondition,
-    ) -> Result<(Arc<Subscription>, Permissions), ServiceError> {
+    ) -> Result<(Arc<Subscription>, Option<Permissions>), ServiceError> {
         let (topic, name) = (names.0.as_str(), names.1.as_str());
         self.auth()
             .authorize(principal, Action::Put, Resource::Subscription(topic, name))
             .await?;
-        let plugin = Resource::Plugin(wanted.plugin.name.as_str());
-        self.auth()
-            .authorize(principal, Action::Use, plugin)
+        let candidates = wanted.candidates();
+        self.catalog()
+            .authorize_candidates(principal, &candidates)
             .await?;
         let share = wanted
             .share()
@@ -62,30 +64,31 @@ impl Rollout<'_> {
         let guard = guard(&wanted)?;
         let present = self.catalog().subscription(principal, topic, name).await?;
         let config = &present.settings.config;
-        let plugin = wanted.plugin.clone().binding(config.plugin.as_ref());
-        check_no_other_canary(config, &plugin)?;
+        let proposed = Proposed::new(&candidates, config.stages())?;
+        check_no_other_canary(config, &proposed.pipeline)?;
+        if proposed.pipeline.is_empty() && present.deployments.is_empty() {
+            let detail = "the subscription has never had a plugin: there is nothing to remove";
+            let code = "conflicting_settings";
+            return Err(ServiceError::problem("/plugins", code, detail));
+        }
         let permissions = self
             .catalog()
-            .check_consent(config, &plugin, &wanted.accept)
+            .check_consent(config, &proposed, &wanted.accept)
             .await?;
-        check_state(&wanted, (config.plugin.as_ref(), &plugin), &permissions)?;
+        let before = Pipeline::from(config.stages());
+        let versions = (&before, &proposed.pipeline);
+        check_state(&wanted, versions, permissions.as_ref())?;
         self.catalog()
-            .check_purity(principal, topic, Some(&config.to), &plugin)
+            .check_purity_of_stages(principal, topic, Some(&config.to), &proposed)
             .await?;
-        let before = config.plugin.clone();
+        let pipeline = proposed.pipeline;
         // Who repeats the request when it has worked already gets the same answer.
-        let migrates = wanted.state == OldState::Migrate && before.as_ref() != Some(&plugin);
-        let share = share.filter(|_| before.is_some() || wanted.mode != Mode::Switch);
+        let migrates = wanted.state == OldState::Migrate && before != pipeline;
         let plugins = match share.or(migrates.then_some(0)) {
-            None => (Some(plugin), None),
+            None => (pipeline, None),
             Some(share_percent) => {
-                let canary = Canary {
-                    plugin,
-                    share_percent,
-                    guard,
-                    migrates,
-                };
-                (before, Some(canary))
+                let canary = Canary::new(pipeline, share_percent, guard);
+                (before, Some(Canary { migrates, ..canary }))
             }
         };
         let cause = Cause {
@@ -120,7 +123,7 @@ impl Rollout<'_> {
             let detail = format!("deployment {number} is no longer active");
             return Err(ServiceError::problem("", "deployment_ended", detail));
         };
-        let plugins = (Some(canary.plugin), None);
+        let plugins = (canary.stages().into(), None);
         let cause = because(reason);
         self.change_plugins(principal, names, (&present, plugins), cause, precondition)
             .await
@@ -162,7 +165,7 @@ impl Rollout<'_> {
         self,
         principal: Principal,
         names: (Name, Name),
-        (present, (plugin, canary)): (&Subscription, Plugins),
+        (present, (pipeline, canary)): (&Subscription, Plugins),
         cause: Cause,
         precondition: &Precondition,
     ) -> Result<Arc<Subscription>, ServiceError> {
@@ -171,11 +174,11 @@ impl Rollout<'_> {
         ServiceError::check_range("/reason", bytes, 0, most)?;
         let version = present.settings.version;
         precondition.check(version)?;
-        let config = SubscriptionConfig {
-            plugin,
+        let mut config = SubscriptionConfig {
             canary,
             ..present.settings.config.clone()
         };
+        config.set_pipeline(pipeline);
         let unchanged = Precondition {
             matches: vec![Tag::Version(version)],
             matches_none: Vec::new(),
@@ -198,14 +201,15 @@ fn because(reason: Option<String>) -> Cause {
 /// Refuses to reset or migrate a state that the plugin does not have, or with a change of nothing.
 fn check_state(
     wanted: &Deploy,
-    (present, plugin): (Option<&PluginBinding>, &PluginBinding),
-    may: &Permissions,
+    (present, pipeline): (&Pipeline, &Pipeline),
+    may: Option<&Permissions>,
 ) -> Result<(), ServiceError> {
-    let is_same = present == Some(plugin);
+    let is_same = present == pipeline;
+    let is_stateful = may.is_some_and(|may| may.world == World::Stateful);
     let is_tried = wanted.mode != Mode::Switch || wanted.guard.is_some();
     let detail = match wanted.state {
         OldState::Keep => return Ok(()),
-        _ if may.world != World::Stateful => "the plugin has no state: it is not a stateful plugin",
+        _ if !is_stateful => "the plugin has no state: it is not a stateful plugin",
         OldState::Reset if is_same => {
             "the subscription already has this plugin: `millrace plugin state reset` resets the \
              state"
@@ -214,11 +218,11 @@ fn check_state(
             "a version that resets the state takes over at once: without a guard, and for all \
              events"
         }
-        OldState::Migrate if !may.migrates => {
+        OldState::Migrate if !may.is_some_and(|may| may.migrates) => {
             "the version has no `migrate`: keep the state (`keep`), or start with an empty one \
              (`reset`)"
         }
-        OldState::Migrate if present.is_none() => {
+        OldState::Migrate if present.is_empty() => {
             "the subscription has no plugin whose state could be migrated"
         }
         OldState::Migrate if is_tried => {
@@ -248,36 +252,34 @@ fn guard(wanted: &Deploy) -> Result<Guard, ServiceError> {
 /// Two versions that are tried at once would tell nothing of each other.
 fn check_no_other_canary(
     config: &SubscriptionConfig,
-    plugin: &PluginBinding,
+    pipeline: &[PluginBinding],
 ) -> Result<(), ServiceError> {
     let other = config
         .canary
         .as_ref()
-        .filter(|canary| canary.plugin != *plugin);
-    let Some(Canary { plugin, .. }) = other else {
+        .filter(|canary| canary.stages() != pipeline);
+    let Some(other) = other else {
         return Ok(());
     };
-    let (name, version) = (&plugin.name, &plugin.version);
-    let detail = format!("{name}@{version} is being tried: promote it or roll it back first");
+    let version = label(other.stages());
+    let detail = format!("{version} is being tried: promote it or roll it back first");
     Err(ServiceError::problem("", "deployment_open", detail))
 }
 
 /// The plugin of a subscription, and its canary.
-type Plugins = (Option<PluginBinding>, Option<Canary>);
+type Plugins = (Pipeline, Option<Canary>);
 
-/// The plugin from before a deployment. For a canary, that is the plugin that kept running beside
-/// it.
-fn before(all: &[Deployment], which: DeploymentRef) -> Result<Option<PluginBinding>, ServiceError> {
+/// The version from before a deployment. A subscription that was created with a plugin never ran
+/// without one, so its first deployment has none: removing the plugin could leak what it redacts.
+fn before(all: &[Deployment], which: DeploymentRef) -> Result<Pipeline, ServiceError> {
     let place = history::place(all, which)?;
-    if all[place].canary.is_some() {
-        return Ok(all[place].plugin.clone());
-    }
-    let before = place
-        .checked_sub(1)
-        .map(|before| all[before].plugin.clone());
+    let before = Deployment::previous(all, place).map(Pipeline::from);
     before.ok_or_else(|| {
         let number = all[place].number;
-        let detail = format!("the history has no plugin from before deployment {number}");
+        let detail = format!(
+            "the history has no version from before deployment {number}: deploy the version that \
+             you want, or `plugins: []` for no plugin"
+        );
         ServiceError::problem("/deployment", "deployment_not_found", detail)
     })
 }

@@ -1,7 +1,6 @@
 //! Runs stateful plugins, one event at a time.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use millrace_model::event::Event;
 use millrace_model::limit::{STATE_GET_KEYS_MAX, STATE_MIGRATED_BYTES_MAX};
@@ -46,7 +45,7 @@ impl Binding {
         let handled = self.handle_in_turn(events, (accepted_at, memory), room, &mut verdicts);
         match handled.await {
             Ok(()) => {}
-            Err(NotReady::Failed(failure)) => verdicts.push(verdict(Err(failure))),
+            Err(NotReady::Failed(failure)) => verdicts.push(Verdict::of(Err(failure))),
             Err(NotReady::Now(error)) => return Err(error),
         }
         verdicts.resize_with(events.len(), Verdict::no_room);
@@ -114,7 +113,7 @@ impl Binding {
                 Err(_) if !was_fresh => *instance = self.fresh().await?,
                 Err(failure) => {
                     memory.end(false);
-                    return Ok(verdict(Err(failure)));
+                    return Ok(Verdict::of(Err(failure)));
                 }
             }
         }
@@ -181,7 +180,7 @@ impl Binding {
 impl Verdict {
     /// The verdict for an event that the plugin has not handled yet.
     pub(crate) fn no_room() -> Self {
-        verdict(Ok(Decision::NoRoom))
+        Self::of(Ok(Decision::NoRoom))
     }
 }
 
@@ -194,13 +193,4 @@ fn first_part(old: &[Entry], most: usize) -> &[Entry] {
     };
     let count = old.iter().take(most).take_while(fits).count();
     &old[..count.max(1)]
-}
-
-/// A verdict that used no fuel and no time.
-fn verdict(said: Result<Decision, Failure>) -> Verdict {
-    Verdict {
-        said,
-        fuel: 0,
-        time: Duration::ZERO,
-    }
 }

@@ -7,7 +7,9 @@ use millrace_gateway::http::{etag, json, rfc3339};
 use millrace_gateway::problem::Failure;
 use millrace_model::Name;
 use millrace_model::catalog::Subscription;
-use millrace_model::deployment::{Candidate, Deploy, Mode, OldState, Permissions, State};
+use millrace_model::deployment::{
+    Candidate, Candidates, Deploy, Mode, OldState, Permissions, State,
+};
 use millrace_model::score::{Figures, Guard};
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trail::Actor;
@@ -46,14 +48,22 @@ pub(crate) struct DeploymentView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     reason: Option<&'a str>,
-    /// The previous plugin; absent if there was none.
+    /// The previous plugin; absent if there was none, or a pipeline.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     from: Option<&'a PluginBinding>,
-    /// The plugin that is deployed; absent if the deployment removed the plugin.
+    /// The previous pipeline, if it had several stages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    from_plugins: Option<&'a [PluginBinding]>,
+    /// The plugin that is deployed; absent for no plugin, or a pipeline.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     to: Option<&'a PluginBinding>,
+    /// The pipeline that is deployed, if it has several stages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    plugins: Option<&'a [PluginBinding]>,
     /// How it replaces the previous plugin.
     mode: Mode,
     /// The share of the events that it handles.
@@ -111,14 +121,17 @@ impl<'a> From<&'a DeploymentStatus> for DeploymentView<'a> {
     fn from(history: &'a DeploymentStatus) -> Self {
         let deployment = &history.deployment;
         let canary = deployment.canary.as_ref();
-        let own = canary.map(|canary| &canary.plugin);
+        let (from, from_plugins) = fields(&history.before);
+        let (to, plugins) = fields(deployment.deployed());
         Self {
             id: deployment.number,
             at: rfc3339::text(deployment.at),
             by: name(deployment.by.as_ref()),
             reason: deployment.reason.as_deref(),
-            from: history.before.as_ref(),
-            to: own.or(deployment.plugin.as_ref()),
+            from,
+            from_plugins,
+            to,
+            plugins,
             mode: Mode::of(canary),
             share_percent: canary.map_or(100, |canary| canary.share_percent),
             guard: canary.filter(|it| !it.migrates).map(|it| &it.guard),
@@ -140,6 +153,14 @@ impl<'a> From<&'a DeploymentEnd> for EndView<'a> {
             by: name(ended.by.as_ref()),
             reason: ended.reason.as_deref(),
         }
+    }
+}
+
+/// A version as its only plugin, or as its several stages.
+fn fields(stages: &[PluginBinding]) -> (Option<&PluginBinding>, Option<&[PluginBinding]>) {
+    match stages {
+        [] | [_] => (stages.first(), None),
+        _ => (None, Some(stages)),
     }
 }
 
@@ -199,7 +220,7 @@ pub(crate) async fn deploy(mut call: Call) -> Reply {
     let rollout = call.service().rollout();
     let deployed = rollout.deploy(call.principal, names, wanted, &precondition);
     let (subscription, permissions) = deployed.await?;
-    let permissions = Some(&permissions);
+    let permissions = permissions.as_ref();
     newest(&call, StatusCode::CREATED, &subscription, permissions).await
 }
 
@@ -208,6 +229,7 @@ pub(crate) async fn permissions(mut call: Call) -> Reply {
     let wanted: Candidate = json::body(&mut call).await?;
     let names = call.subscription();
     let catalog = call.service().catalog();
+    let wanted = Candidates::of(Some(&wanted), None);
     let permissions = catalog.permissions(call.principal, names, wanted);
     Ok(ok(&permissions.await?))
 }

@@ -28,6 +28,10 @@ pub(crate) struct RedoBody {
     /// The plugin to run; defaults to the subscription's plugin.
     #[serde(default)]
     with: Option<Candidate>,
+    /// Instead of `with`, a pipeline; empty for no plugin.
+    #[serde(default)]
+    #[schema(nullable = false, max_items = 8)]
+    plugins: Option<Vec<Candidate>>,
     /// Whether to only report what would change.
     #[serde(default)]
     #[schema(required = false)]
@@ -45,7 +49,7 @@ pub(crate) struct RedoView<'a> {
     state: JobState,
     /// Whether to only report what would change.
     dry_run: bool,
-    /// The plugin that runs, as `name@version`.
+    /// The version that runs: `name@version`, `a@1 | b@2` for a pipeline, or `none`.
     plugin: String,
     /// The sequence of the first event.
     from: u64,
@@ -115,13 +119,13 @@ impl<'a> From<&'a (Option<Name>, Corrected)> for RedoQueueView<'a> {
 impl<'a> From<&'a RedoStatus> for RedoView<'a> {
     fn from(redone: &'a RedoStatus) -> Self {
         let task = &redone.task;
-        let (plugin, found) = (&task.plugin, &task.found);
+        let found = &task.found;
         Self {
             id: task.id,
             kind: "redo",
             state: task.state,
             dry_run: task.is_dry,
-            plugin: format!("{}@{}", plugin.name, plugin.version),
+            plugin: task.pipeline.to_string(),
             from: task.from,
             to: task.to,
             processed: task.next - task.from,
@@ -148,6 +152,7 @@ pub(crate) async fn start(mut call: Call) -> Reply {
         from: body.from,
         to: body.to,
         with: body.with,
+        plugins: body.plugins,
         is_dry: body.dry_run,
     };
     let place = call.subscription();

@@ -306,7 +306,7 @@ fn is_past(here: Here<'_>, events: &[(KeptEvent, Bytes)]) -> bool {
 fn heeds_time(config: &SubscriptionConfig) -> bool {
     let mut to = config.to.iter();
     let leads_on = to.any(|(_, to)| matches!(to, DestinationRef::Topic(_)));
-    config.plugin.is_some() || config.notification.is_some() || leads_on
+    config.all_plugins().next().is_some() || config.notification.is_some() || leads_on
 }
 
 /// Gives an event the id that it has in a replay: the same however often a step of it is tried.

@@ -135,7 +135,9 @@ fn carry_out(
             if canary.as_ref().is_some_and(|canary| canary.migrates) {
                 old_state = OldState::Migrate;
             }
-            config.plugin = canary.map(|canary| canary.plugin);
+            if let Some(canary) = canary {
+                config.set_pipeline(canary.stages().into());
+            }
             reason
         }
     };
@@ -170,11 +172,12 @@ mod tests {
             revision: Revision(1),
             at: Timestamp(0),
             by: None,
-            plugin: config.plugin.clone(),
+            pipeline: config.stages().into(),
             canary: config.canary.clone(),
             reason: None,
             score: None,
             old_state: OldState::Keep,
+            follows_no_plugin: false,
         };
         Subscription {
             id: SubscriptionId(1),

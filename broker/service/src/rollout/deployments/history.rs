@@ -8,9 +8,8 @@ use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::deployment::{Deployment, State};
 use millrace_model::query::EventsWanted;
 use millrace_model::score::Figures;
-use millrace_model::subscription::PluginBinding;
 use millrace_model::trail::Actor;
-use millrace_model::{Revision, Timestamp};
+use millrace_model::{Pipeline, Revision, Timestamp};
 use tokio::time::Instant;
 
 use super::DeploymentRef;
@@ -29,8 +28,8 @@ const TOLD_EVERY: Duration = Duration::from_secs(15);
 pub struct DeploymentStatus {
     /// The deployment.
     pub deployment: Deployment,
-    /// The plugin from before.
-    pub before: Option<PluginBinding>,
+    /// The version from before; empty if it had no plugin, or is not known.
+    pub before: Pipeline,
     /// What became of it.
     pub state: State,
     /// How it ended, if it did.
@@ -153,10 +152,7 @@ impl Rollout<'_> {
             false => None,
         };
         DeploymentStatus {
-            before: match &deployment.canary {
-                Some(_) => deployment.plugin.clone(),
-                None => place.checked_sub(1).and_then(|it| all[it].plugin.clone()),
-            },
+            before: Deployment::previous(all, place).unwrap_or_default().into(),
             state,
             ended: end.map(|end| DeploymentEnd {
                 at: end.at,

@@ -6,14 +6,13 @@ mod run;
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::command::{StartRedo, StopRedo};
 use millrace_model::cursor::Start;
-use millrace_model::deployment::Candidate;
-use millrace_model::plugin::World;
+use millrace_model::deployment::{Candidate, Candidates};
 use millrace_model::redo::{Corrected, RedoTask};
-use millrace_model::subscription::PluginBinding;
-use millrace_model::{Catalog, Name, Proposal, Query, Refusal, SubscriptionId};
+use millrace_model::{Catalog, Name, Pipeline, Proposal, Query, Refusal, SubscriptionId};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
+use crate::catalog::pipeline::{Proposed, check_version_format, is_stateful};
 use crate::context::idempotency::Execution;
 use crate::{IdempotencyKey, Principal, Rollout, ServiceError};
 
@@ -26,8 +25,18 @@ pub struct RedoOrder {
     pub to: Option<u64>,
     /// The plugin that is to decide; that of the subscription when `None`.
     pub with: Option<Candidate>,
+    /// Instead of `with`, a pipeline; empty for no plugin.
+    pub plugins: Option<Vec<Candidate>>,
     /// Whether it only counts what it would change.
     pub is_dry: bool,
+}
+
+impl RedoOrder {
+    /// The version that is to decide, unless it is that of the subscription.
+    fn candidates(&self) -> Option<Candidates<'_>> {
+        let candidates = Candidates::of(self.with.as_ref(), self.plugins.as_deref());
+        (self.with.is_some() || self.plugins.is_some()).then_some(candidates)
+    }
 }
 
 /// A redo, with the names that people know.
@@ -61,20 +70,18 @@ impl Rollout<'_> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
-        if let Some(with) = &order.with {
+        let with = order.candidates();
+        if let Some(with) = &with {
             // What it says is delivered, as after a deployment.
             self.auth()
                 .authorize(principal, Action::Put, resource)
                 .await?;
-            let plugin = Resource::Plugin(with.name.as_str());
-            self.auth()
-                .authorize(principal, Action::Use, plugin)
-                .await?;
+            self.catalog().authorize_candidates(principal, with).await?;
         }
         ServiceError::check(order.from.problem("/from").into_iter().collect())?;
         let catalog = self.context.fresh().await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
-        if order.with.is_some() {
+        if with.is_some() {
             self.catalog()
                 .authorize_destinations(principal, topic, &found.settings.config)
                 .await?;
@@ -83,8 +90,11 @@ impl Rollout<'_> {
             self.catalog().check_redo_effects(principal, found)?;
             self.messaging().check_storage()?;
         }
-        let plugin = self.redo_plugin(principal, &catalog, (route, found), order.with);
-        let plugin = plugin.await.map_err(in_with)?;
+        let pipeline = self.redo_pipeline(principal, &catalog, (route, found), with);
+        let mut pipeline = pipeline.await.map_err(|error| error.at_plugin("/with"))?;
+        for stage in pipeline.iter_mut() {
+            stage.name = stage.name.full(self.context.account());
+        }
         let (from, to) = self.redo_range(route, order.from, order.to).await?;
         self.auth()
             .audit(principal, Action::Redrive, resource)
@@ -92,10 +102,7 @@ impl Rollout<'_> {
         let start = StartRedo {
             subscription: found.id,
             topic: route.topic.id,
-            plugin: PluginBinding {
-                name: plugin.name.full(self.context.account()),
-                ..plugin
-            },
+            pipeline,
             is_dry: order.is_dry,
             from,
             to,
@@ -160,28 +167,28 @@ impl Rollout<'_> {
         Ok(self.redone(&catalog, *stopped.await??))
     }
 
-    /// The plugin that decides in a redo. One that was not asked for is that of the subscription.
-    async fn redo_plugin(
+    /// The version that decides in a redo. One that was not asked for is that of the subscription.
+    async fn redo_pipeline(
         self,
         principal: Principal,
         catalog: &Catalog,
         (route, found): (&TopicRoute, &Subscription),
-        with: Option<Candidate>,
-    ) -> Result<PluginBinding, ServiceError> {
+        with: Option<Candidates<'_>>,
+    ) -> Result<Pipeline, ServiceError> {
         let config = &found.settings.config;
-        let plugin = match with {
-            Some(with) => Some(with.binding(config.plugin.as_ref())),
-            None => config.plugin.clone(),
+        let version = match with {
+            Some(with) => Proposed::new(&with, config.stages())?,
+            None if found.deployments.is_empty() => {
+                let detail = "the subscription has no plugin: specify the plugin for the redo";
+                return Err(ServiceError::problem("/plugin", "missing_field", detail));
+            }
+            None => Proposed::of(config.fields()),
         };
-        let plugin = plugin.ok_or_else(|| {
-            let detail = "the subscription has no plugin: specify the plugin for the redo";
-            ServiceError::problem("/plugin", "missing_field", detail)
-        })?;
+        check_version_format(catalog, &version.pipeline)?;
         self.catalog()
-            .check_plugin(catalog, &plugin, Some(&config.to))
+            .check_stages(catalog, &version, Some(&config.to))
             .await?;
-        let version = catalog.plugin(&plugin.name, &plugin.version);
-        if version.is_some_and(|own| own.description.world == World::Stateful) {
+        if is_stateful(catalog, &version.pipeline) {
             let detail = "the output of a stateful plugin depends on all earlier events: replay \
                           the subscription instead";
             return Err(ServiceError::problem("/plugin", "wrong_world", detail));
@@ -190,9 +197,9 @@ impl Rollout<'_> {
         // checked too: it may have been deployed before there were events to test it on.
         let topic = route.topic.name.as_str();
         self.catalog()
-            .check_purity(principal, topic, Some(&config.to), &plugin)
+            .check_purity_of_stages(principal, topic, Some(&config.to), &version)
             .await?;
-        Ok(plugin)
+        Ok(version.pipeline)
     }
 
     /// The first and the last event of a redo. All of them must be there when it begins.
@@ -219,7 +226,9 @@ impl Rollout<'_> {
 
     /// A redo as the account knows it.
     fn redone(self, catalog: &Catalog, mut task: RedoTask) -> RedoStatus {
-        task.plugin.name = task.plugin.name.short(self.context.account());
+        for stage in task.pipeline.iter_mut() {
+            stage.name = stage.name.short(self.context.account());
+        }
         let queues = task.found.queues.iter().map(|(id, corrected)| {
             let queue = catalog.queue(*id);
             (queue.map(|queue| queue.name.clone()), *corrected)
@@ -229,22 +238,4 @@ impl Rollout<'_> {
             task,
         }
     }
-}
-
-/// Rewrites the pointers of an error from `/plugin` to `/with`, the field in a redo request.
-fn in_with(denied: ServiceError) -> ServiceError {
-    if !matches!(
-        denied,
-        ServiceError::Problem(_) | ServiceError::Problems(_) | ServiceError::Configuration(_)
-    ) {
-        return denied;
-    }
-    let mut told = denied.told();
-    let errors = told.errors.iter_mut().map(|error| &mut error.pointer);
-    for pointer in told.pointer.iter_mut().chain(errors) {
-        if let Some(rest) = pointer.strip_prefix("/plugin") {
-            *pointer = format!("/with{rest}");
-        }
-    }
-    Refusal::Declined(Box::new(told)).into()
 }

@@ -29,7 +29,7 @@ use crate::limits::memory::{answer_bytes, cut};
 use crate::messaging::cross_group;
 use crate::messaging::replan::{delay_until, readable, replanned, stays};
 use crate::rollout::RolloutState;
-use crate::rollout::backtest::with_plugin;
+use crate::rollout::backtest::with_pipeline;
 use crate::{Leadership, Rollout, ServiceError, Supervisor, Task};
 
 /// How often the node looks for redos.
@@ -335,8 +335,7 @@ impl Step {
         let Some(difference) = wanted.and_then(|wanted| Difference::of(made, wanted)) else {
             return;
         };
-        let plugin = &here.task.plugin;
-        let plugin = format!("{}@{}", plugin.name, plugin.version);
+        let plugin = here.task.pipeline.to_string();
         let is_known = difference.missing.is_empty() && made.redone_by == Some(plugin);
         if !is_known && !here.task.is_dry {
             return;
@@ -449,17 +448,15 @@ fn obstacle(denied: &ServiceError) -> Obstacle {
 
 /// Why a redo cannot go on whose plugin was deleted.
 fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obstacle> {
-    let (name, version) = (&task.plugin.name, &task.plugin.version);
-    if catalog.plugin(name, version).is_some() {
-        return None;
-    }
-    let missing = Refusal::PluginNotFound(format!("{name}@{version}"));
+    let mut stages = task.pipeline.iter();
+    let missing = stages.find(|it| catalog.plugin(&it.name, &it.version).is_none())?;
+    let missing = Refusal::PluginNotFound(missing.to_string());
     Some(obstacle(&missing.into()))
 }
 
 /// The subscription with the plugin of a redo. What its filter took is settled, so it has none.
 fn redoing(present: &Subscription, task: &RedoTask) -> Arc<Subscription> {
-    let mut one = with_plugin(present, Some(task.plugin.clone()));
+    let mut one = with_pipeline(present, task.pipeline.clone());
     let changed = Arc::make_mut(&mut one);
     // No version of the catalog: what nodes have made ready for that runs the present plugin.
     changed.settings.version = Revision(0);

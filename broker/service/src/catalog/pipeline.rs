@@ -1,0 +1,135 @@
+//! Checks the plugins of a version together: the stages of a pipeline, or none.
+
+use millrace_model::deployment::{Candidates, Permissions};
+use millrace_model::pipeline::{Fields, PluginBinding};
+use millrace_model::plugin::World;
+use millrace_model::subscription::Destinations;
+use millrace_model::{Catalog, Feature, Pipeline, SubscriptionConfig};
+
+use crate::auth::access::{Action, Resource};
+use crate::{CatalogApi, Principal, ServiceError};
+
+/// A version that a request asks for, with the place of each stage in the request.
+#[derive(Debug)]
+pub(crate) struct Proposed {
+    pub(crate) pipeline: Pipeline,
+    pointers: Vec<String>,
+}
+
+impl Proposed {
+    /// Resolves the candidates for a subscription or topic that has `present` now.
+    pub(crate) fn new(
+        wanted: &Candidates<'_>,
+        present: &[PluginBinding],
+    ) -> Result<Self, ServiceError> {
+        let pipeline = wanted.resolve(present);
+        let pipeline = pipeline.map_err(|problem| ServiceError::Problems(vec![problem]))?;
+        let pointers = (0..pipeline.len()).map(|at| wanted.pointer(at)).collect();
+        Ok(Self { pipeline, pointers })
+    }
+
+    /// A version whose stages are complete.
+    pub(crate) fn of(fields: Fields<'_, PluginBinding>) -> Self {
+        Self {
+            pipeline: fields.stages().into(),
+            pointers: fields.located().map(|(pointer, _)| pointer).collect(),
+        }
+    }
+
+    /// Each stage with its JSON Pointer.
+    pub(crate) fn located(&self) -> impl Iterator<Item = (&String, &PluginBinding)> {
+        self.pointers.iter().zip(self.pipeline.iter())
+    }
+}
+
+impl CatalogApi<'_> {
+    /// Authorizes the use of each plugin that a request names.
+    pub(crate) async fn authorize_candidates(
+        self,
+        principal: Principal,
+        wanted: &Candidates<'_>,
+    ) -> Result<(), ServiceError> {
+        ServiceError::check(wanted.problem(true).into_iter().collect())?;
+        for stage in wanted.stages() {
+            let plugin = Resource::Plugin(stage.name.as_str());
+            self.auth()
+                .authorize(principal, Action::Use, plugin)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Checks each stage as [`Self::check_plugin`] does, and that at most one is stateful. Returns
+    /// the permissions of each.
+    pub(crate) async fn check_stages(
+        self,
+        catalog: &Catalog,
+        version: &Proposed,
+        to: Option<&Destinations>,
+    ) -> Result<Vec<Permissions>, ServiceError> {
+        let mut all: Vec<Permissions> = Vec::new();
+        for (pointer, stage) in version.located() {
+            let own = self.check_plugin(catalog, stage, to).await;
+            let own = own.map_err(|error| error.at_plugin(pointer))?;
+            let other = all.iter().position(|it| it.world == World::Stateful);
+            if let Some(other) = other.filter(|_| own.world == World::Stateful) {
+                let detail = format!(
+                    "{stage} is stateful, and so is stage {}: a subscription has one state, so a \
+                     pipeline can have only one stateful plugin",
+                    other + 1
+                );
+                let code = "conflicting_settings";
+                return Err(ServiceError::problem(pointer, code, detail));
+            }
+            all.push(own);
+        }
+        Ok(all)
+    }
+}
+
+/// Whether a version has a stateful stage.
+pub(crate) fn is_stateful(catalog: &Catalog, stages: &[PluginBinding]) -> bool {
+    let mut found = stages
+        .iter()
+        .filter_map(|it| catalog.plugin(&it.name, &it.version));
+    found.any(|version| version.description.world == World::Stateful)
+}
+
+/// Refuses versions that the format of the cluster cannot store.
+pub(crate) fn check_format(
+    catalog: &Catalog,
+    config: &SubscriptionConfig,
+) -> Result<(), ServiceError> {
+    match &config.canary {
+        Some(canary) => {
+            check_version_format(catalog, config.stages())?;
+            check_version_format(catalog, canary.stages())
+        }
+        None if config.stages().is_empty() => Ok(()),
+        None => check_version_format(catalog, config.stages()),
+    }
+}
+
+/// Refuses a version of a canary or a redo that the format of the cluster cannot store.
+pub(crate) fn check_version_format(
+    catalog: &Catalog,
+    stages: &[PluginBinding],
+) -> Result<(), ServiceError> {
+    let (feature, what) = match stages {
+        [] => (
+            Feature::EmptyPipelines,
+            "a guard, canary, shadow or redo that involves no plugin",
+        ),
+        [_] => return Ok(()),
+        _ => (Feature::Pipelines, "a pipeline"),
+    };
+    if catalog.has(feature) {
+        return Ok(());
+    }
+    let detail = format!(
+        "{what} requires format {}, but the cluster is at format {}: finish its upgrade",
+        feature.since(),
+        catalog.version
+    );
+    Err(ServiceError::problem("", "upgrade_first", detail))
+}
