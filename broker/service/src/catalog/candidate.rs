@@ -1,7 +1,6 @@
 //! Checks a plugin version before a subscription or topic uses it: its permissions, and that it
 //! keeps no state between events.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::{Subscription, Topic};
@@ -10,7 +9,7 @@ use millrace_model::pipeline::Fields;
 use millrace_model::plugin::World;
 use millrace_model::subscription::{Destinations, PluginBinding};
 use millrace_model::trial::{PluginAnswer, TrialRequest};
-use millrace_model::{Catalog, Event, Name, PluginVersion, Refusal, SubscriptionConfig};
+use millrace_model::{Catalog, Event, Name, PluginVersion, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
@@ -227,8 +226,7 @@ impl CatalogApi<'_> {
             return Ok(());
         };
         let (name, version) = (&plugin.name, &plugin.version);
-        let missing = || Refusal::PluginNotFound(format!("{name}@{version}"));
-        let own = catalog.plugin(name, version).ok_or_else(missing)?;
+        let own = self.context.plugin(&catalog, name, version)?;
         if own.description.world == World::Stateful {
             return Ok(());
         }
@@ -239,7 +237,7 @@ impl CatalogApi<'_> {
             .collect();
         let ids: Vec<_> = events.iter().map(|event| event.id.clone()).collect();
         let request = TrialRequest {
-            version: Arc::clone(own),
+            version: own,
             config: plugin.config.clone(),
             destinations: to.map(Destinations::names).unwrap_or_default(),
             events,

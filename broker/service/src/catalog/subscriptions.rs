@@ -9,7 +9,7 @@ use millrace_model::filter::FilterConfig;
 use millrace_model::plugin::World;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::subscription::{Canary, DestinationRef, Destinations, PluginBinding};
-use millrace_model::{Catalog, Name, Refusal, Revision, SubscriptionConfig};
+use millrace_model::{Catalog, Name, Revision, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::error::in_plugin_config;
@@ -144,7 +144,7 @@ impl CatalogApi<'_> {
                 .await?;
         }
         ServiceError::check(config.problems())?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_with_shipped().await?;
         let route = lookup::topic(&catalog, topic.as_str())?;
         self.authorize_subscription_effects(principal, route, name, config)
             .await?;
@@ -246,8 +246,9 @@ impl CatalogApi<'_> {
         to: Option<&Destinations>,
     ) -> Result<Permissions, ServiceError> {
         let name = format!("{}@{}", binding.name, binding.version);
-        let version = catalog.plugin(&binding.name, &binding.version);
-        let version = version.ok_or_else(|| Refusal::PluginNotFound(name.clone()))?;
+        let version = &self
+            .context
+            .plugin(catalog, &binding.name, &binding.version)?;
         let world = version.description.world;
         if (world == World::Admission) != to.is_none() {
             let detail = format!(
@@ -263,6 +264,7 @@ impl CatalogApi<'_> {
         let destinations = to.map(Destinations::names).unwrap_or_default();
         let configured = self.context.router().configure(own, binding, destinations);
         let wishes = configured.await?;
+        self.context.check_not_replaced(version)?;
         Ok(Permissions::new(&version.description, Some(wishes)))
     }
 

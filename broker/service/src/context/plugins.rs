@@ -4,9 +4,39 @@ use std::sync::Arc;
 
 use millrace_model::{Catalog, Name, PluginVersion, Refusal};
 
-use crate::{Context, ServiceError};
+use crate::{Context, ServiceError, ShippedPlugin};
 
 impl Context {
+    /// [`Self::fresh`] as it would be with all shipped versions stored. It is for checking a
+    /// request that may name one: plugins cannot run on events with this catalog.
+    ///
+    /// # Errors
+    /// As [`Self::fresh`].
+    pub(crate) async fn fresh_with_shipped(&self) -> Result<Arc<Catalog>, ServiceError> {
+        let mut catalog = Catalog::clone(&*self.fresh().await?);
+        for ShippedPlugin { version, .. } in self.shipped() {
+            let key = (version.name.clone(), version.version.clone());
+            let entry = catalog.plugins.entry(key);
+            entry.or_insert_with(|| Arc::clone(version));
+        }
+        Ok(Arc::new(catalog))
+    }
+
+    /// Fails if other bytes have been stored in place of `version`. An upload can take the place of
+    /// a shipped version while that is being compiled.
+    ///
+    /// # Errors
+    /// `not_ready`: the request can be repeated.
+    pub(crate) fn check_not_replaced(&self, version: &PluginVersion) -> Result<(), ServiceError> {
+        let catalog = self.log().catalog();
+        match catalog.plugin(&version.name, &version.version) {
+            Some(stored) if stored.digest != version.digest => {
+                Err(Refusal::StalePlan(catalog.revision).into())
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The stored version with this name and number, or else the shipped one.
     ///
     /// # Errors

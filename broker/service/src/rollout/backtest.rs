@@ -55,7 +55,7 @@ impl Rollout<'_> {
         self.catalog()
             .authorize_candidates(principal, &candidates)
             .await?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_with_shipped().await?;
         let (route, present) = lookup::subscription(&catalog, names.0, names.1)?;
         let config = &present.settings.config;
         let proposed = Proposed::new(&candidates, config.stages())?;
@@ -75,6 +75,9 @@ impl Rollout<'_> {
             to: label(versions[1].settings.config.stages()),
             ..report
         };
+        let stages = versions[1].settings.config.stages();
+        let catalog = self.auth().store_shipped(principal, stages).await?;
+        let route = lookup::topic(&catalog, names.0)?;
         let begins = (self.context.log().status().node, self.context.clock().now());
         let tasks = &*self.state.backtests;
         let task = tasks

@@ -79,7 +79,7 @@ impl Rollout<'_> {
             self.catalog().authorize_candidates(principal, with).await?;
         }
         ServiceError::check(order.from.problem("/from").into_iter().collect())?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_with_shipped().await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         if with.is_some() {
             self.catalog()
@@ -92,10 +92,11 @@ impl Rollout<'_> {
         }
         let pipeline = self.redo_pipeline(principal, &catalog, (route, found), with);
         let mut pipeline = pipeline.await.map_err(|error| error.at_plugin("/with"))?;
+        let (from, to) = self.redo_range(route, order.from, order.to).await?;
+        self.auth().store_shipped(principal, &pipeline).await?;
         for stage in pipeline.iter_mut() {
             stage.name = stage.name.full(self.context.account());
         }
-        let (from, to) = self.redo_range(route, order.from, order.to).await?;
         self.auth()
             .audit(principal, Action::Redrive, resource)
             .await?;

@@ -142,7 +142,9 @@ impl Rollout<'_> {
         recalled: &mut Recalled,
     ) -> Result<bool, ServiceError> {
         recalled.forget(task.next);
-        let catalog = self.context.log().catalog();
+        // Another node may have stored the plugin just before it started the redo.
+        let has_plugins = |it: &Catalog| missing_plugin(it, task).is_none();
+        let catalog = self.context.catalog_with(has_plugins).await?;
         let mut routes = catalog.topics.values();
         let route = routes.find(|route| route.topic.id == task.topic);
         let found = route.and_then(|route| {
