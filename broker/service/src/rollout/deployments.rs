@@ -82,8 +82,12 @@ impl Rollout<'_> {
             .check_purity_of_stages(principal, topic, Some(&config.to), &proposed)
             .await?;
         let pipeline = proposed.pipeline;
-        // Who repeats the request when it has worked already gets the same answer.
-        let migrates = wanted.state == OldState::Migrate && before != pipeline;
+        // A repeated request must not convert the state a second time.
+        let has_migrated = |last: &Deployment| {
+            last.old_state == OldState::Migrate && last.canary.is_none() && before == pipeline
+        };
+        let is_repeat = present.deployments.last().is_some_and(has_migrated);
+        let migrates = wanted.state == OldState::Migrate && !is_repeat;
         let plugins = match share.or(migrates.then_some(0)) {
             None => (pipeline, None),
             Some(share_percent) => {
