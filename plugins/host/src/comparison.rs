@@ -59,6 +59,11 @@ impl Comparison {
         self.is_shadow
     }
 
+    /// The version that runs only for comparison.
+    pub(crate) fn other(&self) -> &Chain {
+        &self.other
+    }
+
     /// Runs the other version on these events in the background, if the side lane has room.
     /// `decider` is the version that has decided.
     pub(crate) fn add(
@@ -123,17 +128,18 @@ impl Comparison {
         self.count(|score| score.add(&run));
     }
 
-    /// Counts an event that both versions have handled, each with a state of its own; or only the
-    /// present one.
+    /// Counts an event that the caller gave to both versions. `other` is `None` if that version
+    /// could not run.
     pub(crate) fn count_both(
         &self,
         event: &Event,
-        (present, new): (&Verdict, Option<&Verdict>),
+        (decided, other): (&Verdict, Option<&Verdict>),
         check: &OutputCheck,
     ) {
         let mut run = Score::default();
-        match new {
-            Some(new) => self.compare(&mut run, event, (present, new), check),
+        match other {
+            Some(new) if self.is_shadow => self.compare(&mut run, event, (decided, new), check),
+            Some(present) => self.compare(&mut run, event, (present, decided), check),
             None => run.skipped = 1,
         }
         self.count(|score| score.add(&run));

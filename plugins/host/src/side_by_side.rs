@@ -1,8 +1,9 @@
-//! [`SideBySide`]: a stateful plugin, and the version that is tried beside it.
+//! [`SideBySide`]: a trial in which the version that runs only for comparison is stateful.
 //!
-//! Both handle each event, or their states would diverge. The state of the version that is tried is
-//! a copy, and is thrown away. So the real state reflects all events, whichever version wins.
+//! That version cannot run in the background, since it needs the state as each event found it. Only
+//! the version that decides an event changes the stored state.
 
+use std::slice;
 use std::sync::Arc;
 
 use millrace_model::event::Event;
@@ -18,34 +19,34 @@ use crate::outputs::OutputCheck;
 use crate::ready_route::Ready;
 use crate::room::Room;
 
-/// Both versions, each with its state.
+/// Both versions, and the state of their subscription.
 pub(crate) struct SideBySide<'r> {
     ready: &'r Ready,
-    /// The version whose state counts.
     pub(crate) present: &'r Chain,
     new: &'r Chain,
     comparison: &'r Comparison,
     memory: &'r Arc<dyn Memory>,
-    copy: Arc<dyn Memory>,
+    /// The overlay of the compared version, if it decides no events.
+    copy: Option<Arc<dyn Memory>>,
     /// `None` if the events do not count in the score.
     check: Option<OutputCheck>,
 }
 
 impl<'r> SideBySide<'r> {
-    /// The versions of a subscription, if its plugin remembers and another one is tried.
+    /// The versions of a subscription, if it has such a trial.
     pub(crate) fn of(
         ready: &'r Ready,
         memory: Option<&'r Arc<dyn Memory>>,
         check: impl FnOnce() -> Option<OutputCheck>,
     ) -> Option<Self> {
-        let memory = memory?;
+        let (memory, comparison) = (memory?, ready.comparison.as_deref());
         Some(Self {
             ready,
-            present: ready.chain.as_ref().filter(|it| it.is_stateful())?,
+            comparison: comparison.filter(|it| it.other().is_stateful())?,
+            present: ready.chain.as_ref()?,
             new: ready.canary.as_ref()?,
-            comparison: ready.comparison.as_ref()?,
             memory,
-            copy: memory.beside()?,
+            copy: memory.beside(),
             check: check(),
         })
     }
@@ -64,9 +65,9 @@ impl<'r> SideBySide<'r> {
         let mut verdicts = Vec::with_capacity(events.len());
         for event in events {
             let verdict = self.handle_one(event, accepted_at, room).await?;
-            let goes_on = matches!(verdict.said, Ok(Decision::Handled(..)));
+            let stops = matches!(verdict.said, Ok(Decision::NoRoom) | Err(_));
             verdicts.push(verdict);
-            if !goes_on {
+            if stops {
                 break;
             }
         }
@@ -80,38 +81,37 @@ impl<'r> SideBySide<'r> {
         accepted_at: Timestamp,
         room: &Room<'_>,
     ) -> Result<Verdict, PlanError> {
-        let (decides, event) = (self.ready.is_for_canary(event), [event]);
-        let present = self.present.handle(&event, accepted_at, self.memory, room);
-        let present = present.await?.swap_remove(0);
-        let new = self.new.handle(&event, accepted_at, &self.copy, room);
-        let new = match new.await {
-            Ok(mut new) => Some(new.swap_remove(0)),
-            Err(error) if decides => return Err(error),
-            // A version that decides nothing holds up nobody.
-            Err(_) => None,
-        };
-        if let Some(check) = &self.check {
-            let verdicts = (&present, new.as_ref());
-            self.comparison.count_both(event[0], verdicts, check);
+        let is_for_new = self.ready.is_for_canary(event);
+        let decider = if is_for_new { self.new } else { self.present };
+        let is_compared = is_for_new || self.comparison.is_shadow();
+        let check = self.check.as_ref().filter(|_| is_compared);
+        let mut compared = None;
+        // The overlay needs the writes of an event that is not scored, too.
+        if check.is_some() || self.copy.is_some() {
+            compared = self.run_other(event, accepted_at).await;
         }
-        Ok(match new.filter(|_| decides) {
-            Some(new) => with_state(new, present),
-            None => present,
-        })
+        let decided = decider.handle(slice::from_ref(&event), accepted_at, self.memory, room);
+        let decided = decided.await?.swap_remove(0);
+        if let Some(check) = check {
+            let verdicts = (&decided, compared.as_ref());
+            self.comparison.count_both(event, verdicts, check);
+        }
+        Ok(decided)
     }
-}
 
-/// The verdict of the new version, with the state writes of the present version.
-fn with_state(new: Verdict, present: Verdict) -> Verdict {
-    let writes = match present.said {
-        Ok(Decision::Handled(_, writes)) => writes,
-        Err(_) => Vec::new(),
-        // There was no room for the state writes: the event comes again.
-        Ok(_) => return present,
-    };
-    let said = new.said.map(|decision| match decision {
-        Decision::Handled(outputs, _) => Decision::Handled(outputs, writes),
-        other => other,
-    });
-    Verdict { said, ..new }
+    /// Runs the version that does not decide. Returns `None` if it cannot run now: it must not hold
+    /// up the subscription.
+    async fn run_other(&self, event: &Event, accepted_at: Timestamp) -> Option<Verdict> {
+        let (other, events) = (self.comparison.other(), [event]);
+        let room = other.shared.room();
+        let verdicts = if let Some(copy) = &self.copy {
+            other.handle(&events, accepted_at, copy, &room).await
+        } else {
+            self.memory.save();
+            let verdicts = other.handle(&events, accepted_at, self.memory, &room).await;
+            self.memory.undo();
+            verdicts
+        };
+        verdicts.ok()?.pop()
+    }
 }

@@ -87,14 +87,6 @@ impl CatalogApi<'_> {
     }
 }
 
-/// Whether a version has a stateful stage.
-pub(crate) fn is_stateful(catalog: &Catalog, stages: &[PluginBinding]) -> bool {
-    let mut found = stages
-        .iter()
-        .filter_map(|it| catalog.plugin(&it.name, &it.version));
-    found.any(|version| version.description.world == World::Stateful)
-}
-
 /// Refuses versions that the format of the cluster cannot store.
 pub(crate) fn check_format(
     catalog: &Catalog,

@@ -9,12 +9,13 @@ use millrace_model::filter::FilterConfig;
 use millrace_model::plugin::World;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::subscription::{Canary, DestinationRef, Destinations, PluginBinding};
-use millrace_model::{Catalog, Name, Revision, SubscriptionConfig};
+use millrace_model::{Catalog, Feature, Name, Revision, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::error::in_plugin_config;
 use crate::base::lookup;
 use crate::catalog::pipeline::{self, Proposed};
+use crate::messaging::plugin_state::is_stateful;
 use crate::{CatalogApi, Precondition, Principal, Put, ServiceError, Span, Subscribed};
 
 impl CatalogApi<'_> {
@@ -296,22 +297,25 @@ fn check_memory(catalog: &Catalog, config: &SubscriptionConfig) -> Result<(), Se
         let version = catalog.plugin(&plugin.name, &plugin.version);
         version.is_some_and(|version| version.description.migrates)
     };
-    let present = pipeline::is_stateful(catalog, config.stages());
+    let present = is_stateful(catalog, config.stages());
     let canary = config.canary.as_ref();
-    let next = canary.is_some_and(|it| pipeline::is_stateful(catalog, it.stages()));
+    let next = canary.is_some_and(|it| is_stateful(catalog, it.stages()));
     let remembers = present || next;
     let is_tried = canary.is_some_and(|it| !it.migrates);
-    let are_alike = present == next;
     let migration = config.migration();
     let (pointer, detail) = if remembers && config.run.is_at_publish() {
         ("/run", "a stateful plugin requires `run: from_events`")
     } else if migration.is_some_and(|stages| !stages.iter().any(migrates)) {
         let detail = "the version does not export `migrate`: keep the state as it is, or reset it";
         ("/canary/migrates", detail)
-    } else if remembers && is_tried && !are_alike {
-        let detail = "a stateful plugin can only run as a canary beside another stateful plugin: \
-                      switch versions directly";
-        ("/canary", detail)
+    } else if is_tried && present != next && !catalog.has(Feature::MixedTrials) {
+        let detail = format!(
+            "a trial of a stateful and a stateless version requires format {}, but the cluster is \
+             at format {}: finish its upgrade",
+            Feature::MixedTrials.since(),
+            catalog.version
+        );
+        return Err(ServiceError::problem("/canary", "upgrade_first", detail));
     } else {
         return Ok(());
     };

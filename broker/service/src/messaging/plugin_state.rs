@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::cursor::Cursor;
 use millrace_model::memory::{Memory, Moved, Scanned};
-use millrace_model::pipeline::label;
+use millrace_model::pipeline::{PluginBinding, label};
 use millrace_model::plugin::World;
 use millrace_model::state::{Entry, Migration, Refusal, Size, Value, Wanted, Write};
 use millrace_model::{
@@ -20,8 +20,8 @@ use crate::context::commit::GroupResult;
 use crate::{Context, Messaging, ServiceError};
 use changes::Changes;
 
-/// Bytes that a version may write into its copy of the state while it is tried. After half of that,
-/// the copy begins anew with the next step.
+/// Bytes that a version which decides no events may write into its copy of the state. After half of
+/// that, the copy begins anew with the next step.
 const COPY_BYTES_MAX: usize = 16 << 20;
 
 /// The same for keys.
@@ -38,7 +38,7 @@ pub(crate) struct StepMemory {
     /// By prefix: a time, and the key up to which all committed values had expired by then. It
     /// saves each later event of the step from reading them again.
     expired: Mutex<BTreeMap<String, (Timestamp, String)>>,
-    /// The state for a version that is tried beside the present one.
+    /// The state for the version that decides no events in a shadow or guarded switch.
     copy: Option<Arc<Self>>,
     /// Whether this is such a copy.
     is_copy: bool,
@@ -66,7 +66,7 @@ impl fmt::Debug for StepMemory {
 }
 
 impl Messaging<'_> {
-    /// The state of a subscription's plugin; `None` unless the plugin is stateful. Without
+    /// The state of a subscription's plugin; `None` unless a version is stateful. Without
     /// `cursor`, the group is asked for it.
     pub(crate) async fn memory(
         self,
@@ -74,9 +74,11 @@ impl Messaging<'_> {
         (route, subscription): (&TopicRoute, &Subscription),
         cursor: Option<&Cursor>,
     ) -> Result<Option<Arc<StepMemory>>, ServiceError> {
-        let stages = subscription.settings.config.stages().iter();
-        let mut versions = stages.filter_map(|it| catalog.plugin(&it.name, &it.version));
-        if versions.all(|version| version.description.world != World::Stateful) {
+        let config = &subscription.settings.config;
+        let trial = config.canary.as_ref().filter(|canary| !canary.migrates);
+        let present = is_stateful(catalog, config.stages());
+        let new = trial.is_some_and(|canary| is_stateful(catalog, canary.stages()));
+        if !present && !new {
             return Ok(None);
         }
         let group = route.topic.group;
@@ -93,9 +95,13 @@ impl Messaging<'_> {
             size,
             of_next: false,
         });
-        let tried = subscription.settings.config.canary.as_ref();
-        let tried = tried.filter(|canary| !canary.migrates);
-        let copy = tried.map(|_| Arc::new(memory.copied()));
+        // A version that decides some events must not see writes that were never stored.
+        let has_copy = match trial.map(|canary| canary.share_percent) {
+            Some(0) => new,
+            Some(100) => present,
+            _ => false,
+        };
+        let copy = has_copy.then(|| Arc::new(memory.copied()));
         Ok(Some(Arc::new(StepMemory { copy, ..memory })))
     }
 
@@ -134,7 +140,7 @@ impl StepMemory {
     }
 
     /// The same state for another version. The copy is made key by key: what the version has not
-    /// changed is as the present one has left it.
+    /// changed is as the deciding one has left it.
     fn copied(&self) -> Self {
         Self {
             committed: self.committed.clone(),
@@ -154,8 +160,7 @@ impl StepMemory {
         }
     }
 
-    /// Gives the canary version the changes that it made in earlier steps, unless they are too
-    /// many.
+    /// Gives the copy the changes of earlier steps, unless they are too many.
     pub(crate) fn resume_canary(&self, changed: Changes) {
         let are_few = changed.left.len() <= COPY_KEYS_MAX && changed.bytes <= COPY_BYTES_MAX / 2;
         if let Some(copy) = self.copy.as_ref().filter(|_| are_few) {
@@ -163,13 +168,13 @@ impl StepMemory {
         }
     }
 
-    /// The changes of the version that is tried; `None` while no version is.
+    /// The changes in the copy, if there is one.
     pub(crate) fn copy_changes(&self) -> Option<MutexGuard<'_, Changes>> {
         self.copy.as_ref().map(|copy| copy.changes())
     }
 
-    /// Takes what the version that is tried has changed for the events before `next`. The others
-    /// will be handled again, and must not find their own writes then.
+    /// Takes the changes in the copy for the events before `next`. The others will be handled
+    /// again, and must not find their own writes then.
     pub(crate) fn take_canary_changes(&self, next: u64) -> Option<Changes> {
         let mut changes = std::mem::take(&mut *self.copy_changes()?);
         changes.roll_back(next);
@@ -381,6 +386,14 @@ impl Memory for StepMemory {
     fn write(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
         Box::pin(self.change(write))
     }
+}
+
+/// Whether a version has a stateful stage.
+pub(crate) fn is_stateful(catalog: &Catalog, stages: &[PluginBinding]) -> bool {
+    let mut found = stages
+        .iter()
+        .filter_map(|it| catalog.plugin(&it.name, &it.version));
+    found.any(|version| version.description.world == World::Stateful)
 }
 
 /// Refuses to change a plugin's state while the next plugin migrates it.

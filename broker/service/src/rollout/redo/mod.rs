@@ -12,8 +12,9 @@ use millrace_model::{Catalog, Name, Pipeline, Proposal, Query, Refusal, Subscrip
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::catalog::pipeline::{Proposed, check_version_format, is_stateful};
+use crate::catalog::pipeline::{Proposed, check_version_format};
 use crate::context::idempotency::Execution;
+use crate::messaging::plugin_state::is_stateful;
 use crate::{IdempotencyKey, Principal, Rollout, ServiceError};
 
 /// What is asked of a redo.
