@@ -7,18 +7,33 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::router::{BacktestRequest, Compared, PlanError, PlanRequest, Scope};
+use millrace_model::router::{
+    BacktestRequest, Compared, PlanError, PlanRequest, Rejection, Scope, Scratch,
+};
 use millrace_model::score::Both;
 use millrace_model::{Event, Timestamp};
 
 use crate::binding::Verdict;
 use crate::comparison;
-use crate::instance::Decision;
-use crate::planner::Planner;
+use crate::instance::{Decision, writes_bytes};
+use crate::planner::{Planner, output_check};
 use crate::ready_route::{ReadyRoute, Routes};
 use crate::room::Room;
 use crate::shared::Shared;
 use crate::sight::Matcher;
+
+/// A call on stateful versions ends after writes of this many bytes, so that the caller can bound
+/// their states.
+const WRITTEN_BYTES_MAX: usize = 4 << 20;
+
+/// The subscription under each version, and the planner of the events on which they disagree.
+struct Versions<'v> {
+    shared: &'v Shared,
+    routes: [&'v ReadyRoute; 2],
+    /// All destinations of the subscription.
+    names: Vec<String>,
+    planner: Planner<'v>,
+}
 
 /// Runs both versions on the events that the filter takes.
 ///
@@ -36,26 +51,108 @@ pub(crate) async fn run(
     let request = rehearsal(&asked);
     let mut planner = Planner::new(shared, routes, &request);
     planner.keeps = false;
-    let mut all = vec![Compared::default(); asked.events.len()];
+    let mut versions = Versions {
+        shared,
+        routes: [&own, &other],
+        names,
+        planner,
+    };
     let taken = taken(&own, &asked.events).await?;
+    if let Some(scratch) = &asked.scratch {
+        return versions.run_in_order(&taken, scratch).await;
+    }
+    let mut all = vec![Compared::default(); asked.events.len()];
     for places in taken.chunks(shared.sandbox.limits.batch_events_max) {
         let events: Vec<&Event> = places.iter().map(|at| &asked.events[*at]).collect();
         let answers = shared.room();
         let said = said(&own, &events, asked.accepted_at, &answers).await?;
         let others = self::said(&other, &events, asked.accepted_at, &answers).await?;
         for ((at, one), two) in places.iter().zip(said).zip(others) {
-            let mut compared = costs(&one, &two);
-            if !is_alike(&one, &two, &names) {
-                let plans = [(&*own, one), (&other, two)];
-                let [one, two] = plans.map(|(route, said)| planner.rehearse(route, *at, said));
-                compared.plans = Some(Box::new([one?, two?]));
-            }
-            all[*at] = compared;
+            all[*at] = versions.compare(*at, [one, two])?;
         }
         // Lets waiting publishes run.
         tokio::task::yield_now().await;
     }
     Ok(all)
+}
+
+impl Versions<'_> {
+    /// Compares the verdicts of both versions for the event at index `at`.
+    fn compare(&mut self, at: usize, [one, two]: [Verdict; 2]) -> Result<Compared, PlanError> {
+        let mut compared = costs(&one, &two);
+        if !is_alike(&one, &two, &self.names) {
+            let plans = [(self.routes[0], one), (self.routes[1], two)];
+            let [one, two] = plans.map(|(route, said)| self.planner.rehearse(route, at, said));
+            compared.plans = Some(Box::new([one?, two?]));
+        }
+        Ok(compared)
+    }
+
+    /// Runs both versions on one event after the other, each on its own state. Stops before an
+    /// event that cannot be compared now, and fails only if that is the first one.
+    async fn run_in_order(
+        &mut self,
+        taken: &[usize],
+        scratch: &Scratch,
+    ) -> Result<Vec<Compared>, PlanError> {
+        let mut all = vec![Compared::default(); scratch.accepted_at.len()];
+        let mut written = 0;
+        for &at in taken {
+            if written >= WRITTEN_BYTES_MAX {
+                all.truncate(at);
+                break;
+            }
+            scratch.states.iter().for_each(|state| state.save());
+            match self.compare_with_state(at, scratch, &mut written).await {
+                // The next call has more memory for plans, unless this event is the first.
+                Ok(compared) if at == 0 || !is_too_large(&compared) => all[at] = compared,
+                unfinished => {
+                    scratch.states.iter().for_each(|state| state.undo());
+                    if at == 0 {
+                        unfinished?;
+                    }
+                    all.truncate(at);
+                    break;
+                }
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(all)
+    }
+
+    async fn compare_with_state(
+        &mut self,
+        at: usize,
+        scratch: &Scratch,
+        written: &mut usize,
+    ) -> Result<Compared, PlanError> {
+        let (request, room) = (self.planner.request, self.shared.room());
+        let (event, accepted_at) = (&request.events[at], scratch.accepted_at[at]);
+        let mut verdicts = [(); 2].map(|()| Verdict::of(Ok(Decision::Keep(true))));
+        for (side, verdict) in verdicts.iter_mut().enumerate() {
+            let (route, state) = (self.routes[side], &scratch.states[side]);
+            let ready = &route.subscriptions[0];
+            let Some(chain) = &ready.chain else { continue };
+            let handled = chain.handle(&[event], accepted_at, state, &room).await?;
+            *verdict = handled.into_iter().next().expect("one for each event");
+            let mut check = output_check(request, route, ready);
+            check.accepted_at = accepted_at;
+            match &verdict.said {
+                Ok(said @ Decision::Handled(_, writes)) if check.passes(event, said) => {
+                    *written += writes_bytes(writes);
+                }
+                // As in a deployment, an event that fails at any stage changes nothing.
+                _ => state.undo(),
+            }
+        }
+        self.compare(at, verdicts)
+    }
+}
+
+/// Whether the plans of the call have run out of memory.
+fn is_too_large(compared: &Compared) -> bool {
+    let mut plans = compared.plans.as_deref().into_iter().flatten();
+    plans.any(|plan| matches!(plan.rejection, Some(Rejection::PlansTooLarge)))
 }
 
 /// The request that plans the events on which the versions disagree.

@@ -389,7 +389,11 @@ pub(crate) async fn decide(
 }
 
 /// What the decisions of a subscription's plugins are checked against for its score.
-fn output_check(request: &PlanRequest, route: &ReadyRoute, ready: &Ready) -> OutputCheck {
+pub(crate) fn output_check(
+    request: &PlanRequest,
+    route: &ReadyRoute,
+    ready: &Ready,
+) -> OutputCheck {
     OutputCheck {
         catalog: Arc::clone(&request.catalog),
         topic: route.topic().clone(),
@@ -399,7 +403,7 @@ fn output_check(request: &PlanRequest, route: &ReadyRoute, ready: &Ready) -> Out
     }
 }
 
-/// Runs a stateful plugin beside the version that is tried, in one span.
+/// Runs both versions of a stateful trial in one span.
 async fn decide_both(
     both: &SideBySide<'_>,
     events: &[&Event],

@@ -5,16 +5,19 @@
 mod comparison;
 pub(crate) mod registry;
 mod run;
+mod scratch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use self::run::Run;
-use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask, BacktestsWanted};
+use self::scratch::ScratchStates;
+use millrace_model::backtest::{
+    Backtest, BacktestReport, BacktestState, BacktestTask, BacktestsWanted,
+};
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::pipeline::{SEPARATOR, label};
-use millrace_model::plugin::World;
 use millrace_model::subscription::OnFailure;
 use millrace_model::{Catalog, Pipeline, Timestamp, Unavailable};
 use tokio::time::Instant;
@@ -22,6 +25,7 @@ use tokio::time::Instant;
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::catalog::pipeline::Proposed;
+use crate::messaging::plugin_state::is_stateful;
 use crate::{Principal, Rollout, ServiceError};
 
 /// How many events are compared when the request does not say it.
@@ -41,7 +45,8 @@ impl Rollout<'_> {
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`,
-    /// `wrong_world`, `conflicting_settings` when the subscription can have no plugin,
+    /// `wrong_world`, `conflicting_settings` when the subscription can have no plugin or a stateful
+    /// version is sampled,
     /// `event_not_kept` when the topic keeps nothing of the range, `overloaded` when this node runs
     /// too many backtests, or what keeps plugins and events from being had.
     pub async fn start_backtest(
@@ -68,11 +73,12 @@ impl Rollout<'_> {
         ];
         // A configuration that cannot be deployed need not be compared.
         ServiceError::check(versions[1].settings.config.problems())?;
-        check_worlds(&catalog, &versions)?;
+        let scratch = scratch_states(&catalog, &versions, &wanted)?;
         let report = self.range(route, &wanted).await?;
         let report = BacktestReport {
             from: plugin_of(&versions[0]),
             to: label(versions[1].settings.config.stages()),
+            state: scratch.as_ref().map(|_| BacktestState::default()),
             ..report
         };
         let stages = versions[1].settings.config.stages();
@@ -90,6 +96,7 @@ impl Rollout<'_> {
             route: Arc::clone(route),
             versions,
             wanted,
+            scratch,
         };
         // Its own room for events: clients that read slowly hold up no backtest.
         let context = self.context.isolated(run::READ_BYTES);
@@ -276,18 +283,26 @@ pub(crate) fn with_pipeline(present: &Subscription, pipeline: Pipeline) -> Arc<S
     Arc::new(one)
 }
 
-/// Refuses plugins that remember: what they answer depends on all that they have handled.
-fn check_worlds(catalog: &Catalog, versions: &Versions) -> Result<(), ServiceError> {
-    let plugins = versions
-        .iter()
-        .flat_map(|one| one.settings.config.all_plugins());
-    let mut found = plugins.filter_map(|it| catalog.plugin(&it.name, &it.version));
-    if found.any(|version| version.description.world == World::Stateful) {
-        let detail = "a stateful plugin cannot be compared: try it with `millrace \
-                      plugin try`, or in another subscription";
-        return Err(ServiceError::problem("/plugin", "wrong_world", detail));
+/// The temporary states of a backtest, if a version is stateful.
+fn scratch_states(
+    catalog: &Catalog,
+    versions: &Versions,
+    wanted: &Backtest,
+) -> Result<Option<ScratchStates>, ServiceError> {
+    let mut stages = versions.iter().map(|one| one.settings.config.stages());
+    if !stages.any(|stages| is_stateful(catalog, stages)) {
+        return Ok(None);
     }
-    Ok(())
+    if wanted.sample.is_some() {
+        let detail =
+            "a stateful plugin needs every event of the range: use `last` to compare fewer";
+        return Err(ServiceError::problem(
+            "/sample",
+            "conflicting_settings",
+            detail,
+        ));
+    }
+    Ok(Some(ScratchStates::new()))
 }
 
 fn plugin_of(subscription: &Subscription) -> Option<String> {

@@ -28,6 +28,13 @@ pub(super) struct Report {
     pub(super) newly_passing: Changes<Failure>,
     pub(super) fuel: Versions,
     pub(super) costs: Costs,
+    /// Present if a version is stateful.
+    pub(super) state: Option<States>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct States {
+    keys: Versions,
 }
 
 #[derive(Default, Deserialize)]
@@ -93,6 +100,15 @@ fn summary(report: &Report) -> String {
     }
     if report.gone > 0 {
         said += &format!("; {} no longer retained", report.gone);
+    }
+    if let Some(States { keys }) = &report.state {
+        said += &format!(
+            "\neach version started with an empty state at sequence {}, and the new one ended \
+             with {} (was {}); the stored state was not used or migrated",
+            report.from_sequence,
+            output::count(keys.to, "key"),
+            keys.from
+        );
     }
     said
 }

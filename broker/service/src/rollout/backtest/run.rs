@@ -12,10 +12,11 @@ use millrace_model::cursor::Obstacle;
 use millrace_model::job::DutyCycle;
 use millrace_model::query::{EventsWanted, KeptEvent};
 use millrace_model::router::{BacktestRequest, Compared, Rejection};
-use millrace_model::{Catalog, Event, Refusal, Timestamp, limit};
+use millrace_model::{Catalog, Event, Refusal, limit};
 use tokio::time::Instant;
 
 use super::comparison::{self, Spent};
+use super::scratch::{ScratchStates, check_size};
 use super::{LOOK_EVERY, Versions, plugin_of};
 use crate::{Rollout, ServiceError};
 
@@ -39,6 +40,8 @@ pub(super) struct Run {
     pub(super) route: Arc<TopicRoute>,
     pub(super) versions: Versions,
     pub(super) wanted: Backtest,
+    /// Set if a version is stateful.
+    pub(super) scratch: Option<ScratchStates>,
 }
 
 /// What is known so far.
@@ -108,6 +111,9 @@ impl Rollout<'_> {
                 return Ok(());
             }
             if found.next <= task.report.to_sequence {
+                if let Some(state) = &found.report.state {
+                    check_size(state, found.next - 1)?;
+                }
                 tokio::time::sleep(DutyCycle::BACKGROUND.pause_after(began.elapsed())).await;
             }
         }
@@ -133,12 +139,16 @@ impl Rollout<'_> {
             .retain(|(event, _)| run.wanted.takes(event.sequence));
         let mut parts = vec![page.items];
         while let Some(mut part) = parts.pop() {
-            let Some((first, _)) = part.first() else {
+            if part.is_empty() {
                 continue;
-            };
-            let (accepted_at, events) = (first.accepted_at, events(&part).await?);
-            let compared = self.rehearse(run, (events, accepted_at)).await?;
-            if part.len() > 1 && compared.iter().any(is_past_room) {
+            }
+            let compared = self.rehearse(run, &part).await?;
+            if let Some(states) = &run.scratch {
+                // The states have the writes of these events, so none of them may run again.
+                let next = part.get(compared.len());
+                found.next = next.map_or(found.next, |(event, _)| event.sequence);
+                found.report.state = Some(states.compact());
+            } else if part.len() > 1 && compared.iter().any(is_past_room) {
                 let rest = part.split_off(part.len() / 2);
                 parts.extend([rest, part]);
                 continue;
@@ -166,23 +176,26 @@ impl Rollout<'_> {
         }
     }
 
-    /// Runs both versions on stored events: one answer for each event.
+    /// Runs both versions on one or more stored events, and returns a result for each. Stateful
+    /// versions may stop after any event.
     async fn rehearse(
         self,
         run: &Run,
-        (events, accepted_at): (Arc<[Event]>, Timestamp),
+        stored: &[(KeptEvent, Bytes)],
     ) -> Result<Vec<Compared>, ServiceError> {
+        let (events, accepted_at) = (events(stored).await?, stored[0].0.accepted_at);
         let count = events.len();
+        let fewest = if run.scratch.is_some() { 1 } else { count };
         let request = BacktestRequest {
             catalog: Arc::clone(&run.catalog),
             route: Arc::clone(&run.route),
             versions: run.versions.clone(),
             events,
             accepted_at,
-            scratch: None,
+            scratch: run.scratch.as_ref().map(|states| states.lend(stored)),
         };
         let compared = self.context.router().backtest(request).await?;
-        if compared.len() != count {
+        if !(fewest..=count).contains(&compared.len()) {
             return Err(ServiceError::bug("expected one result for each event"));
         }
         Ok(compared)

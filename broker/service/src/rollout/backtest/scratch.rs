@@ -1,0 +1,99 @@
+//! The temporary states on which the stateful versions of a backtest run.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::backtest::{BacktestState, InitialState};
+use millrace_model::query::KeptEvent;
+use millrace_model::router::Scratch;
+use millrace_model::score::Both;
+
+use crate::ServiceError;
+use crate::messaging::plugin_state::StepMemory;
+
+/// Most memory for the state of one version, checked after each call of the host.
+const STATE_BYTES_MAX: u64 = 32 << 20;
+
+/// About the memory that a key takes besides its text and value.
+const KEY_OVERHEAD_BYTES: u64 = 128;
+
+/// A state for the current version and one for the candidate. Both start empty.
+pub(super) struct ScratchStates([Arc<StepMemory>; 2]);
+
+impl ScratchStates {
+    pub(super) fn new() -> Self {
+        Self([(); 2].map(|()| Arc::new(StepMemory::empty())))
+    }
+
+    /// The inputs of the host for these events.
+    pub(super) fn lend(&self, events: &[(KeptEvent, Bytes)]) -> Scratch {
+        Scratch {
+            states: self.0.each_ref().map(StepMemory::lend),
+            accepted_at: events.iter().map(|(event, _)| event.accepted_at).collect(),
+        }
+    }
+
+    /// Frees expired and deleted values, and returns the size of the rest.
+    pub(super) fn compact(&self) -> BacktestState {
+        let [from, to] = self.0.each_ref().map(|state| state.compact());
+        let both = |from, to| Both { from, to };
+        BacktestState {
+            start: InitialState::Empty,
+            keys: both(from.keys, to.keys),
+            bytes: both(from.bytes, to.bytes),
+        }
+    }
+}
+
+/// Fails a backtest whose states have outgrown their memory by the event `sequence`. Letting the
+/// writes fail instead would report failures that a deployment would not have.
+pub(super) fn check_size(state: &BacktestState, sequence: u64) -> Result<(), ServiceError> {
+    let BacktestState { keys, bytes, .. } = state;
+    let sizes = [
+        ("current", keys.from, bytes.from),
+        ("new", keys.to, bytes.to),
+    ];
+    for (version, keys, bytes) in sizes {
+        if bytes + keys * KEY_OVERHEAD_BYTES > STATE_BYTES_MAX {
+            let detail = format!(
+                "the temporary state of the {version} version exceeds {} MiB after event \
+                 {sequence}, with {keys} keys: backtest fewer events",
+                STATE_BYTES_MAX >> 20
+            );
+            return Err(ServiceError::problem("", "limit_reached", detail));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_model::Timestamp;
+    use millrace_model::state::{Value, Write};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_unexpired_values_count_toward_the_limit() {
+        let states = ScratchStates::new();
+        let [_, new] = states.lend(&[]).states;
+        let bytes = Bytes::from(vec![0; 64 << 10]);
+        for number in 0..512 {
+            let value = Value {
+                bytes: bytes.clone(),
+                expires_at: Some(Timestamp(10 + number)),
+            };
+            let (key, value) = (number.to_string(), Some(value));
+            new.begin(Timestamp(0));
+            assert_eq!(new.write(Write { key, value }).await, Ok(Ok(())));
+            new.end(true);
+        }
+        let error = check_size(&states.compact(), 512).expect_err("32 MiB of values");
+        assert_eq!(error.code(), "limit_reached");
+        assert!(error.to_string().contains("the new version"), "{error}");
+        new.begin(Timestamp(21));
+        let state = states.compact();
+        assert_eq!(state.keys, Both { from: 0, to: 500 });
+        check_size(&state, 513).expect("12 values have expired");
+    }
+}
