@@ -1,0 +1,251 @@
+//! Checks how an expression uses the event functions, and finds the attributes that it reads.
+
+use jaq_core::load::lex::StrPart;
+use jaq_core::load::parse::{BinaryOp, Def, Pattern, Term};
+use jaq_core::path::Part;
+use millrace_plugin::Problem;
+
+use crate::data::MEDIA_TYPE;
+
+/// Most attributes that the host passes to a plugin.
+const ATTRIBUTES_MAX: usize = 64;
+
+/// An error in an expression.
+pub(crate) struct Mistake<'a> {
+    /// A slice of the expression that begins at the error.
+    pub(crate) at: &'a str,
+    pub(crate) message: String,
+}
+
+impl<'a> Mistake<'a> {
+    pub(crate) fn new(at: &'a str, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { at, message }
+    }
+}
+
+/// Checks a parsed expression, and returns the names of the attributes that a run needs.
+pub(crate) fn check<'a>(
+    term: &Term<&'a str>,
+    destinations: &[String],
+) -> Result<Vec<String>, Mistake<'a>> {
+    let mut analysis = Analysis {
+        destinations,
+        attributes: vec![MEDIA_TYPE.to_owned()],
+        scope: Vec::new(),
+    };
+    analysis.stream(term)?;
+    Ok(analysis.attributes)
+}
+
+/// The first call in a term that directs outputs, itself or through a definition.
+type Directs<'a> = Option<&'a str>;
+
+struct Analysis<'a, 'd> {
+    destinations: &'d [String],
+    attributes: Vec<String>,
+    /// The expression's own functions: name, arity, and whether they direct outputs.
+    scope: Vec<(&'a str, usize, bool)>,
+}
+
+impl<'a> Analysis<'a, '_> {
+    /// Checks a term whose outputs are passed on one at a time, so that directives reach them.
+    fn stream(&mut self, term: &Term<&'a str>) -> Result<Directs<'a>, Mistake<'a>> {
+        let (mut streams, mut values): (Vec<&Term<_>>, Vec<&Term<_>>) = (Vec::new(), Vec::new());
+        match term {
+            Term::Id | Term::Recurse | Term::Num(_) | Term::Var(_) | Term::Break(_) => {}
+            Term::Call(name, arguments) => return self.call(name, arguments),
+            Term::Def(definitions, rest) => return self.definitions(definitions, rest),
+            Term::Str(_, parts) => values.extend(parts.iter().filter_map(|part| match part {
+                StrPart::Term(term) => Some(term),
+                _ => None,
+            })),
+            Term::Arr(elements) => values.extend(elements.as_deref()),
+            Term::Obj(members) => {
+                values.extend(
+                    members
+                        .iter()
+                        .flat_map(|(key, value)| value.iter().chain([key])),
+                );
+            }
+            Term::Neg(operand) => values.push(operand),
+            Term::BinOp(left, BinaryOp::Pipe(None) | BinaryOp::Comma | BinaryOp::Alt, right) => {
+                streams.extend([&**left, right]);
+            }
+            Term::BinOp(source, BinaryOp::Pipe(Some(pattern)), rest) => {
+                values.push(source);
+                pattern_keys(pattern, &mut values);
+                streams.push(rest);
+            }
+            Term::BinOp(left, _, right) => values.extend([&**left, right]),
+            Term::Label(_, body) => streams.push(body),
+            Term::Fold(_, source, pattern, arguments) => {
+                values.extend(arguments.iter().take(2).chain([&**source]));
+                pattern_keys(pattern, &mut values);
+                streams.extend(arguments.iter().skip(2));
+            }
+            Term::TryCatch(body, handler) => {
+                streams.extend(handler.as_deref().into_iter().chain([&**body]))
+            }
+            Term::IfThenElse(branches, otherwise) => {
+                values.extend(branches.iter().map(|(condition, _)| condition));
+                streams.extend(
+                    branches
+                        .iter()
+                        .map(|(_, then)| then)
+                        .chain(otherwise.as_deref()),
+                );
+            }
+            Term::Path(base, path) => {
+                streams.push(base);
+                for (part, _) in &path.0 {
+                    match part {
+                        Part::Index(index) => values.push(index),
+                        Part::Range(start, end) => values.extend(start.iter().chain(end)),
+                    }
+                }
+            }
+        }
+        values.into_iter().try_for_each(|term| self.value(term))?;
+        let mut streams = streams.into_iter();
+        streams.try_fold(None, |first, term| Ok(first.or(self.stream(term)?)))
+    }
+
+    /// Checks a term whose outputs are consumed, where a directive would be lost.
+    fn value(&mut self, term: &Term<&'a str>) -> Result<(), Mistake<'a>> {
+        let Some(name) = self.stream(term)? else {
+            return Ok(());
+        };
+        let message = format!(
+            "{name} applies to outputs, so it cannot be inside an array, object, condition, \
+             operand or argument; make it a step of its own, as in `.[] | {name}(…)`"
+        );
+        Err(Mistake::new(name, message))
+    }
+
+    fn definitions(
+        &mut self,
+        definitions: &[Def<&'a str>],
+        rest: &Term<&'a str>,
+    ) -> Result<Directs<'a>, Mistake<'a>> {
+        let outer = self.scope.len();
+        for definition in definitions {
+            let own = self.scope.len();
+            self.scope
+                .push((definition.name, definition.args.len(), false));
+            self.scope
+                .extend(definition.args.iter().map(|name| (*name, 0, false)));
+            if self.stream(&definition.body)?.is_some() {
+                // Its recursive calls direct outputs too.
+                self.scope[own].2 = true;
+                self.stream(&definition.body)?;
+            }
+            self.scope.truncate(own + 1);
+        }
+        let directs = self.stream(rest);
+        self.scope.truncate(outer);
+        directs
+    }
+
+    fn call(
+        &mut self,
+        name: &'a str,
+        arguments: &[Term<&'a str>],
+    ) -> Result<Directs<'a>, Mistake<'a>> {
+        arguments.iter().try_for_each(|term| self.value(term))?;
+        let is_called = |own: &&(&str, usize, bool)| own.0 == name && own.1 == arguments.len();
+        if let Some((.., directs)) = self.scope.iter().rfind(is_called) {
+            return Ok(directs.then_some(name));
+        }
+        match (name, arguments) {
+            ("attr", [attribute]) => return self.read(name, attribute).map(|()| None),
+            ("set_attr", [attribute, _]) | ("del_attr", [attribute]) => {
+                literal(attribute).map_or(Ok(()), |attribute| check_edit(name, attribute))?;
+            }
+            ("to", [names]) => self.check_destinations(names)?,
+            ("delay", [_]) => {}
+            _ => return Ok(None),
+        }
+        Ok(Some(name))
+    }
+
+    fn read(&mut self, call: &'a str, attribute: &Term<&'a str>) -> Result<(), Mistake<'a>> {
+        let message = "attr needs a literal name, as in `attr(\"type\")`";
+        let name = literal(attribute).ok_or_else(|| Mistake::new(call, message))?;
+        check_name(name)?;
+        if !self.attributes.iter().any(|known| known == name) {
+            self.attributes.push(name.to_owned());
+        }
+        if self.attributes.len() > ATTRIBUTES_MAX {
+            let message = format!("at most {} attributes can be read", ATTRIBUTES_MAX - 1);
+            return Err(Mistake::new(name, message));
+        }
+        Ok(())
+    }
+
+    /// Checks the literal names that an argument of `to` can yield. The host checks the others.
+    fn check_destinations(&self, names: &Term<&'a str>) -> Result<(), Mistake<'a>> {
+        match names {
+            Term::Arr(Some(names)) => self.check_destinations(names),
+            Term::BinOp(left, BinaryOp::Comma | BinaryOp::Alt, right) => {
+                self.check_destinations(left)?;
+                self.check_destinations(right)
+            }
+            Term::IfThenElse(branches, otherwise) => {
+                let mut results = branches.iter().map(|it| &it.1).chain(otherwise.as_deref());
+                results.try_for_each(|names| self.check_destinations(names))
+            }
+            _ => literal(names).map_or(Ok(()), |name| {
+                Problem::unless_declared("", name, self.destinations)
+                    .map_err(|mut problems| Mistake::new(name, problems.remove(0).message))
+            }),
+        }
+    }
+}
+
+/// Collects the computed keys of a destructuring pattern.
+fn pattern_keys<'t, 'a>(pattern: &'t Pattern<&'a str>, keys: &mut Vec<&'t Term<&'a str>>) {
+    match pattern {
+        Pattern::Var(_) => {}
+        Pattern::Arr(elements) => elements.iter().for_each(|it| pattern_keys(it, keys)),
+        Pattern::Obj(members) => {
+            for (key, value) in members {
+                keys.push(key);
+                pattern_keys(value, keys);
+            }
+        }
+    }
+}
+
+/// The text of a string without escapes or interpolation.
+fn literal<'a>(term: &Term<&'a str>) -> Option<&'a str> {
+    match term {
+        Term::Str(None, parts) => match parts[..] {
+            [StrPart::Str(text)] => Some(text),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+fn check_name(name: &str) -> Result<(), Mistake<'_>> {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let message = match name {
+        "data" => "data is not an attribute; `.` is the data",
+        _ if name.len() <= 64 && name.bytes().all(is_allowed) => return Ok(()),
+        _ => "an attribute name has 1 to 64 lower-case letters and digits",
+    };
+    Err(Mistake::new(name, message))
+}
+
+fn check_edit<'a>(function: &str, name: &'a str) -> Result<(), Mistake<'a>> {
+    let reason = match (function, name) {
+        (_, "id" | "specversion") => "read-only",
+        ("del_attr", "source" | "type") => "required",
+        _ => return check_name(name),
+    };
+    Err(Mistake::new(
+        name,
+        format!("the attribute {name} is {reason}"),
+    ))
+}

@@ -1,0 +1,45 @@
+//! The functions that an expression can call: jaq's, and those that this crate adds or replaces.
+
+mod collections;
+mod event;
+mod math;
+mod native;
+mod regex;
+mod strings;
+mod time;
+
+use jaq_core::load::parse::Def;
+use jaq_core::native::Fun;
+
+use crate::context::Types;
+
+/// Definitions of jaq that jq lacks, and whose native functions are not provided.
+const OMITTED: [&str; 1] = ["@htmld"];
+
+/// Returns the functions that are written in jq, and the native ones.
+pub(crate) fn library() -> (Vec<Def>, Vec<Fun<Types>>) {
+    let own = [
+        collections::FUNCTIONS,
+        event::FUNCTIONS,
+        math::FUNCTIONS,
+        regex::FUNCTIONS,
+        strings::FUNCTIONS,
+        time::FUNCTIONS,
+    ];
+    let mut natives: Vec<_> = own.into_iter().flatten().map(native::bind).collect();
+    natives.push(event::to());
+    // jaq prefers a definition to a native function, so the replaced ones are left out.
+    let is_kept = |it: &Def| {
+        let replaces = |(name, arguments, _): &Fun<Types>| {
+            arguments.len() == it.args.len() && *name == it.name
+        };
+        !OMITTED.contains(&it.name) && !natives.iter().any(replaces)
+    };
+    let standard = jaq_core::defs().chain(jaq_std::defs()).filter(is_kept);
+    let prelude = jaq_core::load::parse(include_str!("prelude.jq"), |parser| parser.defs());
+    let definitions = standard
+        .chain(prelude.expect("the prelude is valid"))
+        .collect();
+    natives.extend(jaq_core::funs().chain(jaq_std::base_funs()));
+    (definitions, natives)
+}

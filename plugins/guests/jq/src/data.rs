@@ -1,0 +1,107 @@
+//! Converts an event's data to the input of an expression, and outputs back to data.
+
+use millrace_plugin::{Event, Failure, Output, Payload};
+
+use crate::value::{LEVELS_MAX, Overflow, Value};
+
+/// The attribute that holds the media type.
+pub(crate) const MEDIA_TYPE: &str = "datacontenttype";
+
+/// Most data that the broker accepts in an event, in bytes.
+const DATA_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Form {
+    None,
+    Json,
+    Text,
+    /// Not UTF-8, so the value is only an approximation.
+    Binary,
+}
+
+/// An event's data as a value.
+pub(crate) struct Input<'a> {
+    pub(crate) value: Value,
+    form: Form,
+    media_type: Option<&'a str>,
+}
+
+impl<'a> Input<'a> {
+    /// Reads the data. Without a media type, it is JSON if it parses.
+    pub(crate) fn read(event: &Event<'a>) -> Result<Self, Failure> {
+        let media_type = event.attribute(MEDIA_TYPE);
+        let declares_json = media_type.map(is_json);
+        let body = event.body();
+        let text = body.and_then(|body| str::from_utf8(body).ok());
+        let json = text.filter(|_| declares_json != Some(false));
+        let (value, form) = match (json.and_then(Value::parse), text, body) {
+            (Some(value), ..) => (value, Form::Json),
+            (.., None) => (Value::Null, Form::None),
+            _ if declares_json == Some(true) => {
+                let detail = "the data has a JSON media type, but is not valid JSON";
+                return Err(Failure::reject("invalid_data", detail));
+            }
+            (_, Some(text), _) => (text.into(), Form::Text),
+            (.., Some(body)) => (
+                String::from_utf8_lossy(body).into_owned().into(),
+                Form::Binary,
+            ),
+        };
+        Ok(Self {
+            value,
+            form,
+            media_type,
+        })
+    }
+
+    /// Gives `output` the data `value`, in the form that its media type requires.
+    pub(crate) fn write(&self, value: &Value, mut output: Output) -> Result<Output, Failure> {
+        let edit = output.attributes.iter().find(|it| it.name == MEDIA_TYPE);
+        let media_type = edit.map_or(self.media_type, |edit| edit.value.as_deref());
+        let declares_json = media_type.map(is_json);
+        let raw = match value {
+            Value::String(text) if declares_json == Some(false) => Some(text),
+            _ => None,
+        };
+        let keeps_form = match self.form {
+            Form::None => true,
+            Form::Json => raw.is_none(),
+            Form::Text | Form::Binary => declares_json != Some(true),
+        };
+        if keeps_form && value.is_identical(&self.value) {
+            return Ok(output);
+        }
+        if self.form == Form::Binary {
+            let detail = "the data is binary: an expression can route it, but not change it";
+            return Err(Failure::reject("invalid_data", detail));
+        }
+        let data = match raw {
+            Some(text) if text.as_bytes().len() > DATA_BYTES_MAX => Err(Overflow::Bytes),
+            Some(text) => Ok(text.as_str().to_owned()),
+            None => value.to_data(DATA_BYTES_MAX),
+        };
+        if raw.is_none() && declares_json == Some(false) && edit.is_none() {
+            output = output.set(MEDIA_TYPE, "application/json");
+        }
+        output.payload = Payload::Replaced(data.map_err(overflow)?.into_bytes());
+        Ok(output)
+    }
+}
+
+fn overflow(limit: Overflow) -> Failure {
+    let detail = match limit {
+        Overflow::Bytes => format!("an output exceeds {DATA_BYTES_MAX} bytes"),
+        Overflow::Levels => format!("an output is nested more than {LEVELS_MAX} levels deep"),
+    };
+    Failure::reject("output_too_large", &detail)
+}
+
+/// Whether the subtype is `json` or ends in `+json`, as the broker decides it.
+fn is_json(media_type: &str) -> bool {
+    if media_type == "application/json" {
+        return true;
+    }
+    let essence = media_type.split(';').next().unwrap_or_default();
+    let essence = essence.trim().to_ascii_lowercase();
+    essence.ends_with("/json") || essence.ends_with("+json")
+}

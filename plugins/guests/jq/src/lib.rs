@@ -1,0 +1,18 @@
+//! `jq`: reshapes, splits, drops and routes events with a jq expression.
+//!
+//! jaq parses and interprets the expression. This crate supplies the values that it works on, the
+//! functions that depend on them, and the functions that read and direct an event.
+
+mod analysis;
+mod builtins;
+mod context;
+mod data;
+mod plugin;
+mod program;
+#[cfg(test)]
+mod tests;
+mod value;
+
+pub use plugin::{Config, Jq};
+
+millrace_plugin::transform!(Jq);

@@ -1,0 +1,104 @@
+//! [`Jq`]: the plugin.
+
+use std::cell::RefCell;
+
+use jaq_core::{Ctx, Exn, Vars};
+use millrace_plugin::{Description, Event, Failure, Output, Payload, Problem, Transform, Wishes};
+use serde::Deserialize;
+
+use crate::context::{Context, Regexes, Types};
+use crate::data::Input;
+use crate::program::Program;
+use crate::value::Value;
+
+/// Most outputs for one event. This stops an endless generator long before the host's time limit.
+const OUTPUTS_MAX: usize = 10_000;
+
+/// Most data in all outputs for one event, in bytes. The host accepts no more.
+const OUTPUTS_BYTES_MAX: usize = 8 << 20;
+
+/// Most bytes of an error's value that the host keeps.
+const DETAIL_BYTES_MAX: usize = 1024;
+
+/// The configuration; see `config.schema.json`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Config {
+    expression: String,
+}
+
+/// Runs a jq expression on each event.
+pub struct Jq {
+    program: Program,
+    regexes: Regexes,
+}
+
+impl Transform for Jq {
+    type Config = Config;
+
+    fn describe() -> Description {
+        let summary = "Reshapes, splits, drops and routes events with a jq expression.";
+        Description::new("jq", "1.0.0", summary)
+            .config_schema(include_str!("../config.schema.json"))
+    }
+
+    fn configure(config: Config, destinations: &[String]) -> Result<Self, Vec<Problem>> {
+        let program = Program::compile(&config.expression, destinations);
+        Ok(Self {
+            program: program.map_err(|message| vec![Problem::new("/expression", message)])?,
+            regexes: Regexes::default(),
+        })
+    }
+
+    fn wishes(&self) -> Wishes {
+        Wishes::attributes(&self.program.attributes).with_body(true)
+    }
+
+    fn transform(&self, event: &Event<'_>) -> Result<Vec<Output>, Failure> {
+        let input = Input::read(event)?;
+        let filter = &self.program.filter;
+        let context = Context {
+            lut: &filter.lut,
+            event: *event,
+            regexes: &self.regexes,
+            directives: RefCell::default(),
+        };
+        let start = Ctx::<Types>::new(&context, Vars::new([]));
+        let (mut outputs, mut bytes) = (Vec::with_capacity(1), 0);
+        for value in filter.id.run((start, input.value.clone())) {
+            let value = match value {
+                Ok(value) => value,
+                Err(exception) => return failure(exception).map_or(Ok(outputs), Err),
+            };
+            let output = input.write(&value, context.directed_output())?;
+            if let Payload::Replaced(data) = &output.payload {
+                bytes += data.len();
+            }
+            if outputs.len() == OUTPUTS_MAX || bytes > OUTPUTS_BYTES_MAX {
+                let detail = format!(
+                    "the expression has more than {OUTPUTS_MAX} outputs, or more than \
+                     {OUTPUTS_BYTES_MAX} bytes of output, for one event"
+                );
+                return Err(Failure::reject("output_too_large", &detail));
+            }
+            outputs.push(output);
+        }
+        Ok(outputs)
+    }
+}
+
+/// The failure for an uncaught exception; `None` for `halt`, which ends the run normally.
+fn failure(exception: Exn<'_, Value>) -> Option<Failure> {
+    let detail = match exception.get_err().map(jaq_core::Error::into_val) {
+        Ok(Value::String(text)) => {
+            let text = text.as_str();
+            text[..text.floor_char_boundary(DETAIL_BYTES_MAX)].to_owned()
+        }
+        Ok(value) => value.to_json(DETAIL_BYTES_MAX),
+        Err(other) => match other.get_halt() {
+            Ok(0) => return None,
+            _ => "the expression halted with an error".to_owned(),
+        },
+    };
+    Some(Failure::reject("jq_error", &detail))
+}

@@ -1,0 +1,82 @@
+//! [`Text`]: a shared string.
+
+use std::borrow::Borrow;
+use std::hash::{Hash, Hasher};
+use std::ops::Range;
+use std::rc::Rc;
+
+/// A slice of a shared string. Most strings of an event are slices of its data.
+#[derive(Clone)]
+pub(crate) struct Text {
+    owner: Rc<String>,
+    range: Range<usize>,
+}
+
+impl Text {
+    #[inline]
+    pub(crate) fn as_str(&self) -> &str {
+        &self.owner[self.range.clone()]
+    }
+
+    #[inline(always)]
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.owner.as_bytes()[self.range.clone()]
+    }
+
+    /// The bytes in `range`, which must lie on character boundaries.
+    #[inline(always)]
+    pub(crate) fn slice(&self, range: Range<usize>) -> Self {
+        Self {
+            owner: Rc::clone(&self.owner),
+            range: self.range.start + range.start..self.range.start + range.end,
+        }
+    }
+
+    /// Appends in place if the string is not shared, so that a loop of appends takes linear time.
+    pub(crate) fn append(mut self, more: &str) -> Self {
+        match Rc::get_mut(&mut self.owner) {
+            Some(owner) => {
+                owner.truncate(self.range.end);
+                owner.push_str(more);
+                self.range.end = owner.len();
+                self
+            }
+            None => [self.as_str(), more].concat().into(),
+        }
+    }
+}
+
+impl From<String> for Text {
+    fn from(text: String) -> Self {
+        Self {
+            range: 0..text.len(),
+            owner: Rc::new(text),
+        }
+    }
+}
+
+impl From<&str> for Text {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
+impl Borrow<[u8]> for Text {
+    fn borrow(&self) -> &[u8] {
+        self.as_bytes()
+    }
+}
+
+impl PartialEq for Text {
+    fn eq(&self, other: &Self) -> bool {
+        self.as_bytes() == other.as_bytes()
+    }
+}
+
+impl Eq for Text {}
+
+impl Hash for Text {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.as_bytes().hash(state);
+    }
+}

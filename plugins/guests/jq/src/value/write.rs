@@ -1,0 +1,168 @@
+//! Writes values as compact JSON.
+
+use std::fmt::{self, Write};
+
+use super::scan::{self, LEVELS_MAX};
+use super::text::Text;
+use super::tree::{Error, Value};
+
+/// Bytes of a value that an error message shows.
+const EXCERPT_BYTES: usize = 60;
+
+/// The limit that a value exceeds.
+pub(crate) enum Overflow {
+    Bytes,
+    Levels,
+}
+
+struct Writer {
+    out: String,
+    bytes_max: usize,
+    levels_max: usize,
+    /// Whether unchanged arrays and objects are copied from their JSON, with its escapes.
+    copies: bool,
+}
+
+impl Writer {
+    fn value(&mut self, value: &Value, level: usize) -> Result<(), Overflow> {
+        match value {
+            Value::Null => self.out.push_str("null"),
+            Value::Bool(flag) => self.out.push_str(if *flag { "true" } else { "false" }),
+            Value::Number(number) => _ = write!(self.out, "{number}"),
+            Value::String(text) => self.string(text.as_str()),
+            Value::Array(array) => match array.json().filter(|_| self.copies) {
+                Some(json) => self.copy(json, level)?,
+                None => {
+                    let elements = array.items().iter().map(|element| (None, element));
+                    self.items(['[', ']'], elements, level + 1)?;
+                }
+            },
+            Value::Object(object) => match object.json().filter(|_| self.copies) {
+                Some(json) => self.copy(json, level)?,
+                None => {
+                    let members = object.items().iter().map(|(key, value)| (Some(key), value));
+                    self.items(['{', '}'], members, level + 1)?;
+                }
+            },
+        }
+        match self.out.len() > self.bytes_max {
+            true => Err(Overflow::Bytes),
+            false => Ok(()),
+        }
+    }
+
+    fn items<'a>(
+        &mut self,
+        [open, close]: [char; 2],
+        items: impl Iterator<Item = (Option<&'a Text>, &'a Value)>,
+        level: usize,
+    ) -> Result<(), Overflow> {
+        if level > self.levels_max {
+            return Err(Overflow::Levels);
+        }
+        self.out.push(open);
+        for (index, (key, value)) in items.enumerate() {
+            if index > 0 {
+                self.out.push(',');
+            }
+            if let Some(key) = key {
+                self.string(key.as_str());
+                self.out.push(':');
+            }
+            self.value(value, level)?;
+        }
+        self.out.push(close);
+        Ok(())
+    }
+
+    /// Copies valid JSON without the whitespace between its tokens.
+    fn copy(&mut self, json: &Text, mut level: usize) -> Result<(), Overflow> {
+        let (json, bytes) = (json.as_str(), json.as_bytes());
+        let (mut copied, mut at) = (0, 0);
+        while let Some(byte) = bytes.get(at) {
+            at += 1;
+            match byte {
+                b'"' => at = scan::string(bytes, at - 1).map_or(at, |(end, _)| end),
+                b'[' | b'{' if level == self.levels_max => return Err(Overflow::Levels),
+                b'[' | b'{' => level += 1,
+                b']' | b'}' => level -= 1,
+                ..=b' ' => {
+                    self.out.push_str(&json[copied..at - 1]);
+                    at = scan::space(bytes, at);
+                    copied = at;
+                }
+                _ => {}
+            }
+        }
+        self.out.push_str(&json[copied..]);
+        Ok(())
+    }
+
+    fn string(&mut self, mut rest: &str) {
+        self.out.push('"');
+        while let Some(at) = scan::special(rest.as_bytes(), 0) {
+            self.out.push_str(&rest[..at]);
+            match rest.as_bytes()[at] {
+                b'"' => self.out.push_str("\\\""),
+                b'\\' => self.out.push_str("\\\\"),
+                b'\n' => self.out.push_str("\\n"),
+                b'\r' => self.out.push_str("\\r"),
+                b'\t' => self.out.push_str("\\t"),
+                0x08 => self.out.push_str("\\b"),
+                0x0c => self.out.push_str("\\f"),
+                control => _ = write!(self.out, "\\u{control:04x}"),
+            }
+            rest = &rest[at + 1..];
+        }
+        self.out.push_str(rest);
+        self.out.push('"');
+    }
+}
+
+impl Value {
+    /// The value as an event's data.
+    pub(crate) fn to_data(&self, bytes_max: usize) -> Result<String, Overflow> {
+        let mut writer = Writer {
+            out: String::with_capacity(128),
+            bytes_max,
+            levels_max: LEVELS_MAX,
+            copies: true,
+        };
+        writer.value(self, 0).map(|()| writer.out)
+    }
+
+    /// The result of jq's `tojson`, cut off with `...` if it is longer than `bytes_max`.
+    pub(crate) fn to_json(&self, bytes_max: usize) -> String {
+        let mut writer = Writer {
+            out: String::new(),
+            bytes_max,
+            levels_max: bytes_max,
+            copies: false,
+        };
+        if writer.value(self, 0).is_err() {
+            let end = writer.out.floor_char_boundary(bytes_max);
+            writer.out.replace_range(end.., "...");
+        }
+        writer.out
+    }
+
+    /// The type and an excerpt, for error messages.
+    pub(crate) fn described(&self) -> String {
+        match self {
+            Self::Null => "null".to_owned(),
+            _ => format!("{} ({self})", self.type_name()),
+        }
+    }
+
+    /// The error for a value of the wrong type.
+    pub(crate) fn unexpected(&self, expected: &str) -> Error {
+        Error::str(format!("expected {expected}, found {}", self.described()))
+    }
+}
+
+/// An excerpt: jaq uses this only in error messages.
+impl fmt::Display for Value {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.to_json(EXCERPT_BYTES))
+    }
+}
