@@ -146,7 +146,7 @@ fn a_toolchain_without_the_target_is_found_out_at_once() {
     let created = shell(folder.path(), &format!("{bare}; millrace plugin new p"));
     assert!(created.status.success(), "{created:?}");
     let told = String::from_utf8_lossy(&created.stdout);
-    let remedy = "rustup target add wasm32-unknown-unknown";
+    let remedy = "rustup target add wasm32-wasip2";
     assert!(told.contains(remedy), "{told}");
 
     let output = shell(

@@ -6,19 +6,25 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde::Deserialize;
+use serde_json::Value;
 
-/// The target of plugins: no system interface, so a plugin can only compute.
-const TARGET: &str = "wasm32-unknown-unknown";
+use crate::failure;
 
-/// The linker that turns a module for that target into a component. rustup's toolchains bring it
+/// The target of new plugins. Its standard library has a clock, random numbers and output.
+pub(super) const WASI: &str = "wasm32-wasip2";
+
+/// The target of crates that name none. It has no system interface.
+const BARE: &str = "wasm32-unknown-unknown";
+
+/// The linker that turns a module into a component. rustup's toolchains bring it
 /// along.
 const LINKER: &str = "wasm-component-ld";
 const LINKER_VARIABLE: &str = "CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_LINKER";
 
 /// Compiles the crate in this directory, and gives the path of its component.
 pub(super) fn built(dir: &Path) -> Result<PathBuf> {
-    let tools = find_target(dir).map_err(|missing| anyhow!("{missing}\n  {}", missing.remedy()))?;
-    let mut cargo = cargo_build(dir, &tools)?;
+    let (target, tools) = usable_target(dir)?;
+    let mut cargo = cargo_build(dir, target, &tools)?;
     let mut child = cargo.spawn().context(NO_RUST)?;
     let messages = child.stdout.take().context("cargo's output is piped")?;
     let component = last_component(BufReader::new(messages))?;
@@ -28,13 +34,69 @@ pub(super) fn built(dir: &Path) -> Result<PathBuf> {
     component.context("cargo built no .wasm file; a plugin crate needs `crate-type = [\"cdylib\"]`")
 }
 
+/// The crate's target and the folder of the tools. [`BARE`] stands in for a missing [`WASI`], since
+/// most plugins need nothing that it lacks.
+fn usable_target(dir: &Path) -> Result<(&'static str, PathBuf)> {
+    let wanted = wanted_target(dir)?;
+    let missing = match find_target(dir, wanted) {
+        Ok(tools) => return Ok((wanted, tools)),
+        Err(missing) => missing,
+    };
+    let remedy = missing.remedy();
+    let tools = find_target(dir, BARE).map_err(|_| anyhow!("{missing}\n  {remedy}"))?;
+    failure::note(&format!(
+        "{wanted} is not installed, so the plugin is built for {BARE}, without a clock, random \
+         numbers or printing\n{remedy}"
+    ));
+    Ok((BARE, tools))
+}
+
+/// The `target` in the crate's `[package.metadata.millrace]`.
+fn wanted_target(dir: &Path) -> Result<&'static str> {
+    let mut cargo = Command::new("cargo");
+    cargo.args(["metadata", "--no-deps", "--format-version", "1"]);
+    let output = cargo.current_dir(dir).output();
+    let output = output.map_err(|_| anyhow!("{NO_RUST}\n  {}", Missing::Rust.remedy()))?;
+    if !output.status.success() {
+        let why = String::from_utf8_lossy(&output.stderr);
+        bail!("cargo cannot read {}: {}", dir.display(), why.trim_end());
+    }
+    let workspace: Workspace = serde_json::from_slice(&output.stdout).context("cargo's output")?;
+    let manifest = dir.canonicalize()?.join("Cargo.toml");
+    let mut packages = workspace.packages.iter();
+    let own = packages.find(|package| package.manifest_path == manifest);
+    named_target(own.map_or(&Value::Null, |package| &package.metadata))
+}
+
+fn named_target(metadata: &Value) -> Result<&'static str> {
+    let Some(named) = metadata.pointer("/millrace/target") else {
+        return Ok(BARE);
+    };
+    let known = [WASI, BARE].into_iter().find(|target| named == target);
+    known.with_context(|| {
+        format!("package.metadata.millrace.target is {named}; use \"{WASI}\" or \"{BARE}\"")
+    })
+}
+
+/// The output of `cargo metadata`, as far as it matters here.
+#[derive(Debug, Deserialize)]
+struct Workspace {
+    packages: Vec<Package>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Package {
+    manifest_path: PathBuf,
+    metadata: Value,
+}
+
 /// What keeps a plugin from being compiled.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Missing {
     #[error("{}", NO_RUST)]
     Rust,
-    #[error("{0} lacks the target {target}, which plugins require", target = TARGET)]
-    Target(String),
+    #[error("{0} lacks the target {1}, which the plugin requires")]
+    Target(String, &'static str),
     #[error("{linker} was not found in {0} or in PATH", linker = LINKER)]
     Linker(String),
 }
@@ -46,7 +108,8 @@ impl Missing {
     pub(super) fn remedy(&self) -> &'static str {
         match self {
             Self::Rust => "curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh",
-            Self::Target(_) => "rustup target add wasm32-unknown-unknown",
+            Self::Target(_, WASI) => "rustup target add wasm32-wasip2",
+            Self::Target(..) => "rustup target add wasm32-unknown-unknown",
             Self::Linker(_) => "cargo install wasm-component-ld",
         }
     }
@@ -57,14 +120,14 @@ impl Missing {
 ///
 /// # Errors
 /// What is missing.
-pub(super) fn find_target(dir: &Path) -> Result<PathBuf, Missing> {
+pub(super) fn find_target(dir: &Path, target: &'static str) -> Result<PathBuf, Missing> {
     let sysroot = rustc(dir, &["--print", "sysroot"])?;
     let host = rustc(dir, &["--print", "host-tuple"])?;
     let libraries = Path::new(&sysroot).join("lib/rustlib");
     // Authors who build the standard library with the plugin need no installed one.
-    let builds_std = std::env::var_os("CARGO_UNSTABLE_BUILD_STD").is_some();
-    if !builds_std && !libraries.join(TARGET).join("lib").is_dir() {
-        return Err(Missing::Target(sysroot));
+    let builds_std = target == BARE && std::env::var_os("CARGO_UNSTABLE_BUILD_STD").is_some();
+    if !builds_std && !libraries.join(target).join("lib").is_dir() {
+        return Err(Missing::Target(sysroot, target));
     }
     let tools = libraries.join(host).join("bin");
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -76,18 +139,18 @@ pub(super) fn find_target(dir: &Path) -> Result<PathBuf, Missing> {
     Ok(tools)
 }
 
-fn cargo_build(dir: &Path, tools: &Path) -> Result<Command> {
+fn cargo_build(dir: &Path, target: &str, tools: &Path) -> Result<Command> {
     let mut cargo = Command::new("cargo");
     cargo.args([
         "build",
         "--release",
         "--target",
-        TARGET,
+        target,
         "--message-format",
         "json-render-diagnostics",
     ]);
     cargo.current_dir(dir).stdout(Stdio::piped());
-    if std::env::var_os(LINKER_VARIABLE).is_none() {
+    if target == BARE && std::env::var_os(LINKER_VARIABLE).is_none() {
         // The component linker calls `wasm-ld`.
         let path = std::env::var_os("PATH").unwrap_or_default();
         let more = [tools.to_owned(), tools.join("gcc-ld")];
@@ -138,15 +201,29 @@ mod tests {
 
     #[test]
     fn what_is_missing_is_said_with_the_command_that_mends_it() {
-        let missing = Missing::Target("/toolchain".to_owned());
+        let missing = Missing::Target("/toolchain".to_owned(), BARE);
         assert!(
             missing
                 .to_string()
                 .contains("/toolchain lacks the target wasm32-unknown-unknown")
         );
-        assert!(missing.remedy().ends_with(TARGET));
+        assert!(missing.remedy().ends_with(BARE));
+        assert!(
+            Missing::Target(String::new(), WASI)
+                .remedy()
+                .ends_with(WASI)
+        );
         let missing = Missing::Linker("/bin".to_owned());
         assert!(missing.remedy().ends_with(LINKER));
+    }
+
+    #[test]
+    fn a_crate_names_its_target_or_has_the_bare_one() {
+        let named = |target| named_target(&serde_json::json!({"millrace": {"target": target}}));
+        assert_eq!(named_target(&Value::Null).expect("a default"), BARE);
+        assert_eq!(named(WASI).expect("known"), WASI);
+        let error = named("wasm32-wasip1").expect_err("unknown").to_string();
+        assert!(error.contains("use \"wasm32-wasip2\""), "{error}");
     }
 
     #[test]

@@ -71,7 +71,7 @@ pub(super) fn run(args: &NewArgs) -> Result<()> {
 fn missing_tools(language: Language) -> Option<&'static str> {
     match language {
         Language::Rust => {
-            let target = author::find_target(Path::new("."));
+            let target = author::find_target(Path::new("."), author::WASI);
             target.err().map(|missing| missing.remedy())
         }
         Language::C => Some(C_TOOLS),
