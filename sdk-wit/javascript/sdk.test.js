@@ -1,8 +1,12 @@
 // What plugins can answer, and what the SDK makes of their mistakes.
 import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { Problem, Reject, Retry } from 'millrace-plugin';
 import { Harness } from 'millrace-plugin/testing';
+import { bundle } from './src/bundle.js';
 
 const description = { name: 'test', version: '1.0.0', summary: 'A plugin for tests.' };
 
@@ -147,4 +151,42 @@ test('a plugin makes its state of that of another version, or keeps its own', ()
   assert.deepEqual(counter.migrate({ a: 3, b: 4 }), { state: { all: 7 } });
   assert.equal(counter.migrate({ a: 1, odd: 1 }).reject.code, 'odd_key');
   assert.equal(counter.run({}).outputs[0].data, 8);
+});
+
+test('attributes become text, and values of a wrong type reject the event', () => {
+  const run = (output) => new Harness(plugin('transform', () => [output])).run({});
+  const attributes = { n: 5, yes: true, time: new Date(0), gone: undefined };
+  const text = { n: '5', yes: 'true', time: '1970-01-01T00:00:00.000Z', gone: null };
+  assert.deepEqual(run({ attributes }).outputs[0].attributes, text);
+  assert.equal(run({ delayMs: 1.5 }).outputs[0].delay_ms, 2);
+  assert.match(run({ attributes: { n: {} } }).reject.detail, /attribute n must be a string/);
+  assert.match(run({ to: 'eu' }).reject.detail, /must be an array/);
+  assert.match(run({ delayMs: NaN }).reject.detail, /delayMs/);
+  const promises = plugin('matches', async () => false);
+  assert.match(new Harness(promises).run({}).reject.detail, /must not be async/);
+});
+
+test('the media type decides how data is written', () => {
+  const sent = (datacontenttype, output) => {
+    const transform = plugin('transform', () => [output]);
+    const { data, attributes } = new Harness(transform).run({ datacontenttype }).outputs[0];
+    return [data, attributes.datacontenttype];
+  };
+  // The harness parses what is JSON, so the unquoted text 1 appears as a number.
+  assert.deepEqual(sent('text/csv', { data: '1' }), [1, undefined]);
+  assert.deepEqual(sent('application/a+json; x=1', { data: '1' }), ['1', undefined]);
+  assert.deepEqual(sent(undefined, { data: '1' }), ['1', undefined]);
+  const attributes = { datacontenttype: 'text/csv' };
+  assert.deepEqual(sent('application/json', { data: '1', attributes }), [1, 'text/csv']);
+  assert.deepEqual(sent('text/csv', { data: { a: 1 } }), [{ a: 1 }, 'application/json']);
+  assert.deepEqual(sent('text/plain', { data: [], attributes }), [[], 'text/csv']);
+});
+
+test('the build names the import of a module of Node.js', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'millrace-'));
+  const source = join(folder, 'index.js');
+  writeFileSync(source, "import 'node:fs';");
+  const bundled = bundle(`import ${JSON.stringify(source)};`, folder, join(folder, 'out.js'));
+  await assert.rejects(bundled, /index.js:1: "node:fs" is a module of Node.js/);
+  rmSync(folder, { recursive: true });
 });

@@ -45,6 +45,36 @@ class SdkTest(TestCase):
         expected = {"to": ["eu"], "attributes": attributes, "data": {"a": "é"}, "delay_ms": 5}
         self.assertEqual(other, expected)
 
+    def test_attributes_become_text_and_wrong_types_reject_the_event(self) -> None:
+        def run(output: Output) -> Any:
+            return Harness(plugin(Transform, "transform", lambda _: [output])).run({})
+
+        output = run(Output(attributes={"n": 5, "yes": True}))["outputs"][0]
+        self.assertEqual(output["attributes"], {"n": "5", "yes": "true"})
+        for wrong, detail in (
+            (Output(attributes={"n": []}), "attribute n must be"),
+            (Output(to="eu"), "must be a list"),
+            (Output(delay_ms=-1), "delay_ms"),
+        ):
+            with self.assertLogs(level=logging.ERROR):
+                self.assertIn(detail, run(wrong)["reject"]["detail"])
+
+    def test_the_media_type_decides_how_data_is_written(self) -> None:
+        def sent(media_type: str | None, output: Output) -> Any:
+            transform = plugin(Transform, "transform", lambda _: [output])
+            one = Harness(transform).run({"datacontenttype": media_type})["outputs"][0]
+            return one["data"], one["attributes"].get("datacontenttype")
+
+        # The harness parses what is JSON, so the unquoted text 1 appears as a number.
+        self.assertEqual(sent("text/csv", Output("1")), (1, None))
+        self.assertEqual(sent("application/a+json; x=1", Output("1")), ("1", None))
+        self.assertEqual(sent(None, Output("1")), ("1", None))
+        csv = {"datacontenttype": "text/csv"}
+        self.assertEqual(sent("application/json", Output("1", csv)), (1, "text/csv"))
+        self.assertEqual(sent("text/csv", Output({"a": 1})), ({"a": 1}, "application/json"))
+        self.assertEqual(sent("text/plain", Output([], csv)), ([], "text/csv"))
+        self.assertEqual(sent("text/csv", Output(b"a,b")), ("a,b", None))
+
     def test_a_plugin_sees_what_it_wishes_for(self) -> None:
         wishes = Wishes(attributes=["type", "subject"])
         absent = plugin(Filter, "matches", lambda it: it.attributes["subject"] is None, wishes)

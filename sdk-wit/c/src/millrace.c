@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "plugin.h"
 
@@ -31,6 +32,28 @@ struct mr_setup {
 
 /* What `configure` got and asked for. */
 static plugin_list_string_t destinations, wished;
+
+/* ---- Random numbers ---- */
+
+/* In place of the C library's generator, which would run on from one event to the next. */
+static unsigned short random_state[3];
+static bool is_seeded;
+
+__attribute__((weak)) void srand(unsigned seed)
+{
+    random_state[0] = 0;
+    random_state[1] = (unsigned short)seed;
+    random_state[2] = (unsigned short)(seed >> 16);
+    is_seeded = true;
+}
+
+__attribute__((weak)) int rand(void)
+{
+    if (!is_seeded && getentropy(random_state, sizeof random_state) != 0)
+        abort();
+    is_seeded = true;
+    return (int)nrand48(random_state);
+}
 
 /* ---- Memory ---- */
 
@@ -333,6 +356,7 @@ static mr_answer decided(const plugin_event_t *given, void (*decide)(const mr_ev
         .attributes = &given->attributes,
     };
     mr_answer answer = {0};
+    is_seeded = false;
     decide(&event, &answer);
     cJSON_Delete(answer.json);
     free_borrowed(&answer);

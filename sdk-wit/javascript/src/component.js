@@ -1,16 +1,20 @@
 // Makes the functions of the contract (`../../wit/plugin.wit`) of a plugin's class.
 import { Event } from './event.js';
-import { read, written } from './json.js';
+import { read } from './json.js';
+import { change, destinations, outputs, wellFormed } from './output.js';
 import { State } from './state.js';
 
 /** For each method that decides about events: its world, and how the contract tells the answer. */
 const METHODS = {
   matches: { world: 'filter', answer: Boolean, failure },
-  route: { world: 'router', answer: (names) => names.map(String), failure },
-  transform: { world: 'transform', answer: (outputs) => outputs.map(output), failure },
-  handle: { world: 'stateful', answer: (outputs) => outputs.map(output), failure },
-  admit: { world: 'admission', answer: (changed) => changed && change(changed), failure: refusal },
+  route: { world: 'router', answer: destinations, failure },
+  transform: { world: 'transform', answer: outputs, failure },
+  handle: { world: 'stateful', answer: outputs, failure },
+  admit: { world: 'admission', answer: admitted, failure: refusal },
 };
+
+/** The most attributes that a plugin may wish for. */
+const WISHES_MAX = 64;
 
 /** The method by which a plugin decides. */
 export function methodOf(Plugin) {
@@ -45,10 +49,13 @@ export function component(Plugin, store) {
   const state = store && new State(store);
   let plugin;
   let wishes;
+  let mediaTypeAt;
 
   function decide(event) {
     try {
-      return { tag: 'ok', val: answer(plugin[method](new Event(wishes, event), state)) ?? null };
+      const returned = plugin[method](new Event(wishes, event), state);
+      if (returned instanceof Promise) throw new TypeError(`${method} must not be async`);
+      return { tag: 'ok', val: answer(returned, event.attributes[mediaTypeAt]) };
     } catch (error) {
       return { tag: 'err', val: failure(expected(error)) };
     }
@@ -64,7 +71,9 @@ export function component(Plugin, store) {
         throw [{ pointer: error.pointer, message: error.message }];
       }
       wishes = { attributes: [], body: false, ...plugin.wishes };
-      return wishes;
+      const attributes = requested(method, wishes.attributes);
+      mediaTypeAt = attributes.indexOf('datacontenttype');
+      return { attributes, body: Boolean(wishes.body) };
     },
     [method]: store ? (event) => result(decide(event)) : (batch) => batch.map(decide),
     migrate(old) {
@@ -75,6 +84,16 @@ export function component(Plugin, store) {
       }
     },
   };
+}
+
+/** The wished attributes, and the media type for a plugin that can replace the data. */
+function requested(method, names) {
+  const isNeeded = !['matches', 'route'].includes(method) && !names.includes('datacontenttype');
+  return isNeeded && names.length < WISHES_MAX ? [...names, 'datacontenttype'] : names;
+}
+
+function admitted(changed, mediaType) {
+  return changed ? change(changed, mediaType) : null;
 }
 
 function oldEntry({ key, value, ttlMs }) {
@@ -98,20 +117,6 @@ function description({ name, version, summary, configSchema = {}, destinations =
   };
 }
 
-function output({ to = [], delayMs, ...changed }) {
-  return { to, delayMs: delayMs === undefined ? null : BigInt(delayMs), ...change(changed) };
-}
-
-function change({ data, attributes = {} }) {
-  const edits = Object.entries(attributes).map(([name, value]) => ({ name, value }));
-  return { payload: payload(data), attributes: edits };
-}
-
-function payload(data) {
-  if (data === undefined) return { tag: 'same' };
-  return { tag: 'replaced', val: data instanceof Uint8Array ? data : written(data) };
-}
-
 /** What a plugin threw, if it was a `Reject` or `Retry`; else an error that says what went wrong. */
 function expected(error) {
   if (error?.name === 'Reject' || error?.name === 'Retry') return error;
@@ -122,9 +127,9 @@ function expected(error) {
 }
 
 function failure({ name, code, message }) {
-  return { tag: name.toLowerCase(), val: { code, detail: message } };
+  return { tag: name.toLowerCase(), val: { code: wellFormed(code), detail: wellFormed(message) } };
 }
 
 function refusal({ code, message, pointer = '' }) {
-  return { code, detail: message, pointer };
+  return { code: wellFormed(code), detail: wellFormed(message), pointer: wellFormed(pointer) };
 }

@@ -37,10 +37,13 @@ export interface Event {
 
 /** What becomes of an event. What is left out stays as it is. */
 export interface Change {
-  /** Other data: bytes, or a value that is written as JSON. */
+  /**
+   * Other data. Bytes are sent as they are, and so is a string if the media type is not JSON. Other
+   * values are written as JSON, and change another media type of the event to `application/json`.
+   */
   data?: unknown;
-  /** Attributes to set, or to remove (`null`). */
-  attributes?: Record<string, string | null>;
+  /** Attributes to set, as text, or to remove (`null`). */
+  attributes?: Record<string, string | number | bigint | boolean | Date | null>;
 }
 
 /** One event to be delivered. */

@@ -12,7 +12,8 @@ function isAscii(bytes) {
 }
 
 export class Decoder {
-  decode(bytes) {
+  decode(input = new Uint8Array()) {
+    const bytes = input instanceof Uint8Array ? input : new Uint8Array(input);
     const text = atob(bytes.toBase64());
     // `escape` makes `%C3%A9` of the two bytes of an é, and `decodeURIComponent` the letter of that.
     return isAscii(bytes) ? text : decodeURIComponent(escape(text));
@@ -20,7 +21,7 @@ export class Decoder {
 }
 
 export class Encoder {
-  encode(text) {
+  encode(text = '') {
     return Uint8Array.fromBase64(btoa(unescape(encodeURIComponent(text.toWellFormed()))));
   }
 }

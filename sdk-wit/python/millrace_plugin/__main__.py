@@ -1,7 +1,11 @@
 """Makes a component of a plugin: python3 -m millrace_plugin [MODULE] [COMPONENT]"""
 
+import re
+import shutil
+import subprocess
 import sys
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -12,11 +16,27 @@ SDK = Path(__file__).resolve().parents[1]
 WIT = SDK.parent / "wit"
 
 APP = """\
-from {module} import {name}
-from millrace_plugin.component import component
+from millrace_plugin.snapshot import load
 
-WitWorld = component({name})
+WitWorld = load({module!r}, {name!r})
 """
+
+WORLD = """\
+package millrace:python;
+world plugin {
+  include millrace:plugin/%s@0.1.0;
+  import wasi:random/insecure@0.2.0;
+}
+package wasi:random@0.2.0 {
+  interface insecure {
+    get-insecure-random-bytes: func(len: u64) -> list<u8>;
+    get-insecure-random-u64: func() -> u64;
+  }
+}
+"""
+"""A world of the contract, with the random numbers that `component.py` imports."""
+
+COMPONENTIZE = "import sys, componentize_py; sys.exit(componentize_py.script())"
 
 
 def plugin_in(module: str) -> type[Plugin]:
@@ -32,21 +52,39 @@ def plugin_in(module: str) -> type[Plugin]:
     return found[0]
 
 
+def explained(output: str) -> str:
+    """The cause of a failed build, without the backtrace of the interpreter."""
+    start = max(output.find("AssertionError: "), 0)
+    cause = output[start:].removeprefix("AssertionError: ").partition("\nCaused by:")[0].strip()
+    missing = re.search(r"ModuleNotFoundError: No module named '([^']+)'\Z", cause)
+    # Numbered folders hold the project and its packages; the standard library is elsewhere.
+    importers = re.findall(r'File "/\d+/([^"]+)", line (\d+)', cause)
+    if not (missing and importers):
+        return cause.partition("\nStack backtrace:")[0]
+    file, line = importers[-1]
+    return (
+        f"{file}:{line} needs the module {missing[1]}, which is not available in WebAssembly.\n"
+        "Plugins cannot use native modules: choose a package in pure Python that does not need it."
+    )
+
+
 def main(module: str = "plugin", target: str = "plugin.wasm") -> None:
-    try:
-        from componentize_py import script  # type: ignore[import-untyped]
-    except ImportError:
-        sys.exit("componentize-py is missing:\n  pip install componentize-py==0.25.1")
+    if not (find_spec("componentize_py") and find_spec("tzdata")):
+        sys.exit("a build tool is missing:\n  pip install componentize-py==0.25.1 tzdata")
     plugin = plugin_in(module.removesuffix(".py"))
     kind = Migrating if issubclass(plugin, Migrating) else kind_of(plugin)
-    world = kind.__name__.lower()
     with TemporaryDirectory() as folder:
         app = APP.format(module=plugin.__module__, name=plugin.__name__)
         Path(folder, "millrace_app.py").write_text(app)
+        wit = Path(folder, "wit")
+        shutil.copytree(WIT, wit / "deps/plugin")
+        (wit / "world.wit").write_text(WORLD % kind.__name__.lower())
         paths = ["-p", ".", "-p", str(SDK), "-p", folder]
-        command = ["-q", "-d", str(WIT), "-w", world, "componentize", "millrace_app"]
-        sys.argv = ["componentize-py", *command, *paths, "-o", target]
-        sys.exit(script())
+        command = ["-q", "-d", str(wit), "-w", "plugin", "componentize", "millrace_app"]
+        line = [sys.executable, "-c", COMPONENTIZE, *command, *paths, "-o", target]
+        built = subprocess.run(line, stderr=subprocess.PIPE, text=True)
+    if built.returncode != 0:
+        sys.exit(explained(built.stderr))
 
 
 if __name__ == "__main__":

@@ -9,9 +9,11 @@ from importlib import import_module
 from typing import Any
 
 from componentize_py_types import Err, Ok
+from wit_world.imports import insecure
 from wit_world.imports import types as wit
 
-from .answer import SAME, Change, Output, written
+from . import entropy
+from .answer import SAME, Change, Output, text
 from .failure import Problem, Reject, Retry
 from .instance import METHODS, Forms, Instance, kind_of
 from .plugin import Admission, Filter, Migrating, Plugin, Router, Stateful, Transform
@@ -33,6 +35,8 @@ def component(plugin: type[Plugin]) -> type:
 
     def configure(_: object, setup: Any) -> Any:
         nonlocal instance
+        # Unlike the usual source, this one lets the broker reuse the instance.
+        entropy.draw_from(insecure.get_insecure_random_bytes)
         try:
             instance = Instance(plugin, setup.config, setup.destinations, FORMS, store)
         except Problem as problem:
@@ -40,6 +44,7 @@ def component(plugin: type[Plugin]) -> type:
         return wit.Wishes(list(instance.wishes.attributes), instance.wishes.body)
 
     def decide(handed: Any) -> Any:
+        entropy.generator.seed()
         try:
             return Ok(instance.decide(handed))
         except (Reject, Retry) as failure:
@@ -68,15 +73,16 @@ def component(plugin: type[Plugin]) -> type:
 
 
 def told(kind: type[Plugin], failure: Reject | Retry) -> Any:
+    code, detail = text(failure.code), text(failure.detail)
     if kind is Admission:
-        return wit.Refusal(failure.code, failure.detail, getattr(failure, "pointer", ""))
-    reason = wit.Reason(failure.code, failure.detail)
+        return wit.Refusal(code, detail, text(getattr(failure, "pointer", "")))
+    reason = wit.Reason(code, detail)
     return wit.Failure_Retry(reason) if isinstance(failure, Retry) else wit.Failure_Reject(reason)
 
 
 def changed(change: Change) -> tuple[Any, list[Any]]:
     same = change.data is SAME
-    payload = wit.Payload_Same() if same else wit.Payload_Replaced(written(change.data))
+    payload = wit.Payload_Same() if same else wit.Payload_Replaced(change.data)
     return payload, [wit.AttributeEdit(*edit) for edit in change.attributes.items()]
 
 

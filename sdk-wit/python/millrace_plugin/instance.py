@@ -6,9 +6,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
+from .answer import destinations, encoded, encoded_output
 from .event import Event, Handed
 from .failure import Reject, Retry
-from .plugin import Admission, Filter, Migrating, Plugin, Router, Stateful, Transform
+from .plugin import Admission, Filter, Migrating, Plugin, Router, Stateful, Transform, Wishes
 from .state import OldEntry, State
 
 Forms = Mapping[type[Plugin], Callable[[Any], Any]]
@@ -24,6 +25,9 @@ METHODS: dict[type[Plugin], str] = {
     Admission: "admit",
 }
 """By which method the plugins of each kind decide."""
+
+WISHES_MAX = 64
+"""The most attributes that a plugin may wish for."""
 
 
 def kind_of(plugin: type[Plugin]) -> type[Plugin]:
@@ -47,14 +51,31 @@ class Instance:
     ) -> None:
         made = plugin(json.loads(config), destinations)
         kind = kind_of(plugin)
-        self._plugin, self.wishes = made, made.wishes
+        names = list(made.wishes.attributes)
+        # The encoding of new data depends on the media type.
+        is_needed = kind not in (Filter, Router) and "datacontenttype" not in names
+        if is_needed and len(names) < WISHES_MAX:
+            names.append("datacontenttype")
+        self._media_type_at = names.index("datacontenttype") if "datacontenttype" in names else None
+        self._plugin, self._kind, self.wishes = made, kind, Wishes(names, bool(made.wishes.body))
         self._decide, self._form = getattr(made, METHODS[kind]), forms[kind]
         self._state = [State(store)] if kind is Stateful else []
 
     def decide(self, handed: Handed) -> Any:
         """The answer for one event. Raises `Reject` or `Retry`."""
         with failures():
-            return self._form(self._decide(Event(self.wishes, handed), *self._state))
+            result = self._decide(Event(self._plugin.wishes, handed), *self._state)
+            at = self._media_type_at
+            return self._form(self._encoded(result, None if at is None else handed.attributes[at]))
+
+    def _encoded(self, result: Any, media_type: str | None) -> Any:
+        if self._kind is Filter:
+            return result
+        if self._kind is Router:
+            return destinations(result)
+        if self._kind is Admission:
+            return encoded(result, media_type) if result else None
+        return [encoded_output(output, media_type) for output in result]
 
     def migrate(self, old: Iterable[Any]) -> None:
         """Makes the state of what another version remembers. Raises `Reject` or `Retry`."""

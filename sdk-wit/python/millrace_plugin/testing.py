@@ -118,7 +118,10 @@ def data(event: dict[str, Any]) -> bytes | None:
 def changed(change: Change) -> dict[str, Any]:
     answer: dict[str, Any] = {"to": [], "attributes": dict(change.attributes)}
     if change.data is not SAME:
-        answer["data"] = json.loads(written(change.data))
+        try:
+            answer["data"] = json.loads(change.data)
+        except ValueError:
+            answer["data"] = change.data.decode(errors="replace")
     return answer
 
 
