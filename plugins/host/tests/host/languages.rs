@@ -18,9 +18,11 @@ fn component(name: &str) -> Vec<u8> {
     std::fs::read(PathBuf::from(folder).join(name)).unwrap()
 }
 
-/// The cases that all languages have.
-fn cases() -> Vec<Value> {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../sdk-wit/country.cases.json");
+/// The cases in a file of the repository.
+fn cases(file: &str) -> Vec<Value> {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../..")
+        .join(file);
     let file: Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
     file["cases"].as_array().unwrap().clone()
 }
@@ -34,7 +36,9 @@ fn event(case: &Value) -> Event {
         ("source", "/test"),
         ("type", "order"),
     ] {
-        event[name] = json!(value);
+        if event[name].is_null() {
+            event[name] = json!(value);
+        }
     }
     Event::from_json(Bytes::from(event.to_string())).unwrap()
 }
@@ -71,9 +75,9 @@ fn check(world: &World, plan: &Plan, case: &Value) {
 
 /// The plugin decides as the cases say, together and one by one. What was compiled once serves at
 /// once after a restart.
-async fn passes(component: Vec<u8>) {
+async fn passes(component: Vec<u8>) -> World {
     let mut world = subscribed(component).await;
-    let cases = cases();
+    let cases = cases("sdk-wit/country.cases.json");
     let events: Vec<Event> = cases.iter().map(event).collect();
     for restarts in 0..2 {
         while world.host.prepare(&world.catalog, true).await {}
@@ -99,6 +103,7 @@ async fn passes(component: Vec<u8>) {
         assert_eq!(world.compiled_and_loaded().0, 1 - restarts);
         world.restart();
     }
+    world
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -121,7 +126,21 @@ async fn a_router_in_javascript_decides() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs toolchains of other languages; run by tests/run languages"]
 async fn a_router_in_python_decides() {
-    passes(component("python.wasm")).await;
+    let world = passes(component("python.wasm")).await;
+    while world.host.prepare(&world.catalog, true).await {}
+    // This build of the example also checks late imports, package data and random numbers.
+    let cases = cases("tests/packaging/plugins/python/cases.json");
+    let together = world
+        .plan("orders", cases.iter().map(event).collect())
+        .await;
+    for (plan, case) in together.iter().zip(&cases).rev() {
+        check(&world, plan, case);
+        check(
+            &world,
+            &world.plan("orders", vec![event(case)]).await[0],
+            case,
+        );
+    }
 }
 
 #[tokio::test]
@@ -154,5 +173,14 @@ async fn a_program_for_the_world_outside_runs_and_finds_none() {
         let there = world.delivered(&plans[at]);
         assert_eq!(there.len(), 1, "{:?}", plans[at]);
         assert_eq!(there, world.delivered(&again[at]), "the same numbers again");
+    }
+    let mut drawing = events(&["rand"; 32]);
+    (drawing.iter_mut().enumerate()).for_each(|(at, event)| event.id = at.to_string());
+    let plans = world.plan("orders", drawing.clone()).await;
+    let together: Vec<_> = plans.iter().map(|plan| world.delivered(plan)).collect();
+    assert!(together.iter().any(|there| *there != together[0]));
+    for (event, there) in drawing.into_iter().zip(together).rev() {
+        let alone = world.plan("orders", vec![event]).await;
+        assert_eq!(world.delivered(&alone[0]), there);
     }
 }

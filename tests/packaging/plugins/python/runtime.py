@@ -1,0 +1,53 @@
+"""The SDK's example, with checks of the runtime. The result of a check is a rejection."""
+
+import random
+import uuid
+from datetime import datetime
+from importlib import import_module, resources
+from pathlib import Path
+from pkgutil import get_data
+from random import randrange
+
+import rules
+from country import Country
+from millrace_plugin import Reject
+
+
+def zone():
+    from zoneinfo import ZoneInfo
+
+    return datetime(2026, 7, 1, tzinfo=ZoneInfo("Europe/Paris")).isoformat()
+
+
+def late():
+    from email import message_from_string
+    from fractions import Fraction
+
+    return message_from_string("Subject: hi\n\n")["subject"], str(Fraction(2, 4))
+
+
+def seeded():
+    random.seed(1)
+    return random.random() == random.Random(1).random()
+
+
+CHECKS = {
+    "strptime": lambda: datetime.strptime("3 March 2026", "%d %B %Y").date(),
+    "codecs": lambda: b"\x80".decode("cp1252") + b"\xd6\xd0".decode("gbk"),
+    "idna": lambda: "é".encode("idna").decode(),
+    "zone": zone,
+    "late": late,
+    "by name": lambda: import_module("rules.extra").NAME,
+    "resources": lambda: (resources.files(rules) / "table.json").read_text().strip(),
+    "pkgutil": lambda: get_data("rules", "table.json").decode().strip(),
+    "beside a package": lambda: Path(__file__).with_name("cases.json").exists(),
+    "random": lambda: (random.random(), randrange(1000), str(uuid.uuid4())),
+    "seeded": seeded,
+}
+
+
+class Runtime(Country):
+    def route(self, event):
+        if check := event.object().get("check"):
+            raise Reject("result", CHECKS[check]())
+        return super().route(event)
