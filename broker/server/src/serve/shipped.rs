@@ -28,7 +28,8 @@ static COMPONENTS: &[(&str, &[u8])] = &components!(
     "attribute-filler",
     "content-router",
     "event-counter",
-    "field-redactor"
+    "field-redactor",
+    "jq"
 );
 
 #[derive(Deserialize)]
