@@ -45,6 +45,7 @@ mod schedule;
 mod settle;
 mod shipped;
 mod silence;
+mod stages;
 mod subscription;
 mod team;
 #[cfg(test)]

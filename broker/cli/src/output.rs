@@ -270,11 +270,16 @@ fn rows(items: &[Value], columns: &[&str]) -> String {
     };
     table.set_header(columns.iter().map(title));
     for item in items {
-        table.add_row(
-            columns
-                .iter()
-                .map(|column| short(column, cell(column, item.pointer(&format!("/{column}"))))),
-        );
+        table.add_row(columns.iter().map(|column| {
+            let value = item
+                .pointer(&format!("/{column}"))
+                .filter(|it| !it.is_null());
+            // A pipeline stands in the column of a single plugin.
+            let pipeline = item
+                .get("plugins")
+                .filter(|_| ["plugin", "to"].contains(column));
+            short(column, cell(column, value.or(pipeline)))
+        }));
     }
     table.to_string()
 }
@@ -311,6 +316,10 @@ fn words(value: &Value) -> Option<String> {
         Value::Array(items) if items[0].is_string() => {
             let items: Option<Vec<_>> = items.iter().map(Value::as_str).collect();
             Some(items?.join(", "))
+        }
+        Value::Array(items) if items[0].get("config").is_some() => {
+            let stages: Option<Vec<_>> = items.iter().map(plugin).collect();
+            Some(stages?.join(" | "))
         }
         Value::Array(items) => {
             let statements: Option<Vec<_>> = items.iter().map(statement).collect();

@@ -11,10 +11,11 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::choice::{JsonArg, Pair, PluginVersion, binding, labels, topic};
+use crate::choice::{JsonArg, Pair, labels, topic};
 
 use crate::failure::Usage;
 use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
+use crate::stages::PluginOptions;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -22,7 +23,10 @@ Examples:
   millrace subscription create orders big --to big-orders \\
       --match '{\"total\": [{\"numeric\": [\">\", 100]}]}' --scope data
   millrace subscription create orders by-region --plugin content-router@1.0.0 \\
-      --plugin-config rules.json --destination eu=orders-eu --destination us=orders-us";
+      --plugin-config rules.json --destination eu=orders-eu --destination us=orders-us
+  millrace subscription create orders slim --to slim-orders --jq '{id, total}'
+  millrace subscription create orders safe --to partner --jq 'select(.total > 0)' \\
+      --plugin field-redactor@1.0.0 --plugin-config redact.json";
 
 const CREATE: &str = "Create a subscription that delivers a topic's events to queues or topics";
 
@@ -80,12 +84,8 @@ pub(crate) struct SubscriptionConfig {
     /// Only events that match no other subscription of the topic
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL", help_heading = FILTER)]
     unmatched: Option<bool>,
-    /// Plugin to run on each event that passes the filter
-    #[arg(long, value_name = "NAME@VERSION", help_heading = PLUGIN)]
-    plugin: Option<PluginVersion>,
-    /// Plugin configuration, as JSON or a JSON file
-    #[arg(long, value_name = "JSON|FILE", help_heading = PLUGIN)]
-    plugin_config: Option<JsonArg>,
+    #[command(flatten)]
+    plugins: PluginOptions,
     #[command(flatten)]
     run: cursor::RunArgs,
     /// Action when the plugin fails on an event [default: park]
@@ -176,6 +176,7 @@ impl Resource for SubscriptionConfig {
             "filter",
             "unmatched",
             "plugin",
+            "plugins",
             "canary",
             "fuel_per_second",
             "to",
@@ -205,10 +206,9 @@ impl Resource for SubscriptionConfig {
     fn fields(&self, present: &Value) -> Result<Fields, Usage> {
         Ok(self
             .run
-            .add_to(Fields::default())
+            .add_to(Fields(self.plugins.fields(present)?))
             .with("filter", self.filter(&present["filter"])?)
             .with("unmatched", self.unmatched)
-            .with("plugin", self.binding(&present["plugin"])?)
             .with("to", self.to()?)
             .with("on_failure", self.on_failure)
             .with("fuel_per_second", self.fuel_per_second)
@@ -254,16 +254,6 @@ impl SubscriptionConfig {
             .with("match", Some(policy))
             .with("scope", scope.as_ref().or_else(|| present.get("scope")));
         Ok(Some(Value::Object(filter.0)))
-    }
-
-    /// The plugin with its configuration; the part that is not given stays as it is `present`.
-    fn binding(&self, present: &Value) -> Result<Option<Value>, Usage> {
-        if self.plugin.is_none() && self.plugin_config.is_none() {
-            return Ok(None);
-        }
-        let binding = binding(self.plugin.as_ref(), self.plugin_config.as_ref(), present);
-        let sentence = "--plugin-config requires --plugin: the subscription has no plugin";
-        binding.map(Some).ok_or_else(|| Usage::new(sentence))
     }
 
     fn to(&self) -> Result<Option<Value>, Usage> {

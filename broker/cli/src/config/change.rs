@@ -10,7 +10,7 @@ use super::document::Document;
 use super::listing::{self, RESOURCE_POLICIES, SUBSCRIPTIONS, Things, kinds, policy_of};
 use crate::client::{Client, Endpoint};
 use crate::resource::has;
-use crate::{failure, output};
+use crate::{failure, output, stages};
 
 /// A difference between the file and the broker.
 #[derive(Debug, PartialEq)]
@@ -124,12 +124,14 @@ pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Cha
             verb,
         };
         for (name, config) in given {
+            let stored = (kind == SUBSCRIPTIONS).then(|| stages::normalized(config));
+            let stored = stored.as_ref().unwrap_or(config);
             match own.get(name) {
                 None => changes.push(change(name, Verb::Create(config.clone()))),
-                Some(present) if !has(present, config) => {
+                Some(present) if !has(present, stored) => {
                     changes.push(change(name, Verb::Change(config.clone())));
                 }
-                Some(present) if names_all(config, present) => {}
+                Some(present) if names_all(stored, present) => {}
                 Some(_) => changes.push(change(name, Verb::Confirm(config.clone()))),
             }
         }
@@ -144,6 +146,12 @@ pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Cha
 
 /// Whether the file names every setting that a thing has, at any depth.
 fn names_all(wanted: &Value, present: &Value) -> bool {
+    if let (Value::Array(wanted), Value::Array(present)) = (wanted, present) {
+        return wanted
+            .iter()
+            .zip(present)
+            .all(|(it, own)| names_all(it, own));
+    }
     let mut fields = present.as_object().into_iter().flatten();
     fields.all(|(name, value)| wanted.get(name).is_some_and(|it| names_all(it, value)))
 }

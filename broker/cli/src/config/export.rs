@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::document::{DEFAULT_ACCOUNT, Document};
 use super::listing::{self, ACCOUNTS, SUBSCRIPTIONS, Things};
 use crate::client::{Client, Endpoint};
-use crate::{failure, shipped};
+use crate::{failure, shipped, stages};
 
 const PLUGINS: &str = "these plugins";
 
@@ -133,9 +133,11 @@ impl Omissions {
 /// The plugin versions that a topic or subscription uses.
 fn plugins(config: &Value) -> impl Iterator<Item = String> {
     let holders = [config, &config["canary"], &config["admission"]];
-    holders.into_iter().filter_map(|holder| {
-        let plugin = &holder["plugin"];
-        let (name, version) = (plugin["name"].as_str()?, plugin["version"].as_str()?);
-        Some(format!("{name}@{version}"))
-    })
+    holders
+        .into_iter()
+        .flat_map(stages::of)
+        .filter_map(|plugin| {
+            let (name, version) = (plugin["name"].as_str()?, plugin["version"].as_str()?);
+            Some(format!("{name}@{version}"))
+        })
 }

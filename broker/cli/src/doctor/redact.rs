@@ -31,6 +31,13 @@ pub(super) fn mask(config: &mut Value) {
             mask_values(plugin);
         }
     }
+    for pipeline in ["/plugins", "/canary/plugins"] {
+        let stages = config.pointer_mut(pipeline).and_then(Value::as_array_mut);
+        let configs = stages.into_iter().flatten();
+        configs
+            .filter_map(|stage| stage.get_mut("config"))
+            .for_each(mask_values);
+    }
     if let Some(event) = config.get_mut("event").and_then(Value::as_object_mut) {
         event.retain(|name, _| !name.starts_with("data"));
     }
@@ -74,6 +81,7 @@ mod tests {
         let mut config = json!({
             "admission": {"plugin": {"config": {"key": "secret"}}},
             "plugin": {"name": "p", "config": {"rules": [{"key": "secret", "strict": true}]}},
+            "plugins": [{"name": "p", "config": {"key": "secret"}}],
             "canary": {"plugin": {"config": {"key": "secret"}}, "share_percent": 5},
             "push": {"url": "https://x.example/hook/secret?key=secret", "paused": true},
             "notification": {"unsubscribe_url": "http://x.example:1/?Token=secret"},
@@ -87,6 +95,7 @@ mod tests {
         let masked = json!({
             "admission": {"plugin": {"config": {"key": MASK}}},
             "plugin": {"name": "p", "config": {"rules": [{"key": MASK, "strict": true}]}},
+            "plugins": [{"name": "p", "config": {"key": MASK}}],
             "canary": {"plugin": {"config": {"key": MASK}}, "share_percent": 5},
             "push": {"url": "https://x.example/***", "paused": true},
             "notification": {"unsubscribe_url": "http://x.example:1/***"},

@@ -6,19 +6,20 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use report::Report;
 pub(super) use report::show;
 
-use crate::choice::{JsonArg, PluginVersion, Subscription};
+use crate::choice::Subscription;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Judged};
 use crate::job::{Task, TaskState, Wait, wait_for_task};
 use crate::output::{self, Output};
 use crate::response::decode;
+use crate::stages::VersionArgs;
 
 /// How often `--follow` checks for new events.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,6 +43,7 @@ Examples:
   millrace plugin backtest order-router@1.1.0 --on orders/route --last 100000 \\
     --fail-if 'changed>0.1%' --fail-if 'newly_failing>0'
   millrace plugin backtest order-router@1.1.0 --on orders/route --follow 600
+  millrace plugin backtest --jq '{{id, total}}' --on orders/slim
 
 {CONDITIONS}"))]
 pub(crate) struct BacktestArgs {
@@ -71,15 +73,13 @@ Example:
 
 /// A plugin version for a subscription.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("named").args(VersionArgs::IDS).multiple(true).required(true))]
 pub(super) struct Candidate {
-    /// Name and version
-    plugin: PluginVersion,
+    #[command(flatten)]
+    pub(super) version: VersionArgs,
     /// Subscription, such as orders/route
     #[arg(long, value_name = "TOPIC/SUBSCRIPTION")]
     pub(super) on: Subscription,
-    /// Plugin configuration, as JSON or a JSON file [default: the subscription's]
-    #[arg(long, alias = "plugin-config", value_name = "JSON")]
-    config: Option<JsonArg>,
 }
 
 /// On which events versions are compared, and what is too much of a change.
@@ -175,7 +175,7 @@ impl Condition {
 impl Candidate {
     /// Compares the plugin with that of its subscription on a range of events.
     async fn compare(&self, client: &mut Client, mut range: Value) -> Result<Value> {
-        range["plugin"] = self.body();
+        self.version.add_to(&mut range, "plugin");
         let started = client.post_json(self.on.endpoint("backtests"), &range);
         let started = started.await?.verbatim()?.view();
         let Task { id, .. } = decode(&started)?;
@@ -193,15 +193,6 @@ impl Candidate {
     /// Where the backtest with this number is found.
     fn endpoint_of(&self, id: &str) -> Endpoint {
         self.on.endpoint("backtests").then(id)
-    }
-
-    /// The plugin as requests name it.
-    pub(super) fn body(&self) -> Value {
-        json!({
-            "name": self.plugin.name,
-            "version": self.plugin.version,
-            "config": self.config,
-        })
     }
 }
 

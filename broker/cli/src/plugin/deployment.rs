@@ -24,6 +24,8 @@ Examples:
   millrace plugin deploy order-counter@2.0.0 --on orders/count --state migrate --follow
   millrace plugin deploy order-router@1.1.0 --on orders/route --mode canary --share 5 \\
     --guard failures=1%,drift=2% --follow
+  millrace plugin deploy --jq 'del(.card)' order-router@1.1.0 --on orders/route
+  millrace plugin deploy --no-plugin --on orders/route --guard drift=0%
 
 With --fail-if, the version is first backtested against the current one, and is deployed only if no
 condition is met.
@@ -176,8 +178,7 @@ impl DeployArgs {
             }
             verdict?;
         }
-        let asked = json!({
-            "plugin": self.candidate.body(),
+        let mut asked = json!({
             "mode": self.mode.unwrap_or(Mode::Switch),
             "share_percent": self.share,
             "guard": self.guard.map(|Guard(guard)| guard),
@@ -185,6 +186,7 @@ impl DeployArgs {
             "state": self.state.unwrap_or_default(),
             "accept": self.accept,
         });
+        self.candidate.version.add_to(&mut asked, "plugin");
         let endpoint = self.candidate.on.endpoint("deployments");
         let deployment = client.post(endpoint.clone(), &asked).await?;
         let Status { id, state, .. } = decode(&deployment)?;
@@ -222,16 +224,7 @@ impl EndArgs {
 /// Lists the deployments of a subscription.
 pub(super) async fn history(client: &mut Client, out: Output, on: &Subscription) -> Result<()> {
     let history = client.get(on.endpoint("deployments")).await?;
-    let columns = [
-        "id",
-        "at",
-        "by",
-        "to/name",
-        "to/version",
-        "share_percent",
-        "state",
-        "reason",
-    ];
+    let columns = ["id", "at", "by", "to", "share_percent", "state", "reason"];
     out.items(&history, &columns, "the subscription has no deployments")
 }
 
@@ -243,6 +236,8 @@ struct Deployment {
     share_percent: u8,
     old_state: Option<String>,
     to: Option<Binding>,
+    #[serde(default)]
+    plugins: Vec<Binding>,
 }
 
 #[derive(Deserialize)]
@@ -253,9 +248,12 @@ struct Binding {
 
 fn deployed(out: Output, json: &Value) -> Result<()> {
     let deployment: Deployment = decode(json)?;
-    let mut said = match deployment.to {
-        Some(Binding { name, version }) => format!("{name}@{version} is deployed"),
-        None => "the plugin is removed".to_owned(),
+    let stages = deployment.to.iter().chain(&deployment.plugins);
+    let stages = Vec::from_iter(stages.map(|it| format!("{}@{}", it.name, it.version)));
+    let mut said = match &stages[..] {
+        [] if deployment.state == "running" => "removing the plugin is tried".to_owned(),
+        [] => "the plugin is removed".to_owned(),
+        stages => format!("{} is deployed", stages.join(" | ")),
     };
     if deployment.old_state.as_deref() == Some("migrate") && deployment.state == "running" {
         said += " once it has migrated the state";

@@ -5,36 +5,29 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::choice::{JsonArg, PluginVersion, Start, Subscription};
+use crate::choice::{Start, Subscription};
 use crate::client::Client;
 use crate::job::{Obstacle, Task, TaskState, Wait, wait_for_task};
 use crate::output::Output;
 use crate::resource::Fields;
 use crate::response::decode;
+use crate::stages::VersionArgs;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Runs retained events through the plugin again. Messages that the version would not have sent are
 retracted if they are still waiting, and missing messages are sent. Correct messages are left
-alone, so repeating a redo changes nothing.
+alone, so repeating a redo changes nothing. Without a version, the subscription's is used.
 
 Examples:
   millrace plugin redo order-router@1.2.0 --on orders/route --from 8001 --dry-run
   millrace plugin redo order-router@1.2.0 --on orders/route --from 8001 --to 8420")]
 pub(crate) struct RedoArgs {
-    /// Plugin version to run [default: the subscription's]
-    plugin: Option<PluginVersion>,
+    #[command(flatten)]
+    version: VersionArgs,
     /// Subscription, such as orders/route
     #[arg(long, value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
-    /// Plugin configuration, as JSON or a JSON file [default: the subscription's]
-    #[arg(
-        long,
-        alias = "plugin-config",
-        value_name = "JSON",
-        requires = "plugin"
-    )]
-    config: Option<JsonArg>,
     /// Sequence number or time of the first event; required unless --cancel is given
     #[arg(long, value_name = "SEQUENCE|TIME", required_unless_present = "cancel")]
     from: Option<Start>,
@@ -45,7 +38,7 @@ pub(crate) struct RedoArgs {
     #[arg(long)]
     dry_run: bool,
     /// Cancel the running redo
-    #[arg(long, conflicts_with_all = ["plugin", "from", "to", "dry_run"])]
+    #[arg(long, conflicts_with_all = ["from", "to", "dry_run"], conflicts_with_all = VersionArgs::IDS)]
     cancel: bool,
 }
 
@@ -89,16 +82,14 @@ impl RedoArgs {
         show(out, &wait_for_task(client, endpoint, started, wait).await?)
     }
 
-    fn body(&self) -> Fields {
-        let plugin = self.plugin.as_ref();
-        let with = plugin.map(|PluginVersion { name, version }| {
-            json!({"name": name, "version": version, "config": self.config})
-        });
-        Fields::default()
+    fn body(&self) -> Value {
+        let fields = Fields::default()
             .with("from", self.from.as_ref())
             .with("to", self.to)
-            .with("with", with)
-            .with("dry_run", self.dry_run.then_some(true))
+            .with("dry_run", self.dry_run.then_some(true));
+        let mut body = Value::Object(fields.0);
+        self.version.add_to(&mut body, "with");
+        body
     }
 }
 

@@ -18,19 +18,25 @@ use crate::client::{Client, Payload};
 use crate::failure::Usage;
 use crate::output::{self, Output, Verbatim};
 use crate::response::decode;
+use crate::stages;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   millrace plugin try order-router@1.1.0 tests/orders.json
   millrace plugin try order-router@1.1.0 --topic orders --destination eu --destination us
+  millrace plugin try --jq '{id, total}' --topic orders
 
 Format of a test file:
   {\"config\": {}, \"destinations\": [\"eu\", \"us\"], \"cases\": [
     {\"name\": \"France\", \"event\": {\"data\": {\"country\": \"fr\"}}, \"expect\": {\"to\": [\"eu\"]}}]}")]
 pub(crate) struct TryArgs {
     /// Name and version
-    plugin: PluginVersion,
+    #[arg(required_unless_present = "jq")]
+    plugin: Option<PluginVersion>,
+    /// jq expression to run on the events of --topic, instead of a plugin
+    #[arg(long, value_name = "EXPRESSION", requires = "topic", conflicts_with_all = ["plugin", "config"])]
+    jq: Option<String>,
     /// File of events and expected results
     #[arg(required_unless_present = "topic", conflicts_with_all = ["topic", "config", "destination"])]
     file: Option<PathBuf>,
@@ -70,11 +76,15 @@ pub(super) struct CaseResult {
 impl TryArgs {
     /// Prints the answers of the plugin. Fails if one of them is not the expected one.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
+        let (plugin, config) = match (&self.plugin, &self.jq) {
+            (Some(plugin), _) => (plugin.clone(), json!(self.config)),
+            (None, expression) => stages::jq(expression.as_deref().unwrap_or_default()),
+        };
         let trial = match &self.file {
             Some(file) => read(file)?,
-            None => self.stored().to_string(),
+            None => self.stored(&config).to_string(),
         };
-        let answer = run(client, &self.plugin, &trial).await?;
+        let answer = run(client, &plugin, &trial).await?;
         out.event_rows(&answer, "results", &COLUMNS, "there are no events")?;
         let results = answer.into_items("results");
         match self.file.filter(|_| self.update) {
@@ -86,8 +96,7 @@ impl TryArgs {
     }
 
     /// A trial on events that a topic keeps.
-    fn stored(&self) -> Value {
-        let config = self.config.as_ref().map(|config| config.0.clone());
+    fn stored(&self, config: &Value) -> Value {
         let stored =
             json!({"topic": self.topic, "from_sequence": self.from_sequence, "limit": self.limit});
         json!({"config": config, "destinations": self.destination, "stored": stored})

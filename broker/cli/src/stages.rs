@@ -1,0 +1,323 @@
+//! The plugins of a version on the command line: `--plugin` and `--jq`, in the order given.
+
+use clap::error::ErrorKind;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use serde_json::{Map, Value, json};
+
+use crate::choice::{JsonArg, PluginVersion};
+use crate::failure::Usage;
+
+const POSITIONAL: &str = "stages";
+const PLUGIN: &str = "plugin";
+const CONFIG: &str = "config";
+const JQ: &str = "jq";
+const NO_PLUGIN: &str = "no-plugin";
+
+/// The version that a `plugin` command names, also in positional arguments.
+pub(crate) type VersionArgs = Stages<true>;
+
+/// The version in the options of a subscription.
+pub(crate) type PluginOptions = Stages<false>;
+
+/// A version as the user has typed it.
+#[derive(Debug)]
+pub(crate) struct Stages<const IS_POSITIONAL: bool> {
+    /// `None` if no version was named, and empty for `--no-plugin`.
+    stages: Option<Vec<Stage>>,
+    /// A configuration that was given without a plugin.
+    config: Option<Value>,
+}
+
+#[derive(Debug)]
+struct Stage {
+    plugin: PluginVersion,
+    config: Option<Value>,
+}
+
+/// The shipped plugin that runs an expression, and its configuration.
+pub(crate) fn jq(expression: &str) -> (PluginVersion, Value) {
+    let plugin = PluginVersion {
+        name: "jq".to_owned(),
+        version: "1.0.0".to_owned(),
+    };
+    (plugin, json!({ "expression": expression }))
+}
+
+impl VersionArgs {
+    /// The ids of the arguments that name a version.
+    pub(crate) const IDS: [&str; 4] = [POSITIONAL, PLUGIN, JQ, NO_PLUGIN];
+
+    /// Adds the version to a request: one plugin as the field `single`, and otherwise `plugins`.
+    pub(crate) fn add_to(&self, request: &mut Value, single: &str) {
+        let stage = |Stage { plugin, config }: &Stage| json!({"name": plugin.name, "version": plugin.version, "config": config});
+        match self.stages.as_deref() {
+            None => {}
+            Some([only]) => request[single] = stage(only),
+            Some(stages) => request["plugins"] = stages.iter().map(stage).collect(),
+        }
+    }
+}
+
+impl PluginOptions {
+    /// The fields that change in a subscription. A configuration that is not given stays as it is
+    /// in `present`.
+    pub(crate) fn fields(&self, present: &Value) -> Result<Map<String, Value>, Usage> {
+        let current = of(present);
+        let stages = match (&self.stages, &self.config) {
+            (Some(stages), _) => {
+                let bindings = (0..stages.len()).map(|at| binding(stages, at, current));
+                bindings.collect::<Result<_, _>>()?
+            }
+            (None, Some(config)) => vec![reconfigured(current, config)?],
+            // The broker always shows `plugin`, so `--unset plugin` has removed it.
+            (None, None) if present.get("plugin").is_none() => Vec::new(),
+            (None, None) => return Ok(Map::new()),
+        };
+        let mut fields = Map::new();
+        for field in ["plugin", "plugins"] {
+            if !present[field].is_null() {
+                fields.insert(field.to_owned(), Value::Null);
+            }
+        }
+        match &stages[..] {
+            [] => None,
+            [only] => fields.insert("plugin".to_owned(), only.clone()),
+            _ => fields.insert("plugins".to_owned(), stages.into()),
+        };
+        Ok(fields)
+    }
+}
+
+/// The stage at `index` as the API has it. It inherits a configuration as in a deployment.
+fn binding(stages: &[Stage], index: usize, current: &[Value]) -> Result<Value, Usage> {
+    let Stage { plugin, config } = &stages[index];
+    let name = &plugin.name;
+    let count = |stages: &[Stage]| stages.iter().filter(|it| it.plugin.name == *name).count();
+    let same = Vec::from_iter(current.iter().filter(|it| it["name"] == *name));
+    let config = match (config, &same[..]) {
+        (Some(config), _) => Some(config),
+        (None, []) => None,
+        (None, [only]) => only.get("config"),
+        _ if same.len() == count(stages) => same[count(&stages[..index])].get("config"),
+        _ => {
+            return Err(Usage::new(format!(
+                "the subscription has {} stages of {name}: add --plugin-config after stage {}",
+                same.len(),
+                index + 1
+            )));
+        }
+    };
+    let mut binding = json!({"name": name, "version": plugin.version});
+    if let Some(config) = config {
+        binding["config"] = config.clone();
+    }
+    Ok(binding)
+}
+
+fn reconfigured(current: &[Value], config: &Value) -> Result<Value, Usage> {
+    let why = match current {
+        [only] => {
+            let mut binding = only.clone();
+            binding["config"] = config.clone();
+            return Ok(binding);
+        }
+        [] => "the subscription has no plugin",
+        _ => "the subscription has a pipeline, so list all its stages",
+    };
+    let sentence = format!("--plugin-config requires --plugin: {why}");
+    Err(Usage::new(sentence))
+}
+
+/// The stages in the fields `plugin` and `plugins` of an object.
+pub(crate) fn of(holder: &Value) -> &[Value] {
+    match (&holder["plugin"], &holder["plugins"]) {
+        (Value::Null, Value::Array(stages)) => stages,
+        (Value::Null, _) => &[],
+        (only, _) => std::slice::from_ref(only),
+    }
+}
+
+/// A subscription as the broker stores it: `plugins` only for several stages.
+pub(crate) fn normalized(subscription: &Value) -> Value {
+    let mut subscription = subscription.clone();
+    for (pointer, omits_empty) in [("", true), ("/canary", false)] {
+        let holder = subscription.pointer_mut(pointer);
+        let Some(holder) = holder.and_then(Value::as_object_mut) else {
+            continue;
+        };
+        let has_plugin = holder.get("plugin").is_some_and(|it| !it.is_null());
+        let stages = holder.get("plugins").and_then(Value::as_array);
+        let plugin = match stages.filter(|_| !has_plugin).map(Vec::as_slice) {
+            Some([only]) => only.clone(),
+            Some([]) if omits_empty => Value::Null,
+            _ => continue,
+        };
+        // A null also requires that the broker has no pipeline.
+        holder.insert("plugins".to_owned(), Value::Null);
+        holder.insert("plugin".to_owned(), plugin);
+    }
+    subscription
+}
+
+/// The values of an argument, each with its position on the command line.
+fn positioned<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, id: &str) -> Vec<(usize, T)> {
+    let positions = matches.indices_of(id).into_iter().flatten();
+    let values = matches.get_many::<T>(id).into_iter().flatten();
+    positions.zip(values.cloned()).collect()
+}
+
+impl<const IS_POSITIONAL: bool> FromArgMatches for Stages<IS_POSITIONAL> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut plugins = positioned::<PluginVersion>(matches, PLUGIN);
+        if IS_POSITIONAL {
+            plugins.extend(positioned(matches, POSITIONAL));
+        }
+        let mut configs = positioned::<JsonArg>(matches, CONFIG);
+        // The configuration of the only plugin may stand anywhere.
+        let only = (plugins.len() <= 1 && configs.len() == 1).then(|| configs.remove(0));
+        let mut config = only.map(|(_, JsonArg(config))| config);
+        let mut stages = Vec::new();
+        for (position, plugin) in plugins {
+            let config = config.take();
+            stages.push((position, Stage { plugin, config }));
+        }
+        for (position, expression) in positioned::<String>(matches, JQ) {
+            let (plugin, config) = jq(&expression);
+            let config = Some(config);
+            stages.push((position, Stage { plugin, config }));
+        }
+        stages.sort_by_key(|(position, _)| *position);
+        let misplaced = || {
+            let flag = if IS_POSITIONAL {
+                CONFIG
+            } else {
+                "plugin-config"
+            };
+            let sentence = format!("each --{flag} must follow the plugin that it configures\n");
+            clap::Error::raw(ErrorKind::ArgumentConflict, sentence)
+        };
+        for (position, JsonArg(config)) in configs {
+            let before = stages.iter_mut().rfind(|(own, _)| *own < position);
+            let open = before.filter(|(_, stage)| stage.config.is_none());
+            open.ok_or_else(misplaced)?.1.config = Some(config);
+        }
+        let is_named = !stages.is_empty() || matches.get_flag(NO_PLUGIN);
+        if config.is_some() && (is_named || IS_POSITIONAL) {
+            return Err(misplaced());
+        }
+        let stages = is_named.then(|| stages.into_iter().map(|(_, stage)| stage).collect());
+        Ok(Self { stages, config })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl<const IS_POSITIONAL: bool> Args for Stages<IS_POSITIONAL> {
+    fn augment_args(command: Command) -> Command {
+        let repeated = |id, value_name| {
+            Arg::new(id)
+                .value_name(value_name)
+                .action(ArgAction::Append)
+        };
+        let versions = || value_parser!(PluginVersion);
+        let plugin = repeated(PLUGIN, "NAME@VERSION")
+            .long(PLUGIN)
+            .value_parser(versions())
+            .help("Plugin to run; repeat it or combine it with --jq for a pipeline, in order");
+        let config = match IS_POSITIONAL {
+            true => repeated(CONFIG, "JSON").long(CONFIG).alias("plugin-config"),
+            false => repeated(CONFIG, "JSON|FILE").long("plugin-config"),
+        };
+        let config = config.value_parser(value_parser!(JsonArg)).help(
+            "Configuration of the preceding plugin, as JSON or a JSON file [default: the \
+             subscription's]",
+        );
+        let jq = repeated(JQ, "EXPRESSION")
+            .long(JQ)
+            .help("jq expression that reshapes, filters or routes each event; repeatable");
+        let none = Arg::new(NO_PLUGIN)
+            .long(NO_PLUGIN)
+            .action(ArgAction::SetTrue)
+            .conflicts_with_all([PLUGIN, JQ])
+            .help("Run no plugin");
+        let options = [plugin, config, jq, none];
+        if !IS_POSITIONAL {
+            return command.args(options.map(|option| option.help_heading("Plugin")));
+        }
+        let positional = repeated(POSITIONAL, "PLUGIN")
+            .value_parser(versions())
+            .conflicts_with(NO_PLUGIN)
+            .help("Name and version; several form a pipeline, in order");
+        command.arg(positional).args(options)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{parse, try_parse};
+
+    fn request(line: &str) -> Result<Value, clap::Error> {
+        let version: VersionArgs = try_parse(&Vec::from_iter(line.split(' ')))?;
+        let mut request = json!({});
+        version.add_to(&mut request, "plugin");
+        Ok(request)
+    }
+
+    fn stage(name: &str, config: &Value) -> Value {
+        json!({"name": name, "version": "1.0.0", "config": config})
+    }
+
+    #[test]
+    fn stages_keep_their_order_and_each_has_its_configuration() {
+        let line = "a@1.0.0 --jq .x --plugin b@1.0.0 --config [1] c@1.0.0 --config [2]";
+        let stages = [
+            stage("a", &Value::Null),
+            stage("jq", &json!({"expression": ".x"})),
+            stage("b", &json!([1])),
+            stage("c", &json!([2])),
+        ];
+        assert_eq!(request(line).unwrap(), json!({ "plugins": stages }));
+        let single = json!({"plugin": stage("a", &json!([1]))});
+        assert_eq!(request("--config [1] a@1.0.0").unwrap(), single);
+        assert_eq!(request("--no-plugin").unwrap(), json!({"plugins": []}));
+    }
+
+    #[test]
+    fn a_configuration_without_its_plugin_is_refused() {
+        for line in [
+            "--config [1]",
+            "--jq . --config [1]",
+            "--config [1] a@1 b@1",
+            "a@1 --config [1] --config [2]",
+            "--no-plugin --config [1]",
+            "--no-plugin a@1",
+        ] {
+            assert!(request(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn an_update_replaces_the_pipeline_and_keeps_configurations() {
+        let stages = [stage("a", &json!([1])), stage("a", &json!([2]))];
+        let present = json!({"plugin": null, "plugins": stages});
+        let fields = |line: &[&str], present| parse::<PluginOptions>(line).fields(present);
+        let same = fields(&["--plugin", "a@1.0.0", "--plugin", "a@1.0.0"], &present);
+        assert_eq!(json!(same.unwrap()), json!({ "plugins": stages }));
+        assert!(fields(&["--plugin", "a@1.0.0"], &present).is_err());
+        assert!(fields(&["--plugin-config", "{}"], &present).is_err());
+        assert!(fields(&[], &present).unwrap().is_empty());
+        let unset = json!({ "plugins": stages });
+        assert_eq!(
+            json!(fields(&[], &unset).unwrap()),
+            json!({"plugins": null})
+        );
+    }
+}
