@@ -17,7 +17,7 @@ use millrace_gateway::response::Response;
 use utoipa::openapi::path::{HttpMethod, PathItem};
 use utoipa::openapi::schema::ComponentsBuilder;
 use utoipa::openapi::{
-    InfoBuilder, LicenseBuilder, OpenApi, OpenApiBuilder, PathsBuilder, RefOr, Schema,
+    InfoBuilder, LicenseBuilder, OneOfBuilder, OpenApi, OpenApiBuilder, PathsBuilder, RefOr, Schema,
 };
 
 /// `GET /openapi.json`.
@@ -82,7 +82,27 @@ fn schemas(routes: &[Route]) -> BTreeMap<String, RefOr<Schema>> {
         .flat_map(shapes)
         .for_each(|shape| shape.collect(&mut schemas));
     json::deprecated::describe(&mut schemas);
+    if let Some(canary) = schemas.get_mut("Canary") {
+        require_one_version(canary);
+    }
     schemas
+}
+
+/// States that an object has exactly one of the fields `plugin` and `plugins`, which a derived
+/// schema cannot say.
+fn require_one_version(schema: &mut RefOr<Schema>) {
+    let RefOr::T(Schema::Object(object)) = &*schema else {
+        return;
+    };
+    let mut alternatives = OneOfBuilder::new();
+    for (own, other) in [("plugin", "plugins"), ("plugins", "plugin")] {
+        let mut alternative = object.clone();
+        alternative.properties.remove(other);
+        alternative.required.push(own.to_owned());
+        alternatives = alternatives.item(Schema::Object(alternative));
+    }
+    let described = alternatives.description(object.description.clone());
+    *schema = Schema::OneOf(described.build()).into();
 }
 
 fn shapes(route: &Route) -> Vec<Shape> {
