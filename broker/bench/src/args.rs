@@ -121,13 +121,15 @@ pub struct BenchArgs {
     #[arg(long, value_name = "N")]
     pub(crate) retention_bytes: Option<u64>,
     /// Plugin component to run on the events; `publish` measures with and without it
+    ///
+    /// Repeat it for a pipeline; `publish` then also measures each stage alone.
     #[arg(long, value_name = "FILE", required_if_eq("scenario", "backtest"))]
-    pub(crate) plugin: Option<PathBuf>,
+    pub(crate) plugin: Vec<PathBuf>,
     /// Plugin configuration, as JSON or a JSON file [default: a rule for content-router]
     ///
-    /// The destination is named `queue`.
+    /// The destination is named `queue`. For a pipeline, give one for each plugin, in order.
     #[arg(long, value_name = "JSON|FILE", requires = "plugin")]
-    pub(crate) plugin_config: Option<JsonArg>,
+    pub(crate) plugin_config: Vec<JsonArg>,
     /// Benchmark a compatible API as its SDKs use it, and compare it with the native API
     ///
     /// All three support `publish`. SQS and CMQ also support `receive` and `idle`; `idle` has no

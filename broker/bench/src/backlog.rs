@@ -26,7 +26,7 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
         // The large backlog meets a broker as fresh as the small ones did.
         target.crash_and_restart().await?;
     }
-    let stage = target.stage(args, 1, args.plugin.is_some()).await?;
+    let stage = target.stage(args, 1, !args.plugin.is_empty()).await?;
 
     let began = Instant::now();
     let filled = fill(args, target, &stage, args.entries()).await?;

@@ -53,7 +53,8 @@ struct Totals {
 
 /// Compares on all events of the topic, and gives the number of requests and events.
 async fn compare(client: &mut Client, stage: &Stage) -> Result<(u64, u64)> {
-    let asked = json!({"plugin": stage.plugin(), "from_sequence": 0});
+    let mut asked = stage.version();
+    asked["from_sequence"] = json!(0);
     let Backtest { id, .. } = decode(&client.post(stage.backtests(), &asked).await?)?;
     let mut requests = 1;
     let poll = async || {

@@ -44,7 +44,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Measures a tenth of `--entries` events before and after `--entries` keys have expired.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
-    if args.plugin.is_some() || args.keys.is_some() || args.retention_bytes.is_some() {
+    if !args.plugin.is_empty() || args.keys.is_some() || args.retention_bytes.is_some() {
         bail!(Usage::new(
             "--plugin, --keys and --retention-bytes do not apply to expiry"
         ));

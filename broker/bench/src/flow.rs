@@ -41,7 +41,7 @@ const STALL_MAX: Duration = Duration::from_secs(15);
 /// confirmed ack of each of its deliveries.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
     let stage = target
-        .stage(args, args.queues(), args.plugin.is_some())
+        .stage(args, args.queues(), !args.plugin.is_empty())
         .await?;
     let publishers = (args.connections() / 2).max(1);
     let window = Window::starting_now(args.seconds);

@@ -22,7 +22,7 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
         return beside(args, target, &bare, door).await;
     }
     let mut report = publish(args, target, &bare).await?;
-    if args.plugin.is_some() {
+    if !args.plugin.is_empty() {
         let with_plugin = target.stage(args, 1, true).await?;
         let without = report;
         report = publish(args, target, &with_plugin).await?;
@@ -33,11 +33,38 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
         let [with, without] = [&report, &without].map(|it| it.server_cpu_us_per_event);
         let more = with.zip(without).map(|(with, without)| with - without);
         report.put_some("plugin_cpu_us_per_event", more);
-        let metrics = target.client.get_text(Endpoint::of(["metrics"])).await?;
-        let time = probe::call_us_per_event(&metrics, with_plugin.topic());
-        report.put_some("plugin_call_us_per_event", time);
+        if args.plugin.len() > 1 {
+            let alone = stages_alone(args, target, without, &mut report).await?;
+            report.put_some("stages_alone_cpu_us_per_event", alone);
+        } else {
+            let metrics = target.client.get_text(Endpoint::of(["metrics"])).await?;
+            let time = probe::call_us_per_event(&metrics, with_plugin.topic());
+            report.put_some("plugin_call_us_per_event", time);
+        }
     }
     Ok(report)
+}
+
+/// Runs each stage of a pipeline as the only plugin. Returns the sum of the CPU time per event that
+/// they add to `without`, and counts their errors in `report`.
+async fn stages_alone(
+    args: &BenchArgs,
+    target: &mut Target,
+    without: Option<f64>,
+    report: &mut Report,
+) -> Result<Option<f64>> {
+    let mut added = Vec::new();
+    for (index, file) in args.plugin.iter().enumerate() {
+        let mut alone = args.clone();
+        alone.plugin = vec![file.clone()];
+        alone.plugin_config = Vec::from_iter(args.plugin_config.get(index).cloned());
+        let stage = target.stage(&alone, 1, true).await?;
+        let own = publish(&alone, target, &stage).await?;
+        report.add_errors_of(&own);
+        let both = own.server_cpu_us_per_event.zip(without);
+        added.push(both.map(|(with, without)| with - without));
+    }
+    Ok(added.into_iter().sum())
 }
 
 /// Publishes through the API of another service, between two halves through the broker's own.

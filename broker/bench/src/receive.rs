@@ -30,7 +30,7 @@ const ENVELOPE_BYTES: usize = 256;
 /// Fills a queue, then receives and acknowledges for the time asked or until it is empty. With a
 /// door that is done through it, between two halves through the broker's own API.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
-    let stage = target.stage(args, 1, args.plugin.is_some()).await?;
+    let stage = target.stage(args, 1, !args.plugin.is_empty()).await?;
     let api = Api::of(args.door)?;
     if api == Api::Own {
         return drained(args, target, &stage, api).await;

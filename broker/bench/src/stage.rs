@@ -1,7 +1,8 @@
 //! The topic, the queues and the subscriptions of a load.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use hyper::Method;
+use serde::Serialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -16,8 +17,22 @@ const VISIBILITY_SECONDS: u64 = 600;
 pub(crate) struct Stage {
     topic: String,
     queues: Vec<String>,
-    /// Name and version of the plugin that was stored for it.
-    plugin: Option<(String, String)>,
+    /// The plugins that were stored for it, in the order in which they run.
+    plugins: Vec<Plugin>,
+}
+
+/// A plugin as requests name it.
+#[derive(Debug, Clone, Serialize)]
+struct Plugin {
+    name: String,
+    version: &'static str,
+    config: Value,
+}
+
+impl Plugin {
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::of(["v1", "plugins", &self.name, "versions", self.version])
+    }
 }
 
 impl Stage {
@@ -32,10 +47,10 @@ impl Stage {
         with_plugin: bool,
     ) -> Result<Self> {
         let topic = format!("bench-{}", Uuid::now_v7().simple());
-        let plugin = if with_plugin {
-            store_plugin(client, args, &topic).await?
+        let plugins = if with_plugin {
+            store_plugins(client, args, &topic).await?
         } else {
-            None
+            Vec::new()
         };
         let mut config = json!({});
         if let Some(bytes) = args.retention_bytes {
@@ -47,7 +62,7 @@ impl Stage {
         let mut stage = Self {
             topic,
             queues: Vec::new(),
-            plugin,
+            plugins,
         };
         for number in 0..queues {
             stage.add_queue(client, args, number).await?;
@@ -71,25 +86,20 @@ impl Stage {
             .await?;
         let endpoint = Endpoint::of(["v1", "topics", &self.topic, "subscriptions", &queue]);
         client
-            .put(endpoint, &self.subscription(&queue, args), None)
+            .put(endpoint, &self.subscription(&queue), None)
             .await?;
         self.queues.push(queue);
         Ok(())
     }
 
-    fn subscription(&self, queue: &str, args: &BenchArgs) -> Value {
-        let Some((name, version)) = &self.plugin else {
+    fn subscription(&self, queue: &str) -> Value {
+        if self.plugins.is_empty() {
             return json!({ "to": { "queue": queue } });
-        };
-        let config = args
-            .plugin_config
-            .as_ref()
-            .map_or_else(default_config, |config| config.0.clone());
-        json!({
-            "to": { "destinations": { "queue": { "queue": queue } } },
-            "plugin": { "name": name, "version": version, "config": config },
-            "on_failure": "reject",
-        })
+        }
+        let mut config = self.version();
+        config["to"] = json!({ "destinations": { "queue": { "queue": queue } } });
+        config["on_failure"] = json!("reject");
+        config
     }
 
     /// Path for publishing to the topic.
@@ -104,10 +114,12 @@ impl Stage {
         subscription.then("backtests")
     }
 
-    /// The plugin of all subscriptions, as requests name it.
-    pub(crate) fn plugin(&self) -> Value {
-        let named = |(name, version): &(String, String)| json!({"name": name, "version": version});
-        self.plugin.as_ref().map_or(Value::Null, named)
+    /// The version of all subscriptions, as the fields of a request.
+    pub(crate) fn version(&self) -> Value {
+        match &self.plugins[..] {
+            [only] => json!({ "plugin": only }),
+            plugins => json!({ "plugins": plugins }),
+        }
     }
 
     /// Name of the topic.
@@ -139,10 +151,8 @@ impl Stage {
         for queue in &self.queues {
             client.delete(Endpoint::of(["v1", "queues", queue])).await?;
         }
-        if let Some((name, version)) = &self.plugin {
-            client
-                .delete(Endpoint::of(["v1", "plugins", name, "versions", version]))
-                .await?;
+        for plugin in &self.plugins {
+            client.delete(plugin.endpoint()).await?;
         }
         Ok(())
     }
@@ -154,24 +164,31 @@ fn default_config() -> Value {
     json!({ "rules": [{ "attributes": { "type": { "prefix": "millrace." } }, "to": ["queue"] }] })
 }
 
-async fn store_plugin(
-    client: &mut Client,
-    args: &BenchArgs,
-    name: &str,
-) -> Result<Option<(String, String)>> {
-    let Some(file) = &args.plugin else {
-        return Ok(None);
-    };
-    let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let (name, version) = (name.to_owned(), "1.0.0".to_owned());
-    let endpoint = Endpoint::of(["v1", "plugins", &name, "versions", &version]);
-    client
-        .send(
+/// Uploads the plugins of the arguments, under names that begin with that of the topic.
+async fn store_plugins(client: &mut Client, args: &BenchArgs, topic: &str) -> Result<Vec<Plugin>> {
+    ensure!(
+        [0, args.plugin.len()].contains(&args.plugin_config.len()),
+        "give one --plugin-config for each --plugin"
+    );
+    let mut plugins = Vec::new();
+    for (index, file) in args.plugin.iter().enumerate() {
+        let bytes = std::fs::read(file);
+        let bytes = bytes.with_context(|| format!("cannot read {}", file.display()))?;
+        let config = args.plugin_config.get(index);
+        let plugin = Plugin {
+            name: format!("{topic}-{index}"),
+            version: "1.0.0",
+            config: config.map_or_else(default_config, |config| config.0.clone()),
+        };
+        let headers = [("content-type", "application/wasm")];
+        let sent = client.send(
             Method::PUT,
-            endpoint,
-            &[("content-type", "application/wasm")],
+            plugin.endpoint(),
+            &headers,
             Payload::bytes(bytes),
-        )
-        .await?;
-    Ok(Some((name, version)))
+        );
+        sent.await?;
+        plugins.push(plugin);
+    }
+    Ok(plugins)
 }
