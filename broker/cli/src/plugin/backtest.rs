@@ -238,8 +238,16 @@ impl BacktestArgs {
         {
             let so_far: Option<Report> = decode(&report)?;
             let behind = so_far.as_ref().map(|it| it.to_sequence + 1);
-            if self.judgement.broken(&so_far.unwrap_or_default()).is_some() {
+            let so_far = so_far.unwrap_or_default();
+            if self.judgement.broken(&so_far).is_some() {
                 break;
+            }
+            if so_far.state.is_some() {
+                show(out, &report)?;
+                // Each further backtest would start with an empty state.
+                let why = "--follow does not work with a stateful plugin: compare on new events \
+                           with `millrace plugin deploy --mode shadow --follow`";
+                return Err(failure::Usage::new(why).into());
             }
             sleep(FOLLOW_INTERVAL).await;
             let from = behind.or(self.from_sequence);
