@@ -1,10 +1,13 @@
 //! Plugins lose no events to full queues, large batches or late failures.
 
 mod batches;
+mod counting;
 mod delivery_time;
 mod expired;
 mod guards;
 mod partial_steps;
+mod stateful_backtests;
+mod stateful_trials;
 
 use std::time::Duration;
 

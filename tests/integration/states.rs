@@ -325,7 +325,7 @@ fn forty(client: &Client) {
 }
 
 #[test]
-fn a_version_is_tried_on_a_copy_of_the_state() {
+fn each_event_counts_once_in_a_shadow_and_a_canary() {
     let (mut broker, client) = counted();
     // The shadow counts on from where the present version is, and nobody sees its numbers.
     try_version(&client, "shadow", "count", &json!({}));
@@ -359,7 +359,7 @@ fn a_version_is_tried_on_a_copy_of_the_state() {
 }
 
 #[test]
-fn a_version_that_is_taken_back_leaves_the_state_as_if_it_had_never_been_there() {
+fn the_previous_version_counts_on_after_a_rollback() {
     let (_broker, client) = counted();
     let guard = json!({"drift_percent": 5, "min_events": 20});
     try_version(&client, "switch", "number", &guard);
@@ -373,8 +373,7 @@ fn a_version_that_is_taken_back_leaves_the_state_as_if_it_had_never_been_there()
     upload(&client, "router", &shipped("content-router")).expect(201);
     let router = json!({"name": "router", "version": "1.0.0", "config": {"rules": []}});
     mixed["canary"] = json!({"plugin": router, "share_percent": 5});
-    let refused = client.put(SUBSCRIPTION, &mixed);
-    refused.refused(422, "conflicting_settings");
+    client.put(SUBSCRIPTION, &mixed).expect(200);
 }
 
 #[test]

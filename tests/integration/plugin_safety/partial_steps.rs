@@ -65,14 +65,16 @@ fn a_tried_version_does_not_take_repeated_events_for_duplicates() {
 
 #[test]
 fn a_tried_version_keeps_its_own_count_over_a_full_queue() {
-    // The versions count under different keys, so the present state cannot stand in for the copy.
+    // The versions count under different keys, so the stored state cannot stand in for the copy on
+    // which the previous version is compared.
     let configs = (&json!({"by": "source"}), &json!({"by": "type"}));
     let broker = deployed(configs, json!({"guard": {}}));
     let client = broker.client();
     publish_batch(&client, "order", 1..=15);
     assert_eq!(consume(&client, "count"), Vec::from_iter(1..=15));
     assert_eq!(get(&client, "state")["items"][0]["value"], "15");
-    assert_eq!(score_of(&client, 15)["events"], 15);
+    let score = score_of(&client, 15);
+    assert_eq!([&score["events"], &score["drifted"]], [15, 0]);
 }
 
 #[test]
