@@ -1,5 +1,9 @@
 //! What a plugin made of events that a topic keeps is put right by another version.
 
+mod property;
+mod record;
+mod scripted;
+
 use std::time::Duration;
 
 use millrace_tests::{Broker, Client};
@@ -144,7 +148,10 @@ fn parked_events_and_changed_forms_are_put_right() {
     let redact = |version: &str, field: &str| {
         let rule = json!({"action": "mask", "paths": [field], "with": "hidden"});
         let with = json!({"name": "redactor", "version": version, "config": {"rules": [rule]}});
-        let asked = json!({"from": {"sequence": 1}, "with": with});
+        let permissions = client.post(&REDO.replace("redo", "permissions"), &with);
+        let mut asked = json!({"from": {"sequence": 1}, "with": with});
+        client.post(REDO, &asked).refused(409, "consent_needed");
+        asked["accept"] = permissions.with(200).json()["added"].take();
         client.post(REDO, &asked).expect(202);
         ended(&client)
     };
@@ -264,7 +271,8 @@ fn what_cannot_be_redone_is_refused() {
         asked["with"] = json!({"name": name, "version": "1.0.0", "config": config});
         asked
     };
-    let good = with("router", json!({"rules": []}));
+    let mut good = with("router", json!({"rules": []}));
+    good["dry_run"] = json!(true);
     client.post(REDO, &good).refused(404, "plugin_not_found");
     upload(&client, "router", &shipped("content-router")).expect(201);
     upload(&client, "counter", &shipped("event-counter")).expect(201);

@@ -7,6 +7,7 @@ use millrace_model::command::StartRedo;
 use millrace_model::decision::{Edited, Verdict};
 use millrace_model::document::JsonDocument;
 use millrace_model::job::JobState;
+use millrace_model::output::byte_hash;
 use millrace_model::subscription::PluginBinding;
 use millrace_model::{
     Command, Decision, Event, GroupId, Plan, PlanRequest, Proposal, Refusal, ReplicatedLog as _,
@@ -58,7 +59,8 @@ pub(crate) fn plan(request: &PlanRequest, subscription: &Subscription, event: &E
     let body = output(&plugin.expect("it has one").version, &event.id);
     let edited = Edited {
         bytes: u32::try_from(body.len()).unwrap(),
-        forms: vec![Edited::form(&body)],
+        forms: vec![byte_hash(&body)],
+        details: None,
     };
     let made = Decision {
         edited: Some(edited),

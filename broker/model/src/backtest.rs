@@ -1,6 +1,7 @@
 //! Backtests: a plugin version is compared with that of a subscription on events that the topic
 //! keeps, and nothing is delivered.
 
+mod forecast;
 mod task;
 
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,7 @@ use crate::deployment::{Candidate, Candidates};
 use crate::digest::{self, Digest};
 use crate::score::Both;
 
+pub use forecast::{QueueForecast, RedoForecast};
 pub use task::{BacktestTask, BacktestsWanted, LocalBacktests};
 
 /// The plugin version to compare with a subscription's current one, and the events to use. Default:
@@ -100,6 +102,10 @@ pub struct BacktestReport {
     pub fuel: Both,
     /// The costs of one event.
     pub costs: Costs,
+    /// What a redo with the candidate would do. Absent where there can be no such redo.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub redo: Option<RedoForecast>,
     /// The temporary states of the versions; absent unless one of them is stateful.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -51,7 +51,7 @@ pub use moving::{Kept, Leaving, Moved, MovedAcked, Part, QueueHistory, TakeOver}
 pub use paired::Paired;
 pub use parked::{Discard, RedriveParked, Replanned};
 pub use publish::{Deduplication, Delivery, EventOptions, Once, Park, Publish, Routed, Send};
-pub use redo::{Difference, Redo, StartRedo, StopRedo};
+pub use redo::{Located, Redo, RedoDetails, StartRedo, StopRedo};
 pub use redrives::{Redrive, RedriveStep, StartRedrive, StopRedrive};
 pub use settle::{Receive, ReceiveAfter, Rewind, Settle, Settlement, Verb};
 

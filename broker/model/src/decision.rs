@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::digest::{self, Digest};
 use crate::id::{QueueId, Revision, SubscriptionId, TopicId};
 use crate::limit;
 use crate::time::Timestamp;
@@ -25,7 +24,8 @@ pub struct Decision {
     /// Instructions that the plugin used for the event, in units of [`Decision::FUEL_UNIT`]: its
     /// part of a call for several events.
     pub fuel: u32,
-    /// What the plugin changed of the event; `None` when each delivery is the event as it came.
+    /// The forms of the deliveries. With `None`, each is the event as it came.
+    #[serde(with = "detailed")]
     pub edited: Option<Edited>,
     /// Why, for people, where the outcome does not say it.
     pub reason: Option<String>,
@@ -36,17 +36,87 @@ pub struct Decision {
 pub struct Edited {
     /// Their bytes.
     pub bytes: u32,
-    /// The form of each delivery, in order, as [`Edited::form`] has it.
+    /// The form of each delivery, in order: the hash of its content, or at format 1 of its bytes
+    /// (see the module `output`). 0, or none, stands for the unchanged event.
     pub forms: Vec<u64>,
+    /// More about each delivery, in order; those beyond the end have the default. `None` at
+    /// format 1.
+    #[serde(skip)]
+    pub details: Option<Vec<Detail>>,
 }
 
-impl Edited {
-    /// A hash of the stored form of an event that a plugin changed. Never 0, which stands for the
-    /// unchanged event.
+/// What a topic records of a delivery besides its place and form.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Detail {
+    /// The delay that the plugin asked for, in milliseconds.
+    pub delay_ms: Option<u64>,
+    /// The number in its id if the event was split; 0 if it has the id of the event.
+    pub piece: u32,
+    /// Whether it was recorded at format 1: its form is a hash of bytes, and its delay is unknown.
+    pub is_format_1: bool,
+    /// Which decision it belongs to.
+    pub status: Status,
+}
+
+/// How a recorded delivery relates to the last decision about its event.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Status {
+    /// It belongs to that decision.
+    #[default]
+    Current,
+    /// It was made before the event was replayed.
+    Replayed,
+    /// A redo found it wrong, and could not retract it.
+    Superseded,
+    /// A redo is retracting it from another group, so it may be gone without having been consumed.
+    Retracting,
+}
+
+impl Status {
+    /// Whether a redo that finds the delivery wrong reports it even if it cannot retract it.
     #[must_use]
-    pub fn form(stored: &[u8]) -> u64 {
-        let Digest(bytes) = digest::of(stored);
-        u64::from_le_bytes(std::array::from_fn(|at| bytes[at])).max(1)
+    pub fn is_uncounted(self) -> bool {
+        matches!(self, Self::Current | Self::Retracting)
+    }
+}
+
+/// A nested struct cannot grow, so the details are a third variant of the `Option` around it.
+mod detailed {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::{Detail, Edited};
+
+    #[derive(Serialize, Deserialize)]
+    enum Encoded<E, D> {
+        None,
+        Some(E),
+        Detailed(E, D),
+    }
+
+    pub(super) fn serialize<S: Serializer>(
+        edited: &Option<Edited>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let encoded = match edited.as_ref().map(|it| (it, &it.details)) {
+            None => Encoded::None,
+            Some((edited, None)) => Encoded::Some(edited),
+            Some((edited, Some(details))) => Encoded::Detailed(edited, details),
+        };
+        encoded.serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Edited>, D::Error> {
+        let encoded = Encoded::<Edited, Vec<Detail>>::deserialize(deserializer)?;
+        Ok(match encoded {
+            Encoded::None => None,
+            Encoded::Some(edited) => Some(edited),
+            Encoded::Detailed(edited, details) => Some(Edited {
+                details: Some(details),
+                ..edited
+            }),
+        })
     }
 }
 
@@ -54,7 +124,7 @@ impl Decision {
     /// WebAssembly instructions of one unit of fuel.
     pub const FUEL_UNIT: u64 = 256;
 
-    /// The form of the delivery at `place`, as [`Edited::form`] has it.
+    /// The form of the delivery at `place`, as [`Edited::forms`] has it.
     #[must_use]
     pub fn form(&self, place: usize) -> u64 {
         let forms = self.edited.as_ref().map_or(&[][..], |edited| &edited.forms);
@@ -84,6 +154,8 @@ pub enum Verdict {
     Rejected,
     /// The subscription runs from events, and has not come to this one.
     Waiting,
+    /// The subscription runs from events, and has moved past this one without handling it.
+    Skipped,
 }
 
 impl Verdict {
@@ -103,6 +175,7 @@ impl Verdict {
             Self::Parked => "parked",
             Self::Rejected => "rejected",
             Self::Waiting => "waiting",
+            Self::Skipped => "skipped",
         }
     }
 }
@@ -121,8 +194,8 @@ pub struct Decisions {
     pub entries: Vec<(QueueId, u64)>,
     /// The sequence of the event in the parked list of each subscription that parked it.
     pub parked: Vec<u64>,
-    /// The plugin version of a redo that made them, as `name@version`. Else it was that of the
-    /// subscription at the revision.
+    /// The plugin version of a redo that made them, as `name@version`; from format 2 on with `#`
+    /// and the digest of its configuration. Else it was that of the subscription at the revision.
     pub redone_by: Option<String>,
     /// When deliveries into other groups may have been made, beside the time of the publish: the
     /// latest times, the last one last. Whoever looks for such a message goes by it.
@@ -202,6 +275,34 @@ impl Decisions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_decision_without_details_has_the_bytes_of_format_1() {
+        let decision = |edited| Decision {
+            subscription: SubscriptionId(1),
+            outcome: Verdict::Delivered,
+            deliveries: 1,
+            topics: vec![],
+            fuel: 3,
+            edited,
+            reason: None,
+        };
+        let edited = |details| Edited {
+            bytes: 9,
+            forms: vec![7],
+            details,
+        };
+        let detailed = Some(edited(Some(vec![Detail::default()])));
+        for (edited, bytes) in [
+            (None, &[0][..]),
+            (Some(edited(None)), &[1, 9, 1, 7]),
+            (detailed, &[2, 9, 1, 7, 1, 0, 0, 0, 0]),
+        ] {
+            let (decision, bytes) = (decision(edited), [&[1, 0, 1, 0, 3], bytes, &[0]].concat());
+            assert_eq!(postcard::to_stdvec(&decision).as_ref(), Ok(&bytes));
+            assert_eq!(postcard::from_bytes(&bytes), Ok(decision));
+        }
+    }
 
     #[test]
     fn each_decision_has_its_own_places() {

@@ -92,6 +92,9 @@ pub enum Feature {
     CronSteps,
     /// The policy of a queue or topic can depend on TLS, have exceptions, and deny topics.
     PolicyConditions,
+    /// Topics record outputs by their content, and keep earlier deliveries of an event through
+    /// redos, replays and redrives. A replay takes events off the parked list.
+    DeliveryRecord,
     /// A subscription, a canary or a redo can have several plugins.
     Pipelines,
     /// No plugin is a version: it can be a canary, have one, be restored, and decide in a redo.
@@ -127,6 +130,7 @@ impl Feature {
             | Self::KeyedRequests
             | Self::CronSteps
             | Self::PolicyConditions
+            | Self::DeliveryRecord
             | Self::Pipelines
             | Self::EmptyPipelines
             | Self::MixedTrials

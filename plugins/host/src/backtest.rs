@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_model::output::{Original, Output};
 use millrace_model::router::{
     BacktestRequest, Compared, PlanError, PlanRequest, Rejection, Scope, Scratch,
 };
@@ -14,8 +15,8 @@ use millrace_model::score::Both;
 use millrace_model::{Event, Timestamp};
 
 use crate::binding::Verdict;
-use crate::comparison;
 use crate::instance::{Decision, writes_bytes};
+use crate::outputs::OutputCheck;
 use crate::planner::{Planner, output_check};
 use crate::ready_route::{ReadyRoute, Routes};
 use crate::room::Room;
@@ -30,8 +31,7 @@ const WRITTEN_BYTES_MAX: usize = 4 << 20;
 struct Versions<'v> {
     shared: &'v Shared,
     routes: [&'v ReadyRoute; 2],
-    /// All destinations of the subscription.
-    names: Vec<String>,
+    check: OutputCheck,
     planner: Planner<'v>,
 }
 
@@ -47,14 +47,13 @@ pub(crate) async fn run(
     let [own, other] = &asked.versions;
     let ready = |one| ReadyRoute::in_backtest(shared, &asked.route, one, &asked.catalog);
     let (own, other) = (Arc::new(ready(own)?), ready(other)?);
-    let names = own.subscriptions[0].targets.names();
     let request = rehearsal(&asked);
     let mut planner = Planner::new(shared, routes, &request);
     planner.keeps = false;
     let mut versions = Versions {
         shared,
         routes: [&own, &other],
-        names,
+        check: output_check(&request, &own, &own.subscriptions[0]),
         planner,
     };
     let taken = taken(&own, &asked.events).await?;
@@ -80,7 +79,13 @@ impl Versions<'_> {
     /// Compares the verdicts of both versions for the event at index `at`.
     fn compare(&mut self, at: usize, [one, two]: [Verdict; 2]) -> Result<Compared, PlanError> {
         let mut compared = costs(&one, &two);
-        if !is_alike(&one, &two, &self.names) {
+        let event = &self.planner.request.events[at];
+        compared.outputs = outputs(&self.check, event, &two);
+        if !is_alike(
+            (&self.check, event),
+            &one,
+            (&two, compared.outputs.as_deref()),
+        ) {
             let plans = [(self.routes[0], one), (self.routes[1], two)];
             let [one, two] = plans.map(|(route, said)| self.planner.rehearse(route, at, said));
             compared.plans = Some(Box::new([one?, two?]));
@@ -138,7 +143,7 @@ impl Versions<'_> {
             let mut check = output_check(request, route, ready);
             check.accepted_at = accepted_at;
             match &verdict.said {
-                Ok(said @ Decision::Handled(_, writes)) if check.passes(event, said) => {
+                Ok(said @ Decision::Handled(_, writes)) if check.outputs(event, said).is_some() => {
                     *written += writes_bytes(writes);
                 }
                 // As in a deployment, an event that fails at any stage changes nothing.
@@ -197,14 +202,27 @@ async fn said(
     Ok(events.iter().map(goes_on).collect())
 }
 
-/// Whether two versions do the same with an event. Two failures count as the same.
-fn is_alike(one: &Verdict, other: &Verdict, names: &[String]) -> bool {
+/// The outputs of a version; `None` if it failed.
+fn outputs(check: &OutputCheck, event: &Event, verdict: &Verdict) -> Option<Vec<Output>> {
+    check.outputs(event, verdict.said.as_ref().ok()?)
+}
+
+/// Whether two versions do the same with an event, given the outputs of the second one. Two
+/// failures count as the same.
+fn is_alike(
+    (check, event): (&OutputCheck, &Event),
+    one: &Verdict,
+    (other, others): (&Verdict, Option<&[Output]>),
+) -> bool {
     match (&one.said, &other.said) {
         // An answer that was too large to keep is known only after the event is planned again in a
         // smaller batch.
         (Ok(Decision::NoRoom), _) | (_, Ok(Decision::NoRoom)) => false,
-        (Ok(one), Ok(other)) => comparison::is_same(one, other, names),
-        (one, other) => one.is_err() && other.is_err(),
+        (Ok(one), Ok(other)) if one == other => true,
+        _ => match (outputs(check, event, one), others) {
+            (Some(one), Some(other)) => Original::new(event).is_same(&one, other),
+            (one, other) => one.is_none() && other.is_none(),
+        },
     }
 }
 
@@ -220,6 +238,6 @@ fn costs(one: &Verdict, other: &Verdict) -> Compared {
             from: nanoseconds(one.time),
             to: nanoseconds(other.time),
         },
-        plans: None,
+        ..Compared::default()
     }
 }

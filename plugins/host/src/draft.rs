@@ -220,6 +220,17 @@ impl Draft {
         self.plan.decisions.push(decision);
     }
 
+    /// Notes the hash of the bytes of the next deliveries, for a redo.
+    pub(crate) fn hash_next(&mut self, byte_hash: u64, deliveries: usize) {
+        let Plan {
+            byte_hashes,
+            deliveries: made,
+            ..
+        } = &mut self.plan;
+        byte_hashes.resize(made.len(), 0);
+        byte_hashes.resize(made.len() + deliveries, byte_hash);
+    }
+
     /// Notes what a subscription did, for which [`Draft::hold`] found room.
     pub(crate) fn explain(&mut self, explained: Explained) {
         self.plan.explained.push(explained);

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use millrace_model::Name;
 use millrace_model::command::{Delivery, Park};
-use millrace_model::decision::{self, Verdict as Word};
+use millrace_model::decision::{self, Detail, Verdict as Word};
 use millrace_model::event::Event;
 use millrace_model::limit::ROW_BYTES;
 use millrace_model::router::{Explained, PlanError, Rejection, Scope};
 use millrace_model::subscription::OnFailure;
+use millrace_model::{Feature, Name, config_digest};
 
 use crate::binding::{Binding, Verdict};
 use crate::chain::Chain;
@@ -17,7 +17,7 @@ use crate::draft::Traveller;
 use crate::edit;
 use crate::failure::{Failure, QUEUE_GONE};
 use crate::instance::Decision;
-use crate::outputs::Prepared;
+use crate::outputs::{Hashes, Prepared};
 use crate::planner::{Here, Planner};
 use crate::sight::Sight;
 use crate::targets::Target;
@@ -111,10 +111,28 @@ impl Planner<'_> {
         };
         let edited_bytes = prepared.iter().map(Prepared::stored_bytes).sum();
         let (mut all, mut forms, mut kept) = (Vec::new(), Vec::new(), Vec::new());
+        let (hashes, mut details) = (self.hashes(), Vec::new());
         for output in prepared {
             let is_queue = |target: &&&Target| matches!(target, Target::Queue { .. });
             let queues = output.targets.iter().filter(is_queue).count();
-            kept.extend(std::iter::repeat_n(output.form, queues));
+            let detail = Detail {
+                delay_ms: output.delay_ms,
+                piece: output.piece,
+                ..Detail::default()
+            };
+            if hashes.content && detail != Detail::default() {
+                details.resize(kept.len(), Detail::default());
+                details.resize(kept.len() + queues, detail);
+            }
+            if hashes.content && hashes.bytes {
+                self.drafts[here.traveller.index].hash_next(output.byte_hash, queues);
+            }
+            let form = if hashes.content {
+                output.content
+            } else {
+                output.byte_hash
+            };
+            kept.extend(std::iter::repeat_n(form, queues));
             let mut traveller = self.change(here.traveller, output.changed, output.delay_ms);
             traveller.due = output.due.or(traveller.due);
             if self.request.explain {
@@ -129,10 +147,21 @@ impl Planner<'_> {
             to: &all,
             forms: &forms,
             kept: &kept,
+            details: &details,
             edited_bytes,
             ..Note::of(Word::Delivered, None)
         };
         self.note(here, delivered)
+    }
+
+    /// The hashes that the topic records. A redo also compares with records of format 1.
+    fn hashes(&self) -> Hashes {
+        let has_record = self.request.catalog.has(Feature::DeliveryRecord);
+        let is_redrive = matches!(self.request.scope, Scope::Redrive(_));
+        Hashes {
+            content: self.keeps && has_record,
+            bytes: self.keeps && (is_redrive || !has_record),
+        }
     }
 
     /// Checks and prepares the outputs of one event. Returns no outputs when the event passed a
@@ -145,7 +174,7 @@ impl Planner<'_> {
     ) -> Result<Result<Vec<Prepared<'h>>, Failure>, PlanError> {
         let request = self.request;
         let event = here.traveller.event(&request.events);
-        let (draft, keeps) = (&mut self.drafts[here.traveller.index], self.keeps);
+        let (hashes, draft) = (self.hashes(), &mut self.drafts[here.traveller.index]);
         let is_split = outputs.len() > 1;
         let mut all = Vec::new();
         for (place, output) in (1..).zip(outputs) {
@@ -154,7 +183,7 @@ impl Planner<'_> {
             let notified = |it: Prepared<'h>| {
                 it.notified(here.ready.notification(), event, request.accepted_at)
             };
-            let prepared = prepared.map(|it| if keeps { it.formed() } else { it });
+            let prepared = prepared.map(|it| it.hashed(hashes));
             let prepared = match prepared.and_then(notified) {
                 Ok(prepared) => prepared,
                 Err(failure) => return Ok(Err(failure)),
@@ -326,7 +355,7 @@ impl Planner<'_> {
         }
         let keeps = self.keeps && self.drafts[here.traveller.index].keeps_more();
         if keeps && note.outcome != Word::Filtered {
-            let decision = note.decision(here);
+            let decision = note.decision(here, self.hashes().content);
             let texts = decision.reason.as_ref().map_or(0, String::len);
             let draft = &mut self.drafts[here.traveller.index];
             if draft.hold(&self.room, size_of::<decision::Decision>() + texts)? {
@@ -335,7 +364,13 @@ impl Planner<'_> {
         }
         if self.request.explain {
             let plugin = here.chain(&self.request.events).map(|it| it.label.clone());
-            let explained = note.explained(here, &self.request.route.topic.name, plugin);
+            let mut explained = note.explained(here, &self.request.route.topic.name, plugin);
+            let config = &here.ready.subscription.settings.config;
+            let ran = config.stages_for(here.traveller.event(&self.request.events));
+            explained.config_digest = explained
+                .plugin
+                .as_ref()
+                .and_then(|_| config_digest::of(ran));
             let draft = &mut self.drafts[here.traveller.index];
             if draft.hold(&self.room, bytes(&explained))? {
                 draft.explain(explained);
@@ -354,6 +389,8 @@ struct Note<'n> {
     forms: &'n [(u32, Option<u64>)],
     /// The form of each delivery into a queue, as the topic keeps it. Empty in the same case.
     kept: &'n [u64],
+    /// As [`decision::Edited::details`].
+    details: &'n [Detail],
     reason: Option<&'n str>,
     /// Bytes of the changed forms.
     edited_bytes: usize,
@@ -366,13 +403,14 @@ impl<'n> Note<'n> {
             to: &[],
             forms: &[],
             kept: &[],
+            details: &[],
             reason,
             edited_bytes: 0,
         }
     }
 
     /// The note as a decision for the topic to keep.
-    fn decision(self, here: Here<'_>) -> decision::Decision {
+    fn decision(self, here: Here<'_>, has_details: bool) -> decision::Decision {
         let topic = |target: &&Target| match target {
             Target::Topic(id, _) => Some(*id),
             _ => None,
@@ -380,6 +418,9 @@ impl<'n> Note<'n> {
         let topics: Vec<_> = self.to.iter().filter_map(topic).collect();
         let number = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
         let is_edited = self.edited_bytes > 0 || self.kept.iter().any(|form| *form > 0);
+        // Empty details show that a plugin asked for no delay.
+        let is_detailed = has_details && here.fuel > 0 && !self.to.is_empty();
+        let is_edited = is_edited || is_detailed || !self.details.is_empty();
         decision::Decision {
             subscription: here.ready.subscription.id,
             outcome: self.outcome,
@@ -389,6 +430,7 @@ impl<'n> Note<'n> {
             edited: is_edited.then(|| decision::Edited {
                 bytes: number(self.edited_bytes as u64),
                 forms: self.kept.to_vec(),
+                details: has_details.then(|| self.details.to_vec()),
             }),
             reason: self.reason.map(decision::Decision::reason),
         }
@@ -412,6 +454,7 @@ impl<'n> Note<'n> {
             },
             fuel: here.fuel,
             plugin: plugin.filter(|_| self.outcome != Word::Filtered),
+            config_digest: None,
             reason: self.reason.or(self.outcome.reason()).map(str::to_owned),
         }
     }

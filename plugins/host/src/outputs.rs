@@ -5,7 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Subscription};
 use millrace_model::limit::{DURATION_SECONDS_MAX, EVENT_DELIVERIES_MAX, EVENT_FORMS_BYTES_MAX};
-use millrace_model::{Event, Name, Notification, Timestamp, decision};
+use millrace_model::output::{self, Destination, UNTOUCHED};
+use millrace_model::{Event, Name, Notification, Timestamp};
 
 use crate::contract::Output;
 use crate::draft::Due;
@@ -21,8 +22,18 @@ pub(crate) struct Prepared<'r> {
     pub(crate) delay_ms: Option<u64>,
     /// Set if the plugin changed or removed `deliverat`.
     pub(crate) due: Option<Due>,
-    /// The fingerprint of the output that the topic keeps ([`decision::Edited::form`]).
-    pub(crate) form: u64,
+    /// The number in its id; 0 if it has the id of the event.
+    pub(crate) piece: u32,
+    /// As [`output::Output::content`] and [`output::Output::byte_hash`], once they are computed.
+    pub(crate) content: u64,
+    pub(crate) byte_hash: u64,
+}
+
+/// Which hashes of an output are needed.
+#[derive(Clone, Copy)]
+pub(crate) struct Hashes {
+    pub(crate) content: bool,
+    pub(crate) bytes: bool,
 }
 
 impl<'r> Prepared<'r> {
@@ -38,6 +49,9 @@ impl<'r> Prepared<'r> {
         let targets = targets.chosen(&output.to)?;
         let delay_ms = output.delay_ms;
         check_delay(delay_ms)?;
+        let piece = id
+            .as_ref()
+            .map_or(0, |_| u32::try_from(place).unwrap_or(u32::MAX));
         let changed = if place == 1 && edit::is_untouched(&output) {
             None
         } else {
@@ -47,20 +61,43 @@ impl<'r> Prepared<'r> {
         };
         let due = changed.as_ref().map(|(changed, _)| changed.deliver_at());
         Ok(Self {
+            piece: changed.as_ref().map_or(0, |_| piece),
             due: due.filter(|due| *due != event.deliver_at()).map(Due),
             targets,
             changed,
             delay_ms,
-            form: 0,
+            content: UNTOUCHED,
+            byte_hash: UNTOUCHED,
         })
     }
 
-    /// Sets `form` from the plugin's output. This comes before `notified`, because a notification
-    /// has a timestamp and would differ each time.
-    pub(crate) fn formed(self) -> Self {
-        let changed = self.changed.as_ref();
-        let form = changed.map_or(0, |(_, stored)| decision::Edited::form(stored));
-        Self { form, ..self }
+    /// Hashes the plugin's output. This comes before `notified`, because the envelope is not part
+    /// of the output.
+    pub(crate) fn hashed(mut self, wanted: Hashes) -> Self {
+        if let Some((event, stored)) = &self.changed {
+            if wanted.content {
+                self.content = output::content(event);
+            }
+            if wanted.bytes {
+                self.byte_hash = output::byte_hash(stored);
+            }
+        }
+        self
+    }
+
+    /// The output at each of its destinations.
+    fn outputs(&self) -> impl Iterator<Item = output::Output> {
+        let destinations = self.targets.iter().filter_map(|target| match target {
+            Target::Queue { id, .. } => Some(Destination::Queue(*id)),
+            Target::Topic(id, _) => Some(Destination::Topic(*id)),
+            Target::Closed(_) | Target::Gone(_) | Target::Missing(_) => None,
+        });
+        destinations.map(|to| output::Output {
+            to,
+            content: self.content,
+            delay_ms: self.delay_ms,
+            byte_hash: self.byte_hash,
+        })
     }
 
     /// Wraps the output in the subscription's notification, if it has one.
@@ -93,8 +130,8 @@ pub(crate) fn check_delay(delay_ms: Option<u64>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Finds out whether a subscription could carry out a decision, without planning it. The guard
-/// needs this for both versions, and only one of them is planned.
+/// Finds out what a subscription would send for a decision, without planning it. Guards and
+/// backtests need this for both versions.
 pub(crate) struct OutputCheck {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) topic: Name,
@@ -106,39 +143,55 @@ pub(crate) struct OutputCheck {
 impl OutputCheck {
     /// Whether the event would be delivered or dropped as decided, and not fail.
     pub(crate) fn passes(&self, event: &Event, decision: &Decision) -> bool {
+        self.outputs(event, decision).is_some()
+    }
+
+    /// The outputs of a decision; `None` if it cannot be carried out.
+    pub(crate) fn outputs(
+        &self,
+        event: &Event,
+        decision: &Decision,
+    ) -> Option<Vec<output::Output>> {
         match decision {
-            Decision::Keep(true) => self.all_pass(event, &[Output::same(Vec::new())]),
+            Decision::Keep(true) => self.checked(event, &[Output::same(Vec::new())]),
             Decision::To(names) if !names.is_empty() => {
-                self.all_pass(event, &[Output::same(names.clone())])
+                self.checked(event, &[Output::same(names.clone())])
             }
             Decision::Outputs(outputs) | Decision::Handled(outputs, _) => {
-                self.all_pass(event, outputs)
+                self.checked(event, outputs)
             }
             Decision::Keep(false) | Decision::To(_) | Decision::Refuse(_) | Decision::NoRoom => {
-                true
+                Some(Vec::new())
             }
         }
     }
 
-    fn all_pass(&self, event: &Event, outputs: &[Output]) -> bool {
+    fn checked(&self, event: &Event, outputs: &[Output]) -> Option<Vec<output::Output>> {
+        let hashes = Hashes {
+            content: true,
+            bytes: true,
+        };
         let names = (&self.topic, &self.subscription.name);
         let notification = self.subscription.settings.config.notification.as_deref();
-        let (mut bytes, mut deliveries) = (0, 0);
-        (1..).zip(outputs).all(|(place, output)| {
+        let (mut bytes, mut all) = (0, Vec::new());
+        let passes = (1..).zip(outputs).all(|(place, output)| {
             let id = (outputs.len() > 1).then(|| edit::piece_id(event, names, place));
             let prepared = Prepared::new(&self.targets, event, output.clone(), (place, id));
-            let prepared =
-                prepared.and_then(|it| it.notified(notification, event, self.accepted_at));
+            let prepared = prepared.and_then(|it| {
+                it.hashed(hashes)
+                    .notified(notification, event, self.accepted_at)
+            });
             prepared.is_ok_and(|prepared| {
                 bytes += prepared.stored_bytes();
-                deliveries += prepared.targets.len();
+                all.extend(prepared.outputs());
                 let due = prepared.due.map_or_else(|| event.deliver_at(), |due| due.0);
                 let until_due = due.map(|due| due.since(self.accepted_at));
                 let delay_ms = prepared.delay_ms.or(until_due);
                 let is_late = delay_ms.is_some_and(|ms| self.is_late(&prepared.targets, ms));
-                bytes <= EVENT_FORMS_BYTES_MAX && deliveries <= EVENT_DELIVERIES_MAX && !is_late
+                bytes <= EVENT_FORMS_BYTES_MAX && all.len() <= EVENT_DELIVERIES_MAX && !is_late
             })
-        })
+        });
+        passes.then_some(all)
     }
 
     /// Whether one of the queues would drop a message before this delay is over.

@@ -34,7 +34,7 @@ impl Tally {
             Verdict::Dropped => &self.dropped,
             Verdict::Parked => &self.parked,
             Verdict::Rejected => &self.rejected,
-            Verdict::Filtered | Verdict::Waiting => return,
+            Verdict::Filtered | Verdict::Waiting | Verdict::Skipped => return,
         };
         count.fetch_add(1, Ordering::Relaxed);
     }

@@ -1,10 +1,14 @@
 //! Subscriptions that run over the events which their topic keeps: they begin, go on and go back.
 
-use millrace_model::command::{Advance, Replay};
+use millrace_model::command::{Advance, Replanned, Replay};
 use millrace_model::cursor::{Cursor, Obstacle, Replaying, Start};
-use millrace_model::query::EventsWanted;
+use millrace_model::decision::{Made, Verdict};
+use millrace_model::query::{EventsWanted, MadeWanted};
 use millrace_model::state::Size;
-use millrace_model::{Fault, Outcome, PayloadRef, Refusal, SubscriptionId, Tables, TopicId, limit};
+use millrace_model::{
+    Decision, Decisions, Fault, Feature, Outcome, PayloadRef, Refusal, SubscriptionId, Tables,
+    TopicId, limit,
+};
 
 use super::payloads::take_payloads;
 use crate::machine::Machine;
@@ -139,11 +143,22 @@ impl Machine<dyn Tables> {
         let (topic, next) = (cursor.topic, cursor.next);
         let last = advance.events.last().map_or(0, |event| event.sequence);
         let count = (last + 1).saturating_sub(next);
-        let count = count.min(limit::PAGE_ITEMS_MAX.into()) as usize;
+        let count = count.min(limit::PAGE_ITEMS_MAX.into()) as u32;
         let kept = self
             .topics
-            .page(&self.tables, topic, EventsWanted::From(next), count)?
+            .page(
+                &self.tables,
+                topic,
+                EventsWanted::From(next),
+                count as usize,
+            )?
             .events;
+        let records = self.records(&MadeWanted {
+            topic,
+            subscription: advance.subscription,
+            from: next,
+            limit: count,
+        })?;
         let (mut rest, mut decided) = (places, Vec::new());
         let (mut done, mut refused) = (advance.upto.min(self.topics.last(topic)), None);
         for event in &advance.events {
@@ -154,25 +169,67 @@ impl Machine<dyn Tables> {
                 Fault::new("apply a plan", "it names an event that is not the next one")
             })?;
             let places = [&[stored.payload], own].concat();
-            let both = (&event.deliveries[..], &event.parked[..]);
-            let force = (advance.revision, &advance.elsewhere);
-            let placed = match self.replan(both, force, &places, Some((topic, event.sequence)))? {
-                Ok(placed) => placed,
+            let earlier = records.get(&event.sequence);
+            let decisions = match self.run_event((advance, topic), event, &places, earlier)? {
+                Ok(decisions) => decisions,
                 Err(refusal) => {
                     (done, refused) = (event.sequence - 1, Some(refusal));
                     break;
                 }
             };
             self.remember(state, &event.writes, stored.accepted_at)?;
-            if !event.decisions.is_empty() {
-                let force = (self.state.revision, &advance.elsewhere);
-                let decisions = placed.decisions(&event.decisions, both, force);
+            if !decisions.made.is_empty() {
                 decided.push((event.sequence, decisions));
             }
+        }
+        if records.values().any(|made| made.parked.is_some()) {
+            self.parked.advance(&self.tables, advance.subscription)?;
         }
         let place = (topic, self.state.at);
         self.topics.redrive(&mut self.tables, place, decided)?;
         Ok((done, refused))
+    }
+
+    /// Follows the plan of one event, if it fits. `earlier` is what the subscription made of the
+    /// event before it was replayed.
+    fn run_event(
+        &mut self,
+        (advance, topic): (&Advance, TopicId),
+        event: &Replanned,
+        places: &[PayloadRef],
+        earlier: Option<&Made>,
+    ) -> Result<Result<Decisions, Refusal>, Fault> {
+        let id = advance.subscription;
+        let both = (&event.deliveries[..], &event.parked[..]);
+        let force = (advance.revision, &advance.elsewhere);
+        let place = earlier.and_then(|made| made.parked);
+        let parked = place.map(|at| self.parked.event(&self.tables, id, at));
+        let placed = match place.zip(parked.transpose()?.flatten()) {
+            Some((at, parked)) => self.replan_parked((id, at, &parked), event, force, places)?,
+            None => self.replan(both, force, places, Some((topic, event.sequence)))?,
+        };
+        let is_recorded = event.decisions.is_empty() && self.format.has(Feature::DeliveryRecord);
+        let park = event.parked.first().filter(|_| is_recorded);
+        // An event that no plugin parked comes without a decision, and a replay must find it too.
+        let park = park.map(|park| Decision {
+            subscription: park.subscription,
+            outcome: Verdict::Parked,
+            deliveries: 0,
+            topics: Vec::new(),
+            fuel: 0,
+            edited: None,
+            reason: Some(Decision::reason(&format!("{}: {}", park.code, park.detail))),
+        });
+        let made = park
+            .as_ref()
+            .map_or(&event.decisions[..], std::slice::from_ref);
+        Ok(placed.map(|placed| {
+            let mut decisions = placed.decisions(made, both, (self.state.revision, force.1));
+            if let Some(earlier) = earlier {
+                decisions.continue_record(earlier);
+            }
+            decisions
+        }))
     }
 
     /// Moves a cursor back to replay events that the topic still keeps, or forward to skip events.

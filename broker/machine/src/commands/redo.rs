@@ -1,34 +1,24 @@
 //! Redos: correct the deliveries that a subscription made of past events, step by step.
 
-use millrace_model::command::{Delivery, Difference, Park, Redo, Replanned, StartRedo, StopRedo};
+mod correction;
+
+use millrace_model::command::{Located, Park, Redo, Replanned, StartRedo, StopRedo};
 use millrace_model::cursor::Obstacle;
-use millrace_model::decision::{Edited, Made};
+use millrace_model::decision::Status;
+use millrace_model::delivered::{Difference, Message};
 use millrace_model::job::JobState;
 use millrace_model::query::MadeWanted;
 use millrace_model::redo::{Found, RedoTask};
 use millrace_model::{
-    Decision, Decisions, Fault, Outcome, PayloadRef, QueueId, Refusal, SubscriptionId, Tables,
-    TopicId, limit,
+    Decisions, Fault, Feature, Outcome, PayloadRef, QueueId, Refusal, SubscriptionId, Tables, limit,
 };
 
+use self::correction::{Correction, Fate};
 use super::across::Parted;
 use super::payloads::take_payloads;
 use crate::keys;
 use crate::machine::Machine;
 use crate::redos::LastRedo;
-
-/// What became of a wrong delivery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    /// It waits: it can be taken back.
-    Waits,
-    /// A consumer has it now.
-    Leased,
-    /// It is not in its queue any more.
-    Gone,
-    /// It is in another group, where the node that runs the redo looks for it.
-    Away,
-}
 
 /// The result of one event.
 #[derive(Default)]
@@ -47,125 +37,9 @@ enum Judged<'r> {
     Fails(&'r Park),
     /// Nobody can tell what belongs to it.
     PassedOver,
-    Wrong(Box<Corrected<'r>>),
+    Wrong(Box<Correction<'r>>),
     /// It waits for a move of a queue.
     Waits(Refusal),
-}
-
-/// An event whose deliveries are put right.
-struct Corrected<'r> {
-    redo: &'r Redo,
-    event: &'r Replanned,
-    /// The event as the topic keeps it.
-    payload: PayloadRef,
-    /// The deliveries that were made of the event.
-    made: Made,
-    /// Its place in the parked list, and its payload there, if it still waits in the list.
-    parked: Option<(u64, PayloadRef)>,
-    difference: Difference,
-    /// What became of the wrong deliveries.
-    fates: Vec<Fate>,
-}
-
-impl Corrected<'_> {
-    /// The deliveries that are missing.
-    fn missing(&self) -> Vec<Delivery> {
-        let places = self.difference.missing.iter();
-        places.map(|at| self.event.deliveries[*at]).collect()
-    }
-
-    /// The missing deliveries that need room: the others take the place of a message that is taken
-    /// back.
-    fn needs_room(&self) -> Vec<Delivery> {
-        let mut freed: Vec<QueueId> = self.with(Fate::Waits).map(|(queue, _)| queue).collect();
-        let mut missing = self.missing();
-        missing.retain(|delivery| {
-            let place = freed.iter().position(|queue| *queue == delivery.queue);
-            place.map(|at| freed.swap_remove(at)).is_none()
-        });
-        missing
-    }
-
-    /// The wrong deliveries that have this fate.
-    fn with(&self, fate: Fate) -> impl Iterator<Item = (QueueId, u64)> {
-        let wrong = self.difference.wrong.iter().zip(&self.fates);
-        let wrong = wrong.filter(move |(_, own)| **own == fate);
-        wrong.map(|(at, _)| self.made.entries[*at])
-    }
-
-    /// Whether there are wrong messages in other groups.
-    fn takes_two_steps(&self) -> bool {
-        self.fates.contains(&Fate::Away)
-    }
-
-    /// Whether the redo has to come back for the wrong messages in other groups.
-    fn is_left(&self) -> bool {
-        self.takes_two_steps() && !self.redo.settled.contains(&self.event.sequence)
-    }
-
-    /// Counts what changes. The event itself, and what a consumer had of it, count once nothing is
-    /// left to do.
-    fn count(&self, found: &mut Found) {
-        let is_left = self.is_left();
-        if !is_left {
-            found.change(self.event.sequence);
-        }
-        found.unparked += u64::from(self.parked.is_some());
-        for (at, fate) in self.difference.wrong.iter().zip(&self.fates) {
-            let (queue, _) = self.made.entries[*at];
-            let counts = found.queue(queue);
-            match fate {
-                Fate::Waits => counts.recalled += 1,
-                Fate::Leased | Fate::Gone if !is_left => counts.consumed += 1,
-                _ => {}
-            }
-        }
-        for delivery in self.missing() {
-            found.queue(delivery.queue).sent += 1;
-        }
-    }
-
-    /// The decisions that the topic keeps for the event from now on. Wrong deliveries that are
-    /// leased stay listed, for the next redo. While the redo has to come back, so do all that were
-    /// not taken back. `sent` has the deliveries that were missing.
-    fn decisions(&self, plugin: String, sent: Decisions) -> Decisions {
-        let Made {
-            decision, entries, ..
-        } = &self.made;
-        let is_left = self.is_left();
-        let is_kept = |at: &usize| {
-            let wrong = self.difference.wrong.iter().position(|wrong| wrong == at);
-            wrong.is_none_or(|place| match self.fates[place] {
-                Fate::Leased => true,
-                Fate::Away | Fate::Gone => is_left,
-                Fate::Waits => false,
-            })
-        };
-        let kept: Vec<usize> = (0..entries.len()).filter(is_kept).collect();
-        let now = &self.event.decisions[0];
-        let forms = kept.iter().map(|at| decision.form(*at));
-        let missing = self.difference.missing.iter();
-        let forms: Vec<u64> = forms.chain(missing.map(|at| now.form(*at))).collect();
-        let bytes = now.edited.as_ref().map_or(0, |edited| edited.bytes);
-        let is_edited = bytes > 0 || forms.iter().any(|form| *form > 0);
-        let entries = kept.iter().map(|at| entries[*at]);
-        let mut entries: Vec<_> = entries.chain(sent.entries).collect();
-        let deliveries = super::publish::count(entries.len());
-        entries.truncate(limit::DECISIONS_KEPT_MAX);
-        let made = Decision {
-            deliveries,
-            edited: is_edited.then_some(Edited { bytes, forms }),
-            ..now.clone()
-        };
-        Decisions {
-            made: vec![made],
-            entries,
-            parked: Vec::new(),
-            redone_by: Some(plugin),
-            times: self.made.times.clone(),
-            ..sent
-        }
-    }
 }
 
 impl Judged<'_> {
@@ -317,7 +191,7 @@ impl Machine<dyn Tables> {
         own: &[PayloadRef],
         (task, comes_back): (&mut RedoTask, bool),
     ) -> Result<Result<Done, Refusal>, Fault> {
-        let corrected = match self.judge((redo, event), task.topic)? {
+        let corrected = match self.judge((redo, event), task)? {
             Judged::Wrong(corrected) if corrected.takes_two_steps() || !comes_back => corrected,
             Judged::Waits(refusal) if !comes_back => return Ok(Err(refusal)),
             judged => {
@@ -345,6 +219,11 @@ impl Machine<dyn Tables> {
         let places = [&[corrected.payload], own].concat();
         let sent = self.send_missing(&corrected, &places)?;
         let plugin = task.pipeline.to_string();
+        let digest = redo
+            .details
+            .as_ref()
+            .and_then(|it| it.config_digest.as_ref());
+        let plugin = digest.map_or_else(|| plugin.clone(), |digest| format!("{plugin}#{digest}"));
         let decisions = Some(corrected.decisions(plugin, sent));
         Ok(Ok(Done { decisions, is_left }))
     }
@@ -353,7 +232,7 @@ impl Machine<dyn Tables> {
     fn judge<'r>(
         &self,
         (redo, event): (&'r Redo, &'r Replanned),
-        topic: TopicId,
+        task: &RedoTask,
     ) -> Result<Judged<'r>, Fault> {
         let mut parks = event.parked.iter();
         let failed = parks.find(|park| park.subscription == redo.subscription);
@@ -361,7 +240,7 @@ impl Machine<dyn Tables> {
             return Ok(Judged::Fails(park));
         }
         let wanted = MadeWanted {
-            topic,
+            topic: task.topic,
             subscription: redo.subscription,
             from: event.sequence,
             limit: 1,
@@ -371,24 +250,34 @@ impl Machine<dyn Tables> {
         let Some(((kept, made), now)) = kept.zip(event.decisions.first()) else {
             return Ok(Judged::Right);
         };
-        let Some(difference) = Difference::of(&made, (now, &event.deliveries)) else {
+        let is_too_many = event.deliveries.len() > limit::DECISIONS_KEPT_MAX;
+        if !made.is_complete() || !now.topics.is_empty() || is_too_many {
             return Ok(Judged::PassedOver);
-        };
-        let parked = self.parked_place(redo.subscription, made.parked)?;
-        if difference.is_none() && parked.is_none() {
-            return Ok(Judged::Right);
         }
-        Ok(match self.fates(&made, &difference)? {
-            Err(refusal) => Judged::Waits(refusal),
-            Ok(fates) => Judged::Wrong(Box::new(Corrected {
-                redo,
-                event,
-                payload: kept.payload,
-                made,
-                parked,
-                difference,
-                fates,
-            })),
+        let (record, wanted) = (made.messages(), now.planned(&event.deliveries));
+        let difference = Difference::between(&record, &wanted);
+        let wrong = difference.wrong.iter().map(|at| &record[*at]);
+        let fates = match self.fates(wrong, located(redo, event.sequence), task.is_dry)? {
+            Ok(fates) => fates,
+            Err(refusal) => return Ok(Judged::Waits(refusal)),
+        };
+        let correction = Correction {
+            redo,
+            event,
+            payload: kept.payload,
+            parked: self.parked_place(redo.subscription, made.parked)?,
+            made,
+            record,
+            wanted,
+            difference,
+            fates,
+            keeps_record: self.format.has(Feature::DeliveryRecord),
+            is_dry: task.is_dry,
+        };
+        Ok(if correction.is_needed() {
+            Judged::Wrong(Box::new(correction))
+        } else {
+            Judged::Right
         })
     }
 
@@ -406,37 +295,77 @@ impl Machine<dyn Tables> {
         Ok(parked.map(|parked| (sequence, parked.payload)))
     }
 
-    /// What became of the wrong deliveries of an event; refused while a queue moves here.
-    fn fates(
+    /// What became of the wrong messages of an event; refused while a queue moves here.
+    fn fates<'m>(
         &self,
-        made: &Made,
-        difference: &Difference,
+        wrong: impl Iterator<Item = &'m Message>,
+        mut located: Vec<Located>,
+        is_dry: bool,
     ) -> Result<Result<Vec<Fate>, Refusal>, Fault> {
-        let moves = &self.moves;
-        let has_moved = |id| moves.onward(id).is_some() || moves.is_elsewhere(id);
-        let mut fates = Vec::with_capacity(difference.wrong.len());
-        for at in &difference.wrong {
-            let (id, sequence) = made.entries[*at];
-            let fate = match self.queues.get(id) {
-                Some(queue) if sequence > 0 => match queue.find(&self.tables, sequence)? {
-                    Err(refusal) => return Ok(Err(refusal)),
-                    Ok(None) => Fate::Gone,
-                    Ok(Some(entry)) if entry.lease.is_some() => Fate::Leased,
-                    Ok(Some(_)) => Fate::Waits,
-                },
-                // It was deleted: one that has moved is remembered.
-                None if sequence > 0 && !has_moved(id) => Fate::Gone,
-                _ => Fate::Away,
+        let mut fates = Vec::new();
+        for message in wrong {
+            let mut fate = if message.detail.status == Status::Retracting && !is_dry {
+                Ok(Fate::Away)
+            } else if self.format.has(Feature::DeliveryRecord) {
+                let recorded = (message.queue, message.sequence, message.form);
+                let at = located.iter().position(|it| it.recorded == recorded);
+                self.located_fate(message, at.map(|at| located.remove(at)))?
+            } else {
+                self.fate_at(message.queue, message.sequence)?
             };
-            fates.push(fate);
+            // Equal messages may have been taken for each other.
+            if matches!(fate, Ok(fate @ Fate::Waits(..)) if fates.contains(&fate)) {
+                fate = Ok(Fate::Gone);
+            }
+            match fate {
+                Ok(fate) => fates.push(fate),
+                Err(refusal) => return Ok(Err(refusal)),
+            }
         }
         Ok(Ok(fates))
     }
 
+    /// The fate of a message at its recorded place, or else where it was located.
+    fn located_fate(
+        &self,
+        message: &Message,
+        located: Option<Located>,
+    ) -> Result<Result<Fate, Refusal>, Fault> {
+        let recorded = self.fate_at(message.queue, message.sequence)?;
+        if !matches!(recorded, Ok(Fate::Gone | Fate::Away)) {
+            return Ok(recorded);
+        }
+        let Some(located) = located else {
+            return Ok(Ok(Fate::Gone));
+        };
+        let (queue, sequence) = (located.queue, located.sequence);
+        if self.queues.get(queue).is_none() {
+            return Ok(Ok(Fate::WaitsAway(queue, sequence)));
+        }
+        self.fate_at(queue, sequence)
+    }
+
+    fn fate_at(&self, id: QueueId, sequence: u64) -> Result<Result<Fate, Refusal>, Fault> {
+        let has_moved = || self.moves.onward(id).is_some() || self.moves.is_elsewhere(id);
+        Ok(match self.queues.get(id) {
+            Some(queue) if sequence > 0 => {
+                let found = queue.find(&self.tables, sequence)?;
+                found.map(|entry| match entry {
+                    None => Fate::Gone,
+                    Some(entry) if entry.lease.is_some() => Fate::Leased,
+                    Some(_) => Fate::Waits(id, sequence),
+                })
+            }
+            // It was deleted: one that has moved is remembered.
+            None if sequence > 0 && !has_moved() => Ok(Fate::Gone),
+            _ => Ok(Fate::Away),
+        })
+    }
+
     /// Deletes the wrong deliveries of an event that still wait in their queues, and takes the
     /// event out of the parked list.
-    fn take_back(&mut self, corrected: &Corrected<'_>) -> Result<(), Fault> {
-        for (id, sequence) in corrected.with(Fate::Waits) {
+    fn take_back(&mut self, corrected: &Correction<'_>) -> Result<(), Fault> {
+        for (id, sequence) in corrected.waiting() {
             let queue = self.queues.touch(id).expect("it was found");
             let taken = queue.cancel(&mut self.tables, sequence, false)?;
             assert_eq!(taken, Ok(true), "entry {sequence} of queue {id} waits");
@@ -452,7 +381,7 @@ impl Machine<dyn Tables> {
     /// Delivers what is missing of an event, and says where that went.
     fn send_missing(
         &mut self,
-        corrected: &Corrected<'_>,
+        corrected: &Correction<'_>,
         places: &[PayloadRef],
     ) -> Result<Decisions, Fault> {
         let (redo, missing) = (corrected.redo, corrected.missing());
@@ -463,4 +392,11 @@ impl Machine<dyn Tables> {
         let force = (self.state.revision, &redo.elsewhere);
         Ok(placed.decisions(&corrected.event.decisions, both, force))
     }
+}
+
+/// Where the wrong messages of an event were found waiting.
+fn located(redo: &Redo, event: u64) -> Vec<Located> {
+    let all = redo.details.as_ref().map_or(&[][..], |it| &it.located);
+    let own = all[all.partition_point(|it| it.event < event)..].iter();
+    own.take_while(|it| it.event == event).copied().collect()
 }

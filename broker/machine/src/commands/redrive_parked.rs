@@ -1,8 +1,15 @@
 //! Parked events get a new plan: they are delivered, dropped, or parked again.
 
-use millrace_model::command::{Park, RedriveParked, Replanned};
+use std::collections::BTreeMap;
+
+use millrace_model::command::{Elsewhere, Park, RedriveParked, Replanned};
+use millrace_model::decision::Made;
 use millrace_model::outcome::ParkedRedriven;
-use millrace_model::{Fault, Outcome, PayloadRef, Refusal, Tables, Timestamp, TopicId, row};
+use millrace_model::query::MadeWanted;
+use millrace_model::{
+    Fault, Feature, Outcome, PayloadRef, Refusal, Revision, SubscriptionId, Tables, Timestamp,
+    TopicId, row,
+};
 
 use super::across::Placed;
 use super::payloads::{place, take_payloads};
@@ -65,31 +72,57 @@ impl Machine<dyn Tables> {
         (parked, own): (&Parked, &[PayloadRef]),
     ) -> Result<bool, Fault> {
         let places = [&[parked.payload], own].concat();
-        let own_list = |park: &Park| park.subscription == redrive.subscription;
+        let list = (redrive.subscription, event.sequence, parked);
+        let force = (redrive.revision, &redrive.elsewhere);
+        let Ok(placed) = self.replan_parked(list, event, force, &places)? else {
+            return Ok(false);
+        };
+        self.note(redrive, event, (parked.of, placed))?;
+        let mut parks = event.parked.iter();
+        Ok(parks.all(|park| park.subscription != redrive.subscription))
+    }
+
+    /// Follows a new plan of an event that is parked, if the plan fits. The event leaves the list,
+    /// or keeps its place there if the subscription parks it again.
+    pub(super) fn replan_parked(
+        &mut self,
+        (subscription, sequence, parked): (SubscriptionId, u64, &Parked),
+        event: &Replanned,
+        force: (Revision, &Elsewhere),
+        places: &[PayloadRef],
+    ) -> Result<Result<Placed, Refusal>, Fault> {
+        let own_list = |park: &Park| park.subscription == subscription;
         let stays_at = event.parked.iter().position(own_list);
         let mut parks = event.parked.clone();
         let stays = stays_at.map(|at| parks.remove(at));
         let both = (&event.deliveries[..], &parks[..]);
-        let force = (redrive.revision, &redrive.elsewhere);
-        let Ok(mut placed) = self.replan(both, force, &places, parked.of)? else {
-            return Ok(false);
+        let mut placed = match self.replan(both, force, places, parked.of)? {
+            Ok(placed) => placed,
+            Err(refusal) => return Ok(Err(refusal)),
         };
-        if let Some(at) = stays_at {
-            placed.stays(&event.parked[..at], &redrive.elsewhere, event.sequence);
-        }
-        self.note(redrive, event, (parked.of, placed))?;
-        let key = keys::parked(redrive.subscription, event.sequence);
-        if let Some(park) = &stays {
-            let payload = place(&places, park.payload)?;
+        if let Some((at, park)) = stays_at.zip(stays) {
+            placed.stays(&event.parked[..at], force.1, sequence);
+            let payload = place(places, park.payload)?;
             self.tables.retain(payload, 1);
-            let again = Parked::new(park, payload, parked.parked_at, parked.of);
+            let again = Parked::new(&park, payload, parked.parked_at, parked.of);
+            let key = keys::parked(subscription, sequence);
             self.tables.put(&key, row::encode(&again));
         } else {
             self.parked
-                .take_out(&mut self.tables, redrive.subscription, event.sequence);
+                .take_out(&mut self.tables, subscription, sequence);
         }
         self.tables.release(parked.payload, 1);
-        Ok(stays.is_none())
+        Ok(Ok(placed))
+    }
+
+    /// The records that new decisions about these events continue, by sequence. None at format 1.
+    pub(super) fn records(&mut self, wanted: &MadeWanted) -> Result<BTreeMap<u64, Made>, Fault> {
+        if !self.format.has(Feature::DeliveryRecord) {
+            return Ok(BTreeMap::new());
+        }
+        self.topics.write_fresh(&mut self.tables);
+        let found = self.topics.made(&self.tables, wanted)?.events.into_iter();
+        Ok(found.map(|(event, made)| (event.sequence, made)).collect())
     }
 
     /// Notes the new decisions with the event, if its topic is here and keeps it.
@@ -104,8 +137,17 @@ impl Machine<dyn Tables> {
         };
         let both = (&event.deliveries[..], &event.parked[..]);
         let force = (self.state.revision, &redrive.elsewhere);
-        let decisions = placed.decisions(&event.decisions, both, force);
+        let mut decisions = placed.decisions(&event.decisions, both, force);
         let (topic, sequence) = of;
+        let wanted = MadeWanted {
+            topic,
+            subscription: redrive.subscription,
+            from: sequence,
+            limit: 1,
+        };
+        if let Some(earlier) = self.records(&wanted)?.get(&sequence) {
+            decisions.continue_record(earlier);
+        }
         let decided = vec![(sequence, decisions)];
         let place = (topic, self.state.at);
         self.topics.redrive(&mut self.tables, place, decided)

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use millrace_model::command::{Concluded, Delivery, EventOptions, Once, Park, Replanned, Routed};
 use millrace_model::decision::{Edited, Verdict};
+use millrace_model::output::byte_hash;
 use millrace_model::{
     Decision, DeduplicationKey, Lane, Marks, QueueId, Stamp, SubscriptionId, Timestamp, TopicId,
 };
@@ -137,11 +138,15 @@ pub(crate) fn decisions(
 fn formed(mut made: Vec<Decision>, deliveries: &[Delivery], texts: &[Bytes]) -> Vec<Decision> {
     let form = |delivery: &Delivery| {
         let text = delivery.payload.checked_sub(1);
-        text.map_or(0, |at| Edited::form(&texts[at as usize]))
+        text.map_or(0, |at| byte_hash(&texts[at as usize]))
     };
     let forms: Vec<u64> = deliveries.iter().map(form).collect();
     if forms.iter().any(|form| *form > 0) {
-        made[0].edited = Some(Edited { bytes: 0, forms });
+        made[0].edited = Some(Edited {
+            bytes: 0,
+            forms,
+            details: None,
+        });
     }
     made
 }

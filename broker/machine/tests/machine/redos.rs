@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use millrace_model::command::{Redo, StartRedo, StopRedo};
+use millrace_model::command::{Located, Redo, RedoDetails, StartRedo, StopRedo};
+use millrace_model::decision::Status;
+use millrace_model::delivered::Message;
 use millrace_model::document::JsonDocument;
 use millrace_model::query::{Peeked, States};
 use millrace_model::redo::{Corrected, RedoTask};
@@ -57,6 +59,10 @@ pub(crate) fn command(
             settled: settled(line),
             away: vec![],
             obstacle: line.option("stuck").map(cursors::obstacle),
+            details: line.option("found").map(|all| RedoDetails {
+                config_digest: None,
+                located: all.split(',').map(located).collect(),
+            }),
         })),
         _ => None,
     }
@@ -67,6 +73,32 @@ fn settled(line: &Line<'_>) -> Vec<u64> {
     let events = line.option("settled").into_iter();
     let events = events.flat_map(|events| events.split(','));
     events.map(|event| event.parse().unwrap()).collect()
+}
+
+/// An unchanged message of event 4 that was recorded at one place and waits at another:
+/// `4:q1/2:q3/1`.
+fn located(word: &str) -> Located {
+    let place = |place: &str| {
+        let (queue, sequence) = place.split_once('/').unwrap();
+        (QueueId(words::id(queue)), sequence.parse::<u64>().unwrap())
+    };
+    let parts: Vec<_> = word.split(':').collect();
+    let (recorded, (queue, sequence)) = (place(parts[1]), place(parts[2]));
+    Located {
+        event: parts[0].parse().unwrap(),
+        recorded: (recorded.0, recorded.1, 0),
+        queue,
+        sequence,
+    }
+}
+
+/// A message of a record.
+pub(crate) fn shown_message(message: &Message) -> String {
+    let place = format!("q{} {}", message.queue, message.sequence);
+    match message.detail.status {
+        Status::Current => place,
+        status => format!("{place} {status:?}"),
+    }
 }
 
 /// How a redo stands.
@@ -147,9 +179,13 @@ struct Run {
 }
 
 impl Run {
-    fn new() -> Self {
+    fn new(keeps_record: bool) -> Self {
         let mut world = World::new();
-        for line in ["put-topic t", "put-queue a", "put-queue b"] {
+        let format = keeps_record.then_some("start-at-version 2");
+        for line in format
+            .into_iter()
+            .chain(["put-topic t", "put-queue a", "put-queue b"])
+        {
             let proposal = words::catalog(&Line::parse(line)).unwrap();
             world.meta.apply(world.at, &[proposal]);
         }
@@ -269,8 +305,9 @@ proptest! {
     fn a_redo_leaves_what_its_version_would_have_made(
         steps in vec(step(), 1..30),
         version in 0..4_u64,
+        keeps_record in any::<bool>(),
     ) {
-        let mut run = Run::new();
+        let mut run = Run::new(keeps_record);
         steps.iter().for_each(|step| run.step(step));
         // What consumers keep comes back.
         run.step(&Do::Wait(40_000));
@@ -286,6 +323,14 @@ proptest! {
         }
         prop_assert!(left.values().all(|count| *count == 0), "too much: {left:?}");
         let before = run.waiting();
+        // Only untouched events have a text of their own.
+        let mut texts = run.acked.clone();
+        texts.extend(before.keys().cloned());
+        texts.retain(|(_, text)| keeps_record && !text.starts_with('v'));
+        let count = texts.len();
+        texts.sort();
+        texts.dedup();
+        prop_assert_eq!(texts.len(), count, "an event came twice");
         if let Some(again) = run.redo(version, 3) {
             prop_assert_eq!(again.found.changed, 0);
         }

@@ -294,9 +294,8 @@ fn decisions(decisions: &Decisions) -> Vec<String> {
     let (mut entries, mut parked) = (decisions.entries.iter(), decisions.parked.iter());
     let told = decisions.made.iter().map(|made| {
         let entries = entries.by_ref().take(made.deliveries as usize);
-        let mut places: Vec<_> = entries
-            .map(|(queue, at)| format!("q{queue} {at}"))
-            .collect();
+        let messages = made.messages(entries.copied());
+        let mut places: Vec<_> = messages.iter().map(redos::shown_message).collect();
         if made.outcome == Verdict::Parked {
             places.extend(parked.next().map(|at| format!("list {at}")));
         }

@@ -43,6 +43,7 @@ const OPTIONS: &[&str] = &[
     "delay",
     "expect",
     "following",
+    "found",
     "from",
     "group",
     "id",

@@ -2,12 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Delivery, Elsewhere, Replanned};
+use super::{Elsewhere, Replanned};
 use crate::cursor::Obstacle;
-use crate::decision::{Decision, Made};
 use crate::encoding::{self, json_text};
 use crate::id::{QueueId, Revision, SubscriptionId, TopicId};
-use crate::limit;
 use crate::pipeline::Pipeline;
 use crate::redo::Corrected;
 
@@ -71,127 +69,30 @@ pub struct Redo {
     pub away: Vec<(QueueId, Corrected)>,
     /// Why the event behind them is not done yet, if it was tried.
     pub obstacle: Option<Obstacle>,
+    /// Set from [`Feature::DeliveryRecord`](crate::Feature) on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub details: Option<RedoDetails>,
 }
 
-/// How the deliveries that a plugin wants for an event differ from those that were made of it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Difference {
-    /// Places of the deliveries that were made and are wrong.
-    pub wrong: Vec<usize>,
-    /// Places of the wanted deliveries that are missing.
-    pub missing: Vec<usize>,
+/// What the node that runs a redo adds to a step.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RedoDetails {
+    /// The digest of the plugin's configuration.
+    pub config_digest: Option<String>,
+    /// The wrong messages that were found waiting, ordered by event.
+    pub located: Vec<Located>,
 }
 
-impl Difference {
-    /// Compares what was made of an event with what is wanted now. `None` when nobody can tell:
-    /// see [`crate::redo::Found::passed_over`].
-    #[must_use]
-    pub fn of(made: &Made, wanted: (&Decision, &[Delivery])) -> Option<Self> {
-        let (decision, deliveries) = wanted;
-        let goes_on = !made.decision.topics.is_empty() || !decision.topics.is_empty();
-        let is_whole = made.entries.len() == made.decision.deliveries as usize
-            && deliveries.len() <= limit::DECISIONS_KEPT_MAX;
-        if goes_on || !is_whole {
-            return None;
-        }
-        let mut difference = Self {
-            wrong: Vec::new(),
-            missing: (0..deliveries.len()).collect(),
-        };
-        for (place, (queue, _)) in made.entries.iter().enumerate() {
-            let is_same = |at: &usize| {
-                deliveries[*at].queue == *queue && decision.form(*at) == made.decision.form(place)
-            };
-            match difference.missing.iter().position(is_same) {
-                Some(at) => {
-                    difference.missing.remove(at);
-                }
-                None => difference.wrong.push(place),
-            }
-        }
-        Some(difference)
-    }
-
-    /// Whether everything is as it should be.
-    #[must_use]
-    pub fn is_none(&self) -> bool {
-        self.wrong.is_empty() && self.missing.is_empty()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::decision::{Edited, Verdict};
-    use crate::id::SubscriptionId;
-    use crate::kind::Marks;
-
-    /// A decision that leads to deliveries of these forms, into these queues.
-    fn decision(deliveries: &[(u32, u64)], topics: Vec<TopicId>) -> Decision {
-        let forms = deliveries.iter().map(|(_, form)| *form).collect();
-        Decision {
-            subscription: SubscriptionId(1),
-            outcome: Verdict::Delivered,
-            deliveries: deliveries.len() as u32,
-            topics,
-            fuel: 0,
-            edited: Some(Edited { bytes: 0, forms }),
-            reason: None,
-        }
-    }
-
-    fn made(deliveries: &[(u32, u64)]) -> Made {
-        let entries = (1..).zip(deliveries);
-        let entries = entries.map(|(sequence, (queue, _))| (QueueId(*queue), sequence));
-        Made {
-            decision: decision(deliveries, vec![]),
-            entries: entries.collect(),
-            parked: None,
-            redone_by: None,
-            times: vec![],
-        }
-    }
-
-    fn wanted(queues: &[(u32, u64)]) -> Vec<Delivery> {
-        let delivery = |(queue, _): &(u32, u64)| Delivery {
-            queue: QueueId(*queue),
-            payload: 0,
-            delay_ms: None,
-            marks: Marks::default(),
-        };
-        queues.iter().map(delivery).collect()
-    }
-
-    #[test]
-    fn only_what_is_wrong_or_missing_differs_in_whatever_order() {
-        for (before, now, wrong, missing) in [
-            (
-                &[(1, 0), (2, 0)][..],
-                &[(2, 0), (1, 0)][..],
-                &[][..],
-                &[][..],
-            ),
-            (&[(1, 0)], &[(2, 0)], &[0], &[0]),
-            (&[(1, 5), (1, 6)], &[(1, 6), (1, 7)], &[0], &[1]),
-            (&[(1, 0), (1, 0)], &[(1, 0)], &[1], &[]),
-            (&[], &[(3, 0)], &[], &[0]),
-        ] {
-            let decision = decision(now, vec![]);
-            let found = Difference::of(&made(before), (&decision, &wanted(now)));
-            let found = found.expect("everything is known");
-            assert_eq!((&found.wrong[..], &found.missing[..]), (wrong, missing));
-            assert_eq!(found.is_none(), wrong.is_empty() && missing.is_empty());
-        }
-    }
-
-    #[test]
-    fn what_is_not_known_as_a_whole_is_not_compared() {
-        let now = &[(1, 0)][..];
-        let onward = decision(now, vec![TopicId(1)]);
-        assert_eq!(Difference::of(&made(now), (&onward, &wanted(now))), None);
-        let mut cut = made(&[(1, 0), (2, 0)]);
-        cut.entries.pop();
-        let decision = decision(now, vec![]);
-        assert_eq!(Difference::of(&cut, (&decision, &wanted(now))), None);
-    }
+/// Where a wrong message waits. A dead letter, or one that was redriven or rewound, is not at the
+/// place that its topic recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Located {
+    /// The sequence of its event.
+    pub event: u64,
+    /// The queue, sequence and form that the topic recorded.
+    pub recorded: (QueueId, u64, u64),
+    /// The queue that has it.
+    pub queue: QueueId,
+    /// Its sequence there.
+    pub sequence: u64,
 }

@@ -42,3 +42,10 @@ pub const DRY_RUN_SECONDS_MAX: u64 = 60;
 
 /// Most dry runs of one node at a time; more wait for their turn.
 pub const DRY_RUNS_MAX: usize = 2;
+
+/// Most messages that one redo or backtest examines to find dead letters, and messages that were
+/// redriven or rewound. Its index takes about 50 bytes for each.
+pub const REDO_SEARCH_MESSAGES_MAX: usize = 250_000;
+
+/// Most bytes that it reads of these messages.
+pub const REDO_SEARCH_BYTES_MAX: u64 = 2 << 30;

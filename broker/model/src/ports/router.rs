@@ -13,6 +13,7 @@ use crate::future::BoxFuture;
 use crate::id::{Revision, TopicId};
 use crate::limit;
 use crate::memory::Memory;
+use crate::output::Output;
 use crate::plugin::{Description, PluginVersion, Wishes};
 use crate::problem::Problem;
 use crate::score::Both;
@@ -201,6 +202,8 @@ pub struct Compared {
     /// The plans with both plugins, in this order; `None` when both decided the same. What goes on
     /// to a topic is planned no further.
     pub plans: Option<Box<[Plan; 2]>>,
+    /// The outputs of the other plugin; `None` when it failed.
+    pub outputs: Option<Vec<Output>>,
 }
 
 /// What filters and plugins decided for one event.
@@ -218,6 +221,9 @@ pub struct Plan {
     /// The decisions of the subscriptions that took the event, in order; none when the topic keeps
     /// no events.
     pub decisions: Vec<Decision>,
+    /// [`Output::byte_hash`] of the first deliveries, if they were edited. Only in a
+    /// [`Scope::Redrive`].
+    pub byte_hashes: Vec<u64>,
     /// The last revision that changed the subscriptions of a topic that the event came to.
     pub since: Revision,
     /// What each subscription did, in order; empty unless asked for.
@@ -323,6 +329,8 @@ pub struct Explained {
     pub fuel: u64,
     /// The plugin version that ran, as `name@version`.
     pub plugin: Option<String>,
+    /// The digest of its configuration.
+    pub config_digest: Option<String>,
     /// Why, for people.
     pub reason: Option<String>,
 }

@@ -107,11 +107,12 @@ impl CatalogApi<'_> {
         self.auth().authorize(principal, Action::Peek, topic).await
     }
 
-    /// Refuses a redo to a caller who is denied `queue:purge` on a queue of the subscription: a
-    /// redo deletes the messages that it replaces.
+    /// Refuses a redo to a caller who is denied `queue:purge` on a queue of the subscription, or
+    /// on its dead-letter queue: a redo deletes the messages that it replaces.
     pub(crate) fn check_redo_effects(
         self,
         principal: Principal,
+        catalog: &millrace_model::Catalog,
         subscription: &Subscription,
     ) -> Result<(), ServiceError> {
         for (_, to) in subscription.settings.config.to.iter() {
@@ -119,9 +120,13 @@ impl CatalogApi<'_> {
             if let DestinationRef::Queue(queue) = to
                 && queue.account().is_none()
             {
-                let queue = Resource::Queue(queue.as_str());
-                self.auth()
-                    .check_not_denied(principal, Action::Purge, queue)?;
+                let found = catalog.queues.get(queue);
+                let dead = found.and_then(|it| it.settings.config.dead_letter.as_ref());
+                for queue in [queue].into_iter().chain(dead.map(|rule| &rule.queue)) {
+                    let queue = Resource::Queue(queue.as_str());
+                    self.auth()
+                        .check_not_denied(principal, Action::Purge, queue)?;
+                }
             }
         }
         Ok(())

@@ -11,7 +11,7 @@ use millrace_model::query::KeptEvent;
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{
     Decision, Decisions, Event, Name, Query, QueueId, Refusal, Revision, SubscriptionId, Timestamp,
-    TopicId, limit,
+    TopicId, config_digest, limit,
 };
 
 use crate::auth::access::Resource;
@@ -31,6 +31,10 @@ const PLANNED_BEFORE_MS: u64 = 60_000;
 
 /// Most lines of plugins that are told of an event.
 const LINES_MAX: u32 = 100;
+
+/// Why a cursor is past an event that its subscription would have taken when it was published.
+const SKIPPED: &str = "a replay moved the cursor past the event, or the filter changed before \
+                       the cursor reached it";
 
 impl Observe<'_> {
     /// Shows one event that a topic keeps, with what became of it.
@@ -71,6 +75,7 @@ impl Observe<'_> {
                 name: Some(route.topic.name.clone()),
             }],
             redone_by: None,
+            redo_digest: None,
             explained: Vec::new(),
         };
         explainer.explain(decisions).await?;
@@ -140,6 +145,8 @@ struct Explainer<'a> {
     stops: Vec<VisitedTopic>,
     /// The plugin version of the redo whose decisions are told of.
     redone_by: Option<String>,
+    /// The digest of its configuration, if that was recorded.
+    redo_digest: Option<String>,
     explained: Vec<SubscriptionDecision>,
 }
 
@@ -167,9 +174,11 @@ impl Explainer<'_> {
             let revision = decisions.revision;
             let mut made = by_subscription(&decisions);
             let account = self.observe.context.account();
-            let redone_by = decisions.redone_by.as_ref();
-            self.redone_by = redone_by.map(|label| match label.as_str() {
-                NO_PLUGIN => label.clone(),
+            let mut redone_by = decisions.redone_by.iter().flat_map(|it| it.split('#'));
+            let label = redone_by.next();
+            self.redo_digest = redone_by.next().map(str::to_owned);
+            self.redone_by = label.map(|label| match label {
+                NO_PLUGIN => label.to_owned(),
                 _ => account.short(label).into_owned(),
             });
             if at > 0 {
@@ -254,7 +263,7 @@ impl Explainer<'_> {
         Ok(())
     }
 
-    /// A subscription whose filter did not take the event, or that has not come to it.
+    /// A subscription whose filter did not take the event, or that has not run on it.
     fn filtered(
         &mut self,
         stop: &VisitedTopic,
@@ -267,6 +276,7 @@ impl Explainer<'_> {
             .event
             .as_ref()
             .filter(|_| stop.id == self.route.topic.id && !is_to_come);
+        let mut has_matched = config.filter.is_none();
         let reason = config
             .filter
             .as_ref()
@@ -274,19 +284,25 @@ impl Explainer<'_> {
             .and_then(|(filter, event)| {
                 let bytes = event.data.bytes().len();
                 self.bytes_left = self.bytes_left.checked_sub(bytes)?;
-                filter.refusal(event)
+                let refusal = filter.refusal(event);
+                has_matched = refusal.is_none();
+                refusal
             });
         let taken = config.unmatched && reason.is_none();
         let reason = reason.or(taken.then(|| "another subscription takes the event".to_owned()));
+        let (outcome, reason) = if is_to_come {
+            (Verdict::Waiting, reason)
+        } else if has_matched && subscription.is_follower() {
+            (Verdict::Skipped, Some(SKIPPED.to_owned()))
+        } else {
+            (Verdict::Filtered, reason)
+        };
         SubscriptionDecision {
             topic: self.elsewhere(stop),
             name: Some(subscription.name.clone()),
-            outcome: if is_to_come {
-                Verdict::Waiting
-            } else {
-                Verdict::Filtered
-            },
+            outcome,
             plugin: None,
+            config_digest: None,
             fuel: 0,
             edited_bytes: 0,
             reason,
@@ -302,8 +318,15 @@ impl Explainer<'_> {
         (made, entries, parked): (Decision, Vec<(QueueId, u64)>, Option<u64>),
     ) -> Result<(), ServiceError> {
         let mut to = Vec::with_capacity(entries.len() + made.topics.len() + 1);
-        for entry in entries {
-            to.push(self.entry(subscription, entry).await?);
+        for message in made.messages(entries.into_iter()) {
+            let entry = (message.queue, message.sequence);
+            let place = self.entry(subscription, entry).await?;
+            // The messages of earlier decisions are shown while their queue has them.
+            let is_absent = matches!(
+                place.state,
+                None | Some(DeliveryState::Gone | DeliveryState::Carried)
+            );
+            to.extend((message.is_current() || !is_absent).then_some(place));
         }
         to.extend(made.topics.iter().map(|topic| DeliveryStatus {
             topic: subscription.and_then(|one| onward(self.catalog, one, *topic).name),
@@ -323,6 +346,10 @@ impl Explainer<'_> {
             name: subscription.map(|one| one.name.clone()),
             outcome: made.outcome,
             plugin: plugin.filter(|label| label != NO_PLUGIN),
+            config_digest: match self.redone_by {
+                Some(_) => self.redo_digest.clone(),
+                None => stages.and_then(config_digest::of),
+            },
             fuel: u64::from(made.fuel) * Decision::FUEL_UNIT,
             edited_bytes: made.edited.map_or(0, |edited| edited.bytes),
             reason: made.reason.or(made.outcome.reason().map(str::to_owned)),

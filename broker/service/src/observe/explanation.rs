@@ -27,6 +27,8 @@ pub struct SubscriptionDecision {
     pub outcome: Verdict,
     /// The plugin version that ran, as `name@version`.
     pub plugin: Option<String>,
+    /// The digest of its configuration.
+    pub config_digest: Option<String>,
     /// Instructions that the plugin used, to the next [`millrace_model::Decision::FUEL_UNIT`].
     pub fuel: u64,
     /// Bytes of the changed forms that the plugin made of the event.

@@ -3,6 +3,7 @@
 //! can be queried through any node.
 
 mod comparison;
+mod forecast;
 pub(crate) mod registry;
 mod run;
 mod scratch;
@@ -14,12 +15,12 @@ use std::time::Duration;
 use self::run::Run;
 use self::scratch::ScratchStates;
 use millrace_model::backtest::{
-    Backtest, BacktestReport, BacktestState, BacktestTask, BacktestsWanted,
+    Backtest, BacktestReport, BacktestState, BacktestTask, BacktestsWanted, RedoForecast,
 };
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::pipeline::{SEPARATOR, label};
 use millrace_model::subscription::OnFailure;
-use millrace_model::{Catalog, Pipeline, Timestamp, Unavailable};
+use millrace_model::{Catalog, Feature, Pipeline, Timestamp, Unavailable};
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
@@ -75,9 +76,11 @@ impl Rollout<'_> {
         ServiceError::check(versions[1].settings.config.problems())?;
         let scratch = scratch_states(&catalog, &versions, &wanted)?;
         let report = self.range(route, &wanted).await?;
+        let has_redo = scratch.is_none() && catalog.has(Feature::DeliveryRecord);
         let report = BacktestReport {
             from: plugin_of(&versions[0]),
             to: label(versions[1].settings.config.stages()),
+            redo: has_redo.then(RedoForecast::default),
             state: scratch.as_ref().map(|_| BacktestState::default()),
             ..report
         };

@@ -4,6 +4,7 @@ pub(crate) mod backtest;
 pub(crate) mod deployments;
 pub(crate) mod redo;
 pub(crate) mod trial;
+mod wrong_messages;
 
 use std::sync::Arc;
 

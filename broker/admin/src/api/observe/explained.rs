@@ -19,12 +19,16 @@ pub(crate) struct DecisionView<'a> {
     #[schema(nullable = false)]
     name: Option<&'a str>,
     /// `delivered`, `filtered`, `dropped` or `parked`; `waiting` if a subscription that runs from
-    /// events has not reached it yet.
+    /// events has not reached it yet, and `skipped` if a replay moved its cursor past it.
     outcome: &'static str,
     /// The plugin version that ran, as `name@version`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     plugin: Option<&'a str>,
+    /// Eight hex digits that identify its configuration, as in the deployment history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    config_digest: Option<&'a str>,
     /// WebAssembly instructions that the plugin used for the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -73,6 +77,7 @@ impl<'a> From<&'a SubscriptionDecision> for DecisionView<'a> {
             name: told.name.as_ref().map(Name::as_str),
             outcome: told.outcome.as_str(),
             plugin: told.plugin.as_deref(),
+            config_digest: told.config_digest.as_deref(),
             fuel: Some(told.fuel).filter(|fuel| *fuel > 0),
             edited_bytes: Some(told.edited_bytes).filter(|bytes| *bytes > 0),
             reason: told.reason.as_deref(),

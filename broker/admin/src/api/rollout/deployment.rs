@@ -64,6 +64,10 @@ pub(crate) struct DeploymentView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     plugins: Option<&'a [PluginBinding]>,
+    /// Eight hex digits that identify the deployed configuration, as in explanations.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    config_digest: Option<String>,
     /// How it replaces the previous plugin.
     mode: Mode,
     /// The share of the events that it handles.
@@ -132,6 +136,7 @@ impl<'a> From<&'a DeploymentStatus> for DeploymentView<'a> {
             from_plugins,
             to,
             plugins,
+            config_digest: millrace_model::config_digest::of(deployment.deployed()),
             mode: Mode::of(canary),
             share_percent: canary.map_or(100, |canary| canary.share_percent),
             guard: canary.filter(|it| !it.migrates).map(|it| &it.guard),

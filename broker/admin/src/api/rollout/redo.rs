@@ -36,6 +36,10 @@ pub(crate) struct RedoBody {
     #[serde(default)]
     #[schema(required = false)]
     dry_run: bool,
+    /// Consent to permissions that the deployed version lacks, as in a deployment.
+    #[serde(default)]
+    #[schema(required = false)]
+    accept: Vec<String>,
 }
 
 /// A job that reprocesses retained events with another plugin version.
@@ -154,6 +158,7 @@ pub(crate) async fn start(mut call: Call) -> Reply {
         with: body.with,
         plugins: body.plugins,
         is_dry: body.dry_run,
+        accept: body.accept,
     };
     let place = call.subscription();
     let rollout = call.service().rollout();

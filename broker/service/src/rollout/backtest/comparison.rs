@@ -102,7 +102,7 @@ pub(super) fn add(report: &mut BacktestReport, event: (u64, &Bytes), compared: &
     }
 }
 
-/// Adds how the plans of two versions for an event differ; whether they do.
+/// Adds how the plans of two versions with different outputs differ; `false` if both fail.
 fn differ(
     report: &mut BacktestReport,
     (sequence, stored): (u64, &Bytes),
@@ -118,7 +118,10 @@ fn differ(
             fails(&mut report.newly_passing, sequence, code, detail);
             true
         }
-        (Fate::Sent(from), Fate::Sent(to)) => sent(report, sequence, &from, &to),
+        (Fate::Sent(from), Fate::Sent(to)) => {
+            sent(report, sequence, &from, &to);
+            true
+        }
     }
 }
 
@@ -146,21 +149,14 @@ fn fate<'p>(plan: &'p Plan, stored: &'p Bytes) -> Fate<'p> {
     Fate::Sent(sent)
 }
 
-/// Compares two ways of an event; whether they differ.
-fn sent(report: &mut BacktestReport, sequence: u64, from: &[Sent<'_>], to: &[Sent<'_>]) -> bool {
+/// Adds an event whose outputs differ.
+fn sent(report: &mut BacktestReport, sequence: u64, from: &[Sent<'_>], to: &[Sent<'_>]) {
     if !from
         .iter()
         .map(|one| one.to)
         .eq(to.iter().map(|one| one.to))
     {
-        reroutes(&mut report.rerouted, sequence, &names(from), &names(to));
-        return true;
-    }
-    let is_same = |(from, to): (&Sent<'_>, &Sent<'_>)| {
-        from.delay_ms == to.delay_ms && is_same_event(from.event, to.event)
-    };
-    if from.iter().zip(to).all(is_same) {
-        return false;
+        return reroutes(&mut report.rerouted, sequence, &names(from), &names(to));
     }
     let edited = &mut report.edited;
     edited.count += 1;
@@ -168,13 +164,6 @@ fn sent(report: &mut BacktestReport, sequence: u64, from: &[Sent<'_>], to: &[Sen
         let changes = changes(from, to);
         edited.examples.push(Edit { sequence, changes });
     }
-    true
-}
-
-/// Whether two stored events say the same, however they are written.
-fn is_same_event(one: &Bytes, other: &Bytes) -> bool {
-    let read = |event: &Bytes| lossless::value(event);
-    one == other || read(one).is_some_and(|one| Some(one) == read(other))
 }
 
 fn names(sent: &[Sent<'_>]) -> Vec<String> {
@@ -307,6 +296,7 @@ mod tests {
             forms,
             fuel: 0,
             plugin: None,
+            config_digest: None,
             reason: None,
         }];
         plan
@@ -358,19 +348,10 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_to_the_same_is_no_change() {
-        let other_way = r#"{"data":{"n":1},"id":"1"}"#;
-        let report = compared(&[
-            (plan(&[("a", None)]), plan(&[("a", None)])),
-            (
-                plan(&[("a", None), ("b", None)]),
-                plan(&[("b", None), ("a", None)]),
-            ),
-            (plan(&[("a", None)]), plan(&[("a", Some(other_way))])),
-            (fails("one"), fails("other")),
-        ]);
-        assert_eq!((report.same, report.changed), (5, 0), "{report:?}");
-        assert_eq!((report.fuel.from, report.fuel.to), (500, 1_000));
+    fn two_failures_are_no_change() {
+        let report = compared(&[(fails("one"), fails("other"))]);
+        assert_eq!((report.same, report.changed), (2, 0), "{report:?}");
+        assert_eq!((report.fuel.from, report.fuel.to), (200, 400));
     }
 
     #[test]

@@ -13,11 +13,13 @@ use millrace_model::job::DutyCycle;
 use millrace_model::query::{EventsWanted, KeptEvent};
 use millrace_model::router::{BacktestRequest, Compared, Rejection};
 use millrace_model::{Catalog, Event, Refusal, limit};
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::comparison::{self, Spent};
 use super::scratch::{ScratchStates, check_size};
 use super::{LOOK_EVERY, Versions, plugin_of};
+use crate::rollout::wrong_messages::Search;
 use crate::{Rollout, ServiceError};
 
 /// Bytes of events that a backtest has in memory at one time: a page, and what is around its
@@ -49,6 +51,7 @@ pub(super) struct Run {
 struct Found {
     report: BacktestReport,
     spent: Spent,
+    search: Arc<Mutex<Search>>,
     /// The next event.
     next: u64,
 }
@@ -137,12 +140,19 @@ impl Rollout<'_> {
         found.report.gone += found.next - next - page.items.len() as u64;
         page.items
             .retain(|(event, _)| run.wanted.takes(event.sequence));
+        let mut forecast = None;
+        if let Some(total) = found.report.redo.take() {
+            let place = (&run.catalog, &run.route);
+            let begun = self.begin_forecast(place, &run.versions[1], total, (next, most));
+            forecast = Some(begun.await?);
+        }
         let mut parts = vec![page.items];
         while let Some(mut part) = parts.pop() {
             if part.is_empty() {
                 continue;
             }
-            let compared = self.rehearse(run, &part).await?;
+            let events = events(&part).await?;
+            let compared = self.rehearse(run, &part, Arc::clone(&events)).await?;
             if let Some(states) = &run.scratch {
                 // The states have the writes of these events, so none of them may run again.
                 let next = part.get(compared.len());
@@ -153,10 +163,20 @@ impl Rollout<'_> {
                 parts.extend([rest, part]);
                 continue;
             }
-            for ((event, stored), compared) in part.iter().zip(&compared) {
-                comparison::add(&mut found.report, (event.sequence, stored), compared);
+            for (((kept, stored), compared), event) in part.iter().zip(&compared).zip(&*events) {
+                comparison::add(&mut found.report, (kept.sequence, stored), compared);
                 found.spent.add(compared);
+                if let Some(forecast) = &mut forecast {
+                    self.forecast_event(forecast, (kept, event), compared)
+                        .await?;
+                }
             }
+        }
+        // The search reads messages within the same budget.
+        drop(page.charge);
+        if let Some(forecast) = forecast {
+            let mut search = found.search.lock().await;
+            found.report.redo = self.finish_forecast(forecast, &mut search).await?;
         }
         found.report.costs = found.spent.costs();
         Ok(found)
@@ -182,8 +202,9 @@ impl Rollout<'_> {
         self,
         run: &Run,
         stored: &[(KeptEvent, Bytes)],
+        events: Arc<[Event]>,
     ) -> Result<Vec<Compared>, ServiceError> {
-        let (events, accepted_at) = (events(stored).await?, stored[0].0.accepted_at);
+        let accepted_at = stored[0].0.accepted_at;
         let count = events.len();
         let fewest = if run.scratch.is_some() { 1 } else { count };
         let request = BacktestRequest {

@@ -1,5 +1,6 @@
 //! Redos: another plugin version runs over a topic's stored events, and corrects their deliveries.
 
+mod compare;
 mod remote;
 mod run;
 
@@ -30,6 +31,8 @@ pub struct RedoOrder {
     pub plugins: Option<Vec<Candidate>>,
     /// Whether it only counts what it would change.
     pub is_dry: bool,
+    /// The permissions that the plugin may have beyond those of the deployed version.
+    pub accept: Vec<String>,
 }
 
 impl RedoOrder {
@@ -56,7 +59,7 @@ impl Rollout<'_> {
     /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`,
     /// `impure_plugin`, `wrong_world`, `missing_field` when nobody says which plugin decides,
     /// `event_not_kept` when the topic does not keep the first event, `out_of_range`,
-    /// `redo_running`, `account_full`, or an availability error.
+    /// `consent_needed`, `redo_running`, `account_full`, or an availability error.
     pub async fn start_redo(
         self,
         principal: Principal,
@@ -88,10 +91,11 @@ impl Rollout<'_> {
                 .await?;
         }
         if !order.is_dry {
-            self.catalog().check_redo_effects(principal, found)?;
+            self.catalog()
+                .check_redo_effects(principal, &catalog, found)?;
             self.messaging().check_storage()?;
         }
-        let pipeline = self.redo_pipeline(principal, &catalog, (route, found), with);
+        let pipeline = self.redo_pipeline(principal, &catalog, (route, found), &order);
         let mut pipeline = pipeline.await.map_err(|error| error.at_plugin("/with"))?;
         let (from, to) = self.redo_range(route, order.from, order.to).await?;
         self.auth().store_shipped(principal, &pipeline).await?;
@@ -175,10 +179,10 @@ impl Rollout<'_> {
         principal: Principal,
         catalog: &Catalog,
         (route, found): (&TopicRoute, &Subscription),
-        with: Option<Candidates<'_>>,
+        order: &RedoOrder,
     ) -> Result<Pipeline, ServiceError> {
         let config = &found.settings.config;
-        let version = match with {
+        let version = match order.candidates() {
             Some(with) => Proposed::new(&with, config.stages())?,
             None if found.deployments.is_empty() => {
                 let detail = "the subscription has no plugin: specify the plugin for the redo";
@@ -194,6 +198,11 @@ impl Rollout<'_> {
             let detail = "the output of a stateful plugin depends on all earlier events: replay \
                           the subscription instead";
             return Err(ServiceError::problem("/plugin", "wrong_world", detail));
+        }
+        if !order.is_dry {
+            self.catalog()
+                .check_consent(config, &version, &order.accept)
+                .await?;
         }
         // An impure plugin would send new messages in every redo. The subscription's own plugin is
         // checked too: it may have been deployed before there were events to test it on.

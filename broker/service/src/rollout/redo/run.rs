@@ -10,26 +10,29 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::command::{Difference, Redo, Replanned, StopRedo};
+use millrace_model::command::{Redo, RedoDetails, Replanned, StopRedo};
 use millrace_model::cursor::Obstacle;
-use millrace_model::decision::{Edited, Made};
+use millrace_model::decision::{Made, Status};
+use millrace_model::delivered::Message;
 use millrace_model::job::DutyCycle;
 use millrace_model::query::{KeptEvent, MadeEvents, MadeWanted};
 use millrace_model::redo::{Corrected, RedoTask};
 use millrace_model::router::{Rejection, Scope};
 use millrace_model::{
-    Answer, Event, GroupId, PayloadRef, Proposal, Query, QueueId, Refusal, Revision,
-    SubscriptionId, limit,
+    Answer, Event, Feature, GroupId, PayloadRef, Proposal, Query, QueueId, Refusal, Revision,
+    SubscriptionId, config_digest, limit,
 };
 use tokio::time::Instant;
 
-use super::remote::{Astray, Recalled};
+use super::compare::compare;
+use super::remote::Recalled;
 use crate::context::part::OwnedPart;
 use crate::limits::memory::{answer_bytes, cut};
 use crate::messaging::cross_group;
 use crate::messaging::replan::{delay_until, readable, replanned, stays};
 use crate::rollout::RolloutState;
 use crate::rollout::backtest::with_pipeline;
+use crate::rollout::wrong_messages::{Comparison, WrongMessages};
 use crate::{Leadership, Rollout, ServiceError, Supervisor, Task};
 
 /// How often the node looks for redos.
@@ -73,9 +76,11 @@ struct Step {
     bytes: usize,
     /// The last revision that changed what the plans follow.
     since: Revision,
-    /// Wrong messages in other groups, and the events that they belong to, with all their wrong
-    /// messages.
-    astray: Vec<Astray>,
+    /// The wrong messages to search for.
+    wrong: WrongMessages,
+    /// The messages to retract from other groups, with their sequences where those are known.
+    retracted: Vec<(QueueId, Option<u64>)>,
+    /// The events that those belong to, each with these messages as its topic has them.
     settled: Vec<(u64, Vec<(QueueId, u64)>)>,
     obstacle: Option<Obstacle>,
 }
@@ -170,8 +175,8 @@ impl Rollout<'_> {
         if step.next == task.next && step.obstacle == task.obstacle {
             return Ok(false);
         }
-        let astray = std::mem::take(&mut step.astray);
-        let away = self.recall_away(&catalog, astray, task.is_dry).await?;
+        let away = self.retract(here, &mut step).await?;
+        let has_located = step.wrong.all.iter().any(|it| it.waits_at.is_some());
         let (settled, away) = (step.settled.clone(), recalled.with(away));
         let redo = step.finish(here, away.clone());
         let committed = self.context.commit(group, redo).await;
@@ -180,11 +185,31 @@ impl Rollout<'_> {
             recalled.note(settled, away, is_stale);
         }
         match committed? {
+            Ok(now) if has_located && now.obstacle.is_none() => Ok(true),
             Ok(now) => Ok(now.next > task.next || now.found != task.found),
             // The catalog has changed, or the redo has: both are looked at again.
             Err(Refusal::StalePlan(_)) => Ok(false),
             Err(refusal) => Err(refusal.into()),
         }
+    }
+
+    /// Searches for the wrong messages of a step, and retracts those that this group cannot.
+    async fn retract(
+        self,
+        here: Here<'_>,
+        step: &mut Step,
+    ) -> Result<Vec<(QueueId, Corrected)>, ServiceError> {
+        let place = (&**here.catalog, &here.subscription.name);
+        let mut search = here.recalled.search.lock().await;
+        self.find_waiting(place, &mut step.wrong, &mut search)
+            .await?;
+        if !here.catalog.has(Feature::DeliveryRecord) {
+            let found = step.wrong.all.drain(..);
+            let found = found.map(|it| (it.message.queue, it.waits_at.map(|(_, at)| at)));
+            step.retracted.extend(found);
+        }
+        self.recall_away(here.catalog, &step.retracted, here.task.is_dry)
+            .await
     }
 
     /// Ends a redo that cannot go on.
@@ -212,7 +237,8 @@ impl Rollout<'_> {
             payloads: Vec::new(),
             bytes: 0,
             since: here.route.since,
-            astray: Vec::new(),
+            wrong: WrongMessages::default(),
+            retracted: Vec::new(),
             settled: Vec::new(),
             obstacle: None,
         };
@@ -293,10 +319,17 @@ impl Rollout<'_> {
             .replan(place, scope, accepted, None)
             .await?;
         let now = self.context.clock().now();
+        let (topic, name) = (&here.route.topic.name, &here.subscription.name);
+        let suffix = here.catalog.has(Feature::DeliveryRecord);
+        let suffix = suffix.then(|| format!("#{topic}/{name}/redo{}", here.task.id));
         let planned = sequences.into_iter().zip(plans).zip(&*events);
         for (at, ((sequence, mut plan), event)) in planned.enumerate() {
             step.since = step.since.max(plan.since);
             delay_until((&**here.catalog, id), &mut plan, event.deliver_at(), now);
+            let mut records = taken.iter().map(|(record, _)| record);
+            let record = records.find(|(kept, _)| kept.sequence == sequence);
+            let record = record.expect("only events that were taken are planned");
+            let compared = compare(record, event, &mut plan, suffix.as_deref());
             let (event, bodies) = match replanned(sequence, plan, id) {
                 Some(planned) => planned,
                 None if at > 0 => return Ok(Some(sequence)),
@@ -306,13 +339,16 @@ impl Rollout<'_> {
                     (stays(sequence, id, code, detail), Vec::new())
                 }
             };
-            let mut taken = taken.iter();
-            let taken = taken.find(|((event, _), _)| event.sequence == sequence);
-            if let Some(taken) = taken.filter(|((_, made), _)| !is_right(made, &event)) {
-                check_account(here, taken, &event)?;
-                step.look_away(here, taken, &event);
-                step.add(event, bodies, here.task.is_dry);
+            if let Some(compared) = &compared {
+                let difference = &compared.difference;
+                if !difference.is_change && difference.wrong.is_empty() && record.1.parked.is_none()
+                {
+                    continue;
+                }
+                check_account(here, compared)?;
+                step.note_wrong(here, compared);
             }
+            step.add(event, bodies, here.task.is_dry);
         }
         Ok(None)
     }
@@ -329,41 +365,42 @@ impl Step {
             && self.bytes < limit::REQUEST_BYTES_MAX
     }
 
-    /// Notes the wrong messages of an event that are in other groups, as soon as the topic knows
-    /// that they are wrong: whatever happens meanwhile, nobody takes them for right ones then.
-    fn look_away(&mut self, here: Here<'_>, taken: &Taken, now: &Replanned) {
-        let ((event, made), text) = taken;
-        let wanted = now.decisions.first().map(|it| (it, &now.deliveries[..]));
-        let Some(difference) = wanted.and_then(|wanted| Difference::of(made, wanted)) else {
+    /// Notes the wrong messages of an event. Those in other groups are retracted only when the
+    /// topic knows that they are wrong: whatever happens meanwhile, nobody takes them for right.
+    fn note_wrong(&mut self, here: Here<'_>, compared: &Comparison<'_>) {
+        if !here.catalog.has(Feature::DeliveryRecord) {
+            return self.note_wrong_at_format_1(here, compared);
+        }
+        let is_marked = |it: &Message| it.detail.status == Status::Retracting && !here.task.is_dry;
+        let name = &here.subscription.name;
+        self.wrong.add(name, compared, |it| !is_marked(it));
+        let marked = compared.wrong().filter(|it| is_marked(it));
+        let marked: Vec<_> = marked.map(|it| (it.queue, it.sequence)).collect();
+        if marked.is_empty() {
             return;
-        };
+        }
+        let event = compared.kept.sequence;
+        if !here.recalled.has(event, &marked) {
+            let places = marked.iter().map(|(queue, at)| (*queue, Some(*at)));
+            self.retracted.extend(places);
+        }
+        self.settled.push((event, marked));
+    }
+
+    fn note_wrong_at_format_1(&mut self, here: Here<'_>, compared: &Comparison<'_>) {
         let plugin = here.task.pipeline.to_string();
-        let is_known = difference.missing.is_empty() && made.redone_by == Some(plugin);
-        if !is_known && !here.task.is_dry {
+        let is_known =
+            compared.difference.missing.is_empty() && compared.made.redone_by == Some(plugin);
+        let is_away = |it: &Message| is_away(here, (it.queue, it.sequence));
+        if !(is_known || here.task.is_dry) || !compared.wrong().any(is_away) {
             return;
         }
-        let wrong = difference.wrong.iter().map(|at| made.entries[*at]);
-        let wrong: Vec<_> = wrong.collect();
-        if here.recalled.has(event.sequence, &wrong) {
-            self.settled.push((event.sequence, wrong));
-            return;
+        let event = compared.kept.sequence;
+        let wrong: Vec<_> = compared.wrong().map(|it| (it.queue, it.sequence)).collect();
+        if !here.recalled.has(event, &wrong) {
+            self.wrong.add(&here.subscription.name, compared, is_away);
         }
-        let before = self.astray.len();
-        self.astray.extend(difference.wrong.iter().filter_map(|at| {
-            let (queue, sequence) = made.entries[*at];
-            is_away(here, (queue, sequence)).then(|| Astray {
-                queue,
-                sequence,
-                times: [&[event.accepted_at], &made.times[..]].concat(),
-                form: match made.decision.form(*at) {
-                    0 => Edited::form(text),
-                    changed => changed,
-                },
-            })
-        }));
-        if self.astray.len() > before {
-            self.settled.push((event.sequence, wrong));
-        }
+        self.settled.push((event, wrong));
     }
 
     /// Adds an event that may be wrong.
@@ -381,6 +418,13 @@ impl Step {
 
     fn finish(self, here: Here<'_>, away: Vec<(QueueId, Corrected)>) -> Proposal<Redo> {
         let plans = self.events.iter().map(|it| (&it.deliveries, &it.parked));
+        let details = here
+            .catalog
+            .has(Feature::DeliveryRecord)
+            .then(|| RedoDetails {
+                config_digest: config_digest::of(here.task.pipeline.iter()),
+                located: self.wrong.located(),
+            });
         let command = Redo {
             subscription: here.subscription.id,
             id: here.task.id,
@@ -393,38 +437,21 @@ impl Step {
             settled: self.settled.into_iter().map(|(event, _)| event).collect(),
             away,
             obstacle: self.obstacle,
+            details,
         };
         let payloads = self.payloads;
         Proposal { command, payloads }
     }
 }
 
-/// Whether an event was handled as the new plan has it.
-fn is_right(made: &Made, now: &Replanned) -> bool {
-    let Some(decision) = now.decisions.first() else {
-        // The subscription takes nothing at present.
-        return now.parked.is_empty();
-    };
-    let difference = Difference::of(made, (decision, &now.deliveries));
-    made.parked.is_none()
-        && now.parked.is_empty()
-        && difference.is_some_and(|difference| difference.is_none())
-}
-
-/// Refuses an event with a wrong message in a queue of another account. That account has let the
-/// topic send, and no more: nobody here may delete the message, or learn what became of it.
-fn check_account(here: Here<'_>, taken: &Taken, now: &Replanned) -> Result<(), ServiceError> {
-    let ((event, made), _) = taken;
-    let wanted = now.decisions.first().map(|it| (it, &now.deliveries[..]));
-    let difference = wanted.and_then(|wanted| Difference::of(made, wanted));
-    let wrong = difference.unwrap_or_default().wrong.into_iter();
-    let mut queues = wrong.filter_map(|at| here.catalog.queue(made.entries[at].0));
-    if queues.all(|queue| queue.name.account() == here.route.topic.name.account()) {
+/// Refuses an event with a wrong message in a queue of another account.
+fn check_account(here: Here<'_>, compared: &Comparison<'_>) -> Result<(), ServiceError> {
+    if !compared.reaches_other_account(here.catalog, &here.route.topic.name) {
         return Ok(());
     }
     let detail = format!(
         "event {} went to a queue of another account, where a redo cannot retract messages",
-        event.sequence
+        compared.kept.sequence
     );
     Err(Refusal::OtherAccount(detail).into())
 }

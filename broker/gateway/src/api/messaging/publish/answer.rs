@@ -67,6 +67,10 @@ pub(crate) struct SubscriptionResult<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     plugin: Option<&'a str>,
+    /// Eight hex digits that identify its configuration, as in the deployment history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    config_digest: Option<&'a str>,
     /// A human-readable reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -120,6 +124,7 @@ fn subscription(explained: &Explained) -> SubscriptionResult<'_> {
         outcome: explained.outcome.as_str(),
         to: &explained.to,
         plugin: explained.plugin.as_deref(),
+        config_digest: explained.config_digest.as_deref(),
         reason: explained.reason.as_deref().map(Cow::Borrowed),
     }
 }

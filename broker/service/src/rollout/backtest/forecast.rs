@@ -1,0 +1,186 @@
+//! Predicts a redo: compares the candidate's outputs with the record of what was delivered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millrace_model::backtest::{QueueForecast, RedoForecast};
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
+use millrace_model::decision::{Detail, Made};
+use millrace_model::delivered::{self, Difference, Message};
+use millrace_model::output::{Destination, Original, Output};
+use millrace_model::query::{KeptEvent, MadeEvents, MadeWanted};
+use millrace_model::router::{BacktestRequest, Compared};
+use millrace_model::{Event, Query, QueueId, limit};
+
+use crate::rollout::wrong_messages::{Comparison, Search, WrongMessages};
+use crate::{Rollout, ServiceError};
+
+/// The forecast while one page of events is added to it.
+pub(super) struct Forecast<'f> {
+    catalog: &'f Arc<Catalog>,
+    route: &'f Arc<TopicRoute>,
+    candidate: &'f Arc<Subscription>,
+    total: RedoForecast,
+    records: BTreeMap<u64, (KeptEvent, Made)>,
+    /// The events of the page that change.
+    changed: BTreeSet<u64>,
+    /// The events that were parked, each with its sequence in the list.
+    parked: Vec<(u64, u64)>,
+    wrong: WrongMessages,
+    /// Whether a redo would fail with `other_account`.
+    is_refused: bool,
+}
+
+impl Forecast<'_> {
+    /// Adds an event with the candidate's outputs, which it lacks if the candidate failed.
+    fn add(&mut self, sequence: u64, event: &Event, outputs: Option<&[Output]>) {
+        let Some((kept, made)) = self.records.remove(&sequence) else {
+            return;
+        };
+        let Some(outputs) = outputs else {
+            self.total.failed += 1;
+            return;
+        };
+        let wanted: Option<Vec<_>> = outputs.iter().map(message).collect();
+        let is_known = made.is_complete() && outputs.len() <= limit::DECISIONS_KEPT_MAX;
+        let Some(mut wanted) = wanted.filter(|_| is_known) else {
+            self.total.passed_over += 1;
+            return;
+        };
+        let record = made.messages();
+        delivered::align(&Original::new(event), &record, outputs, &mut wanted);
+        let compared = Comparison {
+            kept: &kept,
+            event,
+            made: &made,
+            difference: Difference::between(&record, &wanted),
+            record,
+            wanted,
+        };
+        self.is_refused |= compared.reaches_other_account(self.catalog, &self.route.topic.name);
+        self.changed
+            .extend(compared.difference.is_change.then_some(sequence));
+        self.parked.extend(made.parked.map(|at| (sequence, at)));
+        self.wrong.add(&self.candidate.name, &compared, |_| true);
+        for at in &compared.difference.missing {
+            self.count(compared.wanted[*at].queue, |queue| queue.sent += 1);
+        }
+    }
+
+    fn count(&mut self, id: QueueId, count: impl FnOnce(&mut QueueForecast)) {
+        if let Some(queue) = self.catalog.queue(id) {
+            count(self.total.queues.entry(queue.name.to_string()).or_default());
+        }
+    }
+}
+
+/// The message that an output would be; `None` if it goes to a topic.
+fn message(output: &Output) -> Option<Message> {
+    let Destination::Queue(queue) = output.to else {
+        return None;
+    };
+    Some(Message {
+        queue,
+        sequence: 0,
+        form: output.content,
+        detail: Detail {
+            delay_ms: output.delay_ms,
+            ..Detail::default()
+        },
+    })
+}
+
+impl Rollout<'_> {
+    /// Continues a forecast with at most `limit` events, from the sequence `from` on.
+    pub(super) async fn begin_forecast<'f>(
+        self,
+        (catalog, route): (&'f Arc<Catalog>, &'f Arc<TopicRoute>),
+        candidate: &'f Arc<Subscription>,
+        total: RedoForecast,
+        (from, limit): (u64, u32),
+    ) -> Result<Forecast<'f>, ServiceError> {
+        let wanted = MadeWanted {
+            topic: route.topic.id,
+            subscription: candidate.id,
+            from,
+            limit,
+        };
+        let made = self.context.read(route.topic.group, Query::Made(wanted));
+        let MadeEvents { events, .. } = made.await??;
+        Ok(Forecast {
+            catalog,
+            route,
+            candidate,
+            total,
+            records: events.into_iter().map(|it| (it.0.sequence, it)).collect(),
+            changed: BTreeSet::new(),
+            parked: Vec::new(),
+            wrong: WrongMessages::default(),
+            is_refused: false,
+        })
+    }
+
+    /// Adds one event that the backtest has compared.
+    pub(super) async fn forecast_event(
+        self,
+        forecast: &mut Forecast<'_>,
+        (kept, event): (&KeptEvent, &Event),
+        compared: &Compared,
+    ) -> Result<(), ServiceError> {
+        if compared.is_taken || !forecast.records.contains_key(&kept.sequence) {
+            forecast.add(kept.sequence, event, compared.outputs.as_deref());
+            return Ok(());
+        }
+        // The filter has changed since it took the event, and a redo does not ask it again.
+        let mut unfiltered = Arc::clone(forecast.candidate);
+        let config = &mut Arc::make_mut(&mut unfiltered).settings.config;
+        (config.filter, config.unmatched) = (None, false);
+        let request = BacktestRequest {
+            catalog: Arc::clone(forecast.catalog),
+            route: Arc::clone(forecast.route),
+            versions: [Arc::clone(&unfiltered), unfiltered],
+            events: Arc::new([event.clone()]),
+            accepted_at: kept.accepted_at,
+            scratch: None,
+        };
+        let compared = self.context.router().backtest(request).await?.pop();
+        let outputs = compared.and_then(|compared| compared.outputs);
+        forecast.add(kept.sequence, event, outputs.as_deref());
+        Ok(())
+    }
+
+    /// Looks up the wrong messages and parked events of the page. `None` if a redo would fail.
+    pub(super) async fn finish_forecast(
+        self,
+        mut forecast: Forecast<'_>,
+        search: &mut Search,
+    ) -> Result<Option<RedoForecast>, ServiceError> {
+        if forecast.is_refused {
+            return Ok(None);
+        }
+        let (group, subscription) = (forecast.route.topic.group, forecast.candidate);
+        for (event, place) in std::mem::take(&mut forecast.parked) {
+            let after = place.checked_sub(1);
+            let next = self
+                .messaging()
+                .parked_page(group, subscription.id, after, 1);
+            if next.await?.iter().any(|parked| parked.sequence == place) {
+                forecast.total.unparked += 1;
+                forecast.changed.insert(event);
+            }
+        }
+        let mut wrong = std::mem::take(&mut forecast.wrong);
+        let place = (&**forecast.catalog, &subscription.name);
+        self.find_waiting(place, &mut wrong, search).await?;
+        for wrong in wrong.all {
+            if let Some((queue, _)) = wrong.waits_at {
+                forecast.count(queue, |queue| queue.recalled += 1);
+                forecast.changed.insert(wrong.event);
+            } else if wrong.message.detail.status.is_uncounted() {
+                forecast.count(wrong.message.queue, |queue| queue.consumed += 1);
+            }
+        }
+        forecast.total.changed += forecast.changed.len() as u64;
+        Ok(Some(forecast.total))
+    }
+}

@@ -1,0 +1,83 @@
+//! Compares the new plan of an event with the record of what was delivered.
+
+use millrace_model::decision::Made;
+use millrace_model::delivered::{self, Difference, Message};
+use millrace_model::output::{Destination, Original, Output};
+use millrace_model::query::KeptEvent;
+use millrace_model::{Event, Plan, limit};
+
+use crate::rollout::wrong_messages::Comparison;
+
+/// Compares a plan with the record, and rewrites its decision so that the state machine finds the
+/// same difference. `None` if the event stays as it is: the plugin failed, or topics are involved.
+///
+/// `suffix` makes the id of a missing message unique, where that is needed. It is `None` at format
+/// 1, where plans are compared as they are.
+pub(super) fn compare<'c>(
+    (kept, made): &'c (KeptEvent, Made),
+    event: &'c Event,
+    plan: &mut Plan,
+    suffix: Option<&str>,
+) -> Option<Comparison<'c>> {
+    let decision = plan.decisions.first()?;
+    let is_planned = plan.parked.is_empty() && plan.rejection.is_none();
+    let is_known = decision.topics.is_empty() && plan.deliveries.len() <= limit::DECISIONS_KEPT_MAX;
+    if !(is_planned && is_known && made.is_complete()) {
+        return None;
+    }
+    let (record, mut wanted) = (made.messages(), decision.planned(&plan.deliveries));
+    if suffix.is_some() {
+        let outputs = outputs(&wanted, &plan.byte_hashes);
+        delivered::align(&Original::new(event), &record, &outputs, &mut wanted);
+    }
+    let mut compared = Comparison {
+        kept,
+        event,
+        made,
+        difference: Difference::between(&record, &wanted),
+        record,
+        wanted,
+    };
+    if let Some(suffix) = suffix {
+        rename_collisions(&mut compared, plan, suffix);
+        plan.decisions[0].set_messages(&compared.wanted);
+    }
+    Some(compared)
+}
+
+fn outputs(messages: &[Message], byte_hashes: &[u64]) -> Vec<Output> {
+    let outputs = messages.iter().enumerate().map(|(at, message)| Output {
+        to: Destination::Queue(message.queue),
+        content: message.form,
+        delay_ms: message.detail.delay_ms,
+        byte_hash: byte_hashes.get(at).copied().unwrap_or(message.form),
+    });
+    outputs.collect()
+}
+
+/// The id of an output depends on its place among the outputs. So a missing message can have the id
+/// of one that stays in the same queue, and a consumer would drop it as a duplicate.
+fn rename_collisions(compared: &mut Comparison<'_>, plan: &mut Plan, suffix: &str) {
+    for at in &compared.difference.missing {
+        let (wanted, delivery) = (&mut compared.wanted[*at], &mut plan.deliveries[*at]);
+        let right = compared.difference.right.iter();
+        let mut right = right.map(|at| &compared.record[*at]);
+        let collides = right.any(|it| {
+            !it.detail.is_format_1
+                && (it.queue, it.detail.piece) == (wanted.queue, wanted.detail.piece)
+        });
+        if !collides {
+            continue;
+        }
+        let message = match delivery.payload.checked_sub(1) {
+            Some(body) => Event::from_stored(plan.bodies[body as usize].clone()).ok(),
+            None => Some(compared.event.clone()),
+        };
+        let Some(mut message) = message else { continue };
+        message.id = format!("{}{suffix}-{}", compared.event.id, at + 1);
+        message.text = None;
+        plan.bodies.push(message.stored());
+        delivery.payload = u32::try_from(plan.bodies.len()).expect("bounded by the deliveries");
+        wanted.detail.piece = u32::MAX;
+    }
+}

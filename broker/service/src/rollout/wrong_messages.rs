@@ -1,0 +1,277 @@
+//! Finds the wrong messages of events in their queues, for redos and their forecasts.
+//!
+//! A topic knows no sequence for a message in another group, and a message gets a new one when it
+//! becomes a dead letter, is redriven or is rewound. Such messages are found by id and content.
+//! Equal messages of one queue are interchangeable.
+
+mod index;
+mod window;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_model::catalog::{Catalog, Queue};
+use millrace_model::command::Located;
+use millrace_model::decision::Made;
+use millrace_model::delivered::{Difference, Message};
+use millrace_model::output::{self, Original, UNTOUCHED};
+use millrace_model::query::{EntryState, KeptEvent, Peeked, States};
+use millrace_model::{Event, Feature, GroupId, Name, QueueId, Timestamp, limit};
+
+use self::index::Indexes;
+use crate::limits::memory::{answer_bytes, cut};
+use crate::messaging::peek::PeekRequest;
+use crate::{Rollout, ServiceError};
+
+/// Messages that are read at once.
+const READ_AT_ONCE: usize = 128;
+
+/// A wrong message.
+#[derive(Clone, Debug)]
+pub(super) struct Wrong {
+    /// The sequence of its event.
+    pub(super) event: u64,
+    pub(super) message: Message,
+    /// When it may have been sent.
+    times: Vec<Timestamp>,
+    /// One of the keys that reading it gives; `None` if a right message would have the same.
+    key: Option<u64>,
+    /// Where it was found waiting.
+    pub(super) waits_at: Option<(QueueId, u64)>,
+    is_leased: bool,
+}
+
+/// The wrong messages of some events, in the order of the events.
+#[derive(Debug, Default)]
+pub(super) struct WrongMessages {
+    pub(super) all: Vec<Wrong>,
+    /// Entries that are accounted for: the records name them, or they were found.
+    claimed: BTreeSet<(QueueId, u64)>,
+}
+
+/// What one redo or backtest has learned about its queues.
+#[derive(Debug, Default)]
+pub(super) struct Search {
+    /// The last message that was found by its time, in each queue.
+    last_found: BTreeMap<QueueId, u64>,
+    indexes: Indexes,
+}
+
+/// The messages of an event, compared with those of a new plan.
+pub(super) struct Comparison<'c> {
+    pub(super) kept: &'c KeptEvent,
+    pub(super) event: &'c Event,
+    pub(super) made: &'c Made,
+    pub(super) record: Vec<Message>,
+    pub(super) wanted: Vec<Message>,
+    pub(super) difference: Difference,
+}
+
+impl Comparison<'_> {
+    pub(super) fn wrong(&self) -> impl Iterator<Item = &Message> {
+        self.difference.wrong.iter().map(|at| &self.record[*at])
+    }
+
+    /// Whether a wrong message is in a queue of another account. That account has let the topic
+    /// send, and no more: nobody here may delete the message, or learn what became of it.
+    pub(super) fn reaches_other_account(&self, catalog: &Catalog, topic: &Name) -> bool {
+        let mut queues = self.wrong().filter_map(|it| catalog.queue(it.queue));
+        queues.any(|queue| queue.name.account() != topic.account())
+    }
+}
+
+impl Wrong {
+    fn is_lost(&self) -> bool {
+        self.waits_at.is_none() && !self.is_leased && self.key.is_some()
+    }
+}
+
+impl WrongMessages {
+    /// Adds those wrong messages of an event that `is_wanted` accepts.
+    pub(super) fn add(
+        &mut self,
+        subscription: &Name,
+        compared: &Comparison<'_>,
+        is_wanted: impl Fn(&Message) -> bool,
+    ) {
+        let original = Original::new(compared.event);
+        let (before, id) = (self.all.len(), &compared.event.id);
+        for message in compared.wrong().filter(|it| is_wanted(it)) {
+            // It may be a surplus copy, or differ in the delay alone.
+            let has_twin = compared.wanted.iter().any(|it| {
+                it.queue == message.queue && original.is_same_content(it.form, message.form)
+            });
+            let key = if message.detail.is_format_1 && message.form != UNTOUCHED {
+                message.form
+            } else {
+                key(subscription, id, original.resolve(message.form))
+            };
+            self.all.push(Wrong {
+                event: compared.kept.sequence,
+                message: *message,
+                times: [&[compared.kept.accepted_at], &compared.made.times[..]].concat(),
+                key: (message.is_current() || !has_twin).then_some(key),
+                waits_at: None,
+                is_leased: false,
+            });
+        }
+        if self.all.len() > before {
+            self.claimed.extend(&compared.made.entries);
+        }
+    }
+
+    /// The messages that were found waiting.
+    pub(super) fn located(&self) -> Vec<Located> {
+        let located = self.all.iter().filter_map(|wrong| {
+            let ((queue, sequence), message) = (wrong.waits_at?, wrong.message);
+            Some(Located {
+                event: wrong.event,
+                recorded: (message.queue, message.sequence, message.form),
+                queue,
+                sequence,
+            })
+        });
+        located.collect()
+    }
+}
+
+/// The wrong messages of one queue while they are searched for.
+struct InQueue<'q> {
+    queue: &'q Queue,
+    subscription: &'q Name,
+    wrong: Vec<&'q mut Wrong>,
+    claimed: &'q mut BTreeSet<(QueueId, u64)>,
+}
+
+impl Rollout<'_> {
+    /// Notes where the wrong messages of a subscription wait. The others are leased, consumed, or
+    /// still on their way to another group.
+    pub(super) async fn find_waiting(
+        self,
+        (catalog, subscription): (&Catalog, &Name),
+        messages: &mut WrongMessages,
+        search: &mut Search,
+    ) -> Result<(), ServiceError> {
+        let mut by_queue = BTreeMap::<QueueId, Vec<&mut Wrong>>::new();
+        for wrong in &mut messages.all {
+            by_queue.entry(wrong.message.queue).or_default().push(wrong);
+        }
+        for (id, wrong) in by_queue {
+            let Some(queue) = catalog.queue(id) else {
+                continue;
+            };
+            let mut own = InQueue {
+                queue,
+                subscription,
+                wrong,
+                claimed: &mut messages.claimed,
+            };
+            self.find_by_sequence(&mut own).await?;
+            let last_found = search.last_found.entry(id).or_default();
+            self.find_by_time(&mut own, last_found).await?;
+            if catalog.has(Feature::DeliveryRecord) {
+                self.find_requeued(catalog, &mut own, &mut search.indexes)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn find_by_sequence(self, own: &mut InQueue<'_>) -> Result<(), ServiceError> {
+        let known = own.wrong.iter().map(|it| it.message.sequence);
+        let known = known.filter(|sequence| *sequence > 0).collect();
+        let states = self.entry_states(own.queue, known).await?;
+        for wrong in &mut own.wrong {
+            match states.get(&wrong.message.sequence) {
+                Some(EntryState::Leased) => wrong.is_leased = true,
+                Some(_) => wrong.waits_at = Some((own.queue.id, wrong.message.sequence)),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The states of those of these entries that the queue has.
+    async fn entry_states(
+        self,
+        queue: &Queue,
+        mut sequences: BTreeSet<u64>,
+    ) -> Result<BTreeMap<u64, EntryState>, ServiceError> {
+        let mut states = BTreeMap::new();
+        while let Some(first) = sequences.first() {
+            let most = sequences.len().min(limit::PAGE_ITEMS_MAX as usize) as u32;
+            let (_, entries) = self.entries(queue, States::ALL, first - 1, most).await?;
+            let Some(last) = entries.last() else { break };
+            let own = entries.iter().filter(|it| sequences.contains(&it.sequence));
+            states.extend(own.map(|entry| (entry.sequence, entry.state)));
+            sequences = sequences.split_off(&(last.sequence + 1));
+        }
+        Ok(states)
+    }
+
+    async fn entries(
+        self,
+        queue: &Queue,
+        states: States,
+        after: u64,
+        limit: u32,
+    ) -> Result<(GroupId, Vec<Peeked>), ServiceError> {
+        let request = PeekRequest {
+            states,
+            after: Some(after),
+            limit,
+        };
+        self.messaging().entries(queue.name.as_str(), request).await
+    }
+
+    /// Reads the first few of these entries, and removes them from the list. Returns the sequence
+    /// of each with its keys: the hash of its bytes, and that of its id and content.
+    async fn read_keys(
+        self,
+        (group, subscription): (GroupId, &Name),
+        entries: &mut Vec<Peeked>,
+    ) -> Result<Vec<(u64, [u64; 2])>, ServiceError> {
+        let places = entries.iter().take(READ_AT_ONCE).map(|it| it.payload);
+        let mut places: Vec<_> = places.collect();
+        cut(&mut places, |place| *place);
+        let read: Vec<_> = entries.drain(..places.len()).collect();
+        let bytes = answer_bytes(places.iter().copied());
+        let _charge = self.context.responses().take(bytes).await?;
+        let texts = self.context.log().payloads(group, places).await?;
+        let keys = read.iter().zip(texts).filter_map(|(entry, text)| {
+            let bytes = output::byte_hash(&text);
+            let event = Event::from_stored(text).ok()?;
+            let content = key(subscription, &event.id, output::content(&event));
+            Some((entry.sequence, [bytes, content]))
+        });
+        let keys = keys.collect();
+        tokio::task::yield_now().await;
+        Ok(keys)
+    }
+}
+
+/// Identifies a message by its content and the id of the event that the subscription made it of.
+fn key(subscription: &Name, id: &str, content: u64) -> u64 {
+    let id = event_id(subscription.as_str(), id);
+    output::byte_hash(&[&content.to_le_bytes()[..], id.as_bytes()].concat())
+}
+
+/// Removes each `#TOPIC/SUBSCRIPTION/PART` that splitting, a replay or a redo appended to an id.
+fn event_id<'i>(subscription: &str, mut id: &'i str) -> &'i str {
+    while let Some((rest, suffix)) = id.rsplit_once('#')
+        && suffix.rsplit('/').nth(1) == Some(subscription)
+    {
+        id = rest;
+    }
+    id
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_suffixes_of_the_subscription_are_removed_from_an_id() {
+        assert_eq!(event_id("s", "order#7#t/s/r2#t/s/3"), "order#7");
+        assert_eq!(event_id("s", "7#t/other/1"), "7#t/other/1");
+    }
+}

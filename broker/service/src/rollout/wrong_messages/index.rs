@@ -1,0 +1,118 @@
+//! Finds messages that got a new sequence: dead letters, and redriven or rewound messages.
+//!
+//! They can be anywhere in their queue. Queues only grow at their end, so each message is read
+//! once per redo and kept in an index.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_model::catalog::{Catalog, Queue};
+use millrace_model::query::{EntryState, States};
+use millrace_model::{QueueId, limit};
+
+use super::InQueue;
+use crate::{Rollout, ServiceError};
+
+/// The indexes of one redo, by the queue that messages were sent to and the one that has them now.
+#[derive(Debug, Default)]
+pub(super) struct Indexes {
+    all: BTreeMap<(QueueId, QueueId), Index>,
+    /// How many messages were examined, and how many bytes were read.
+    messages: usize,
+    bytes: u64,
+}
+
+#[derive(Debug, Default)]
+struct Index {
+    /// The last sequence that was examined.
+    last: u64,
+    /// Each key with the sequence of its message.
+    keys: BTreeSet<(u64, u64)>,
+}
+
+impl Index {
+    fn sequences(&self, key: u64) -> impl Iterator<Item = u64> {
+        let found = self.keys.range((key, 0)..=(key, u64::MAX));
+        found.map(|(_, sequence)| *sequence)
+    }
+}
+
+impl Rollout<'_> {
+    /// Searches the dead-letter queue of a queue, and the queue itself if messages can return.
+    pub(super) async fn find_requeued(
+        self,
+        catalog: &Catalog,
+        own: &mut InQueue<'_>,
+        indexes: &mut Indexes,
+    ) -> Result<(), ServiceError> {
+        let queue = own.queue;
+        let config = &queue.settings.config;
+        let dead = config.dead_letter.as_ref();
+        let dead = dead.and_then(|rule| catalog.queues.get(&rule.queue));
+        if let Some(dead) = dead {
+            self.find_in(dead, own, indexes).await?;
+        }
+        if dead.is_some() || config.rewind_seconds > 0 {
+            self.find_in(queue, own, indexes).await?;
+        }
+        Ok(())
+    }
+
+    async fn find_in(
+        self,
+        queue: &Queue,
+        own: &mut InQueue<'_>,
+        indexes: &mut Indexes,
+    ) -> Result<(), ServiceError> {
+        if !own.wrong.iter().any(|wrong| wrong.is_lost()) {
+            return Ok(());
+        }
+        self.extend_index(queue, own, indexes).await?;
+        let index = &indexes.all[&(own.queue.id, queue.id)];
+        let lost = own.wrong.iter().filter(|wrong| wrong.is_lost());
+        let keys: BTreeSet<u64> = lost.filter_map(|wrong| wrong.key).collect();
+        let candidates = keys.iter().flat_map(|key| index.sequences(*key)).collect();
+        let states = self.entry_states(queue, candidates).await?;
+        let waits = |at: &u64| states.get(at).is_some_and(|it| *it != EntryState::Leased);
+        for wrong in own.wrong.iter_mut().filter(|wrong| wrong.is_lost()) {
+            let sequences = wrong.key.into_iter().flat_map(|key| index.sequences(key));
+            let mut places = sequences.filter(waits).map(|at| (queue.id, at));
+            wrong.waits_at = places.find(|place| own.claimed.insert(*place));
+        }
+        Ok(())
+    }
+
+    /// Adds the messages that came since the last search, within the limits.
+    async fn extend_index(
+        self,
+        queue: &Queue,
+        own: &InQueue<'_>,
+        indexes: &mut Indexes,
+    ) -> Result<(), ServiceError> {
+        let index = indexes.all.entry((own.queue.id, queue.id)).or_default();
+        // A dead-letter queue may serve several queues that got the same event.
+        let source = Some(own.queue.id).filter(|id| *id != queue.id);
+        let mut is_at_end = false;
+        while !is_at_end && indexes.messages < limit::REDO_SEARCH_MESSAGES_MAX {
+            let page = self.entries(queue, States::ALL, index.last, limit::PAGE_ITEMS_MAX);
+            let (group, mut entries) = page.await?;
+            let last = entries.last().map_or(index.last, |entry| entry.sequence);
+            let examined = entries.len();
+            entries.retain(|it| it.dead_letter.as_ref().map(|letter| letter.queue) == source);
+            let bytes: u64 = entries.iter().map(|it| u64::from(it.payload.len)).sum();
+            if indexes.bytes + bytes > limit::REDO_SEARCH_BYTES_MAX {
+                break;
+            }
+            while !entries.is_empty() {
+                let read = self.read_keys((group, own.subscription), &mut entries);
+                for (sequence, keys) in read.await? {
+                    index.keys.extend(keys.map(|key| (key, sequence)));
+                }
+            }
+            index.last = last;
+            indexes.messages += examined;
+            indexes.bytes += bytes;
+            is_at_end = examined < limit::PAGE_ITEMS_MAX as usize;
+        }
+        Ok(())
+    }
+}
