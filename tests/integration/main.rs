@@ -76,6 +76,7 @@ mod scene;
 mod schedules;
 mod secrets;
 mod series;
+mod shipped_plugins;
 mod shown;
 mod sns;
 mod states;

@@ -8,7 +8,6 @@ use std::env;
 use std::fmt::Write as _;
 use std::fs;
 use std::net::TcpListener;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
@@ -105,20 +104,27 @@ fn read(page: &Path) -> String {
     fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()))
 }
 
-/// What a reader starts with: an empty broker, and a directory with the shipped plugins.
-struct Reader {
-    broker: Broker,
+/// What a reader starts with: an empty broker, and an empty directory.
+pub(crate) struct Reader {
+    pub(crate) broker: Broker,
     folder: TempDir,
 }
 
 impl Reader {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
         broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
         broker.restart();
         let folder = tempfile::tempdir().expect("a folder");
-        symlink(repository().join("plugins"), folder.path().join("plugins")).expect("a link");
         Self { broker, folder }
+    }
+
+    /// Runs the example of the README, which needs nothing but the binary.
+    pub(crate) fn follow_readme(&self) {
+        let page = repository().join("README.md");
+        let blocks = blocks(&read(&page));
+        assert!(blocks.iter().any(|block| block.output.is_some()));
+        self.follow(&page, &blocks, false);
     }
 
     /// Runs the blocks of a page and compares their output with what the page shows.

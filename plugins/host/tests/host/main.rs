@@ -12,5 +12,6 @@ mod languages;
 mod notifications;
 mod planning;
 mod random;
+mod slow_compiler;
 mod stateful;
 mod support;
