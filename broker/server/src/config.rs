@@ -48,6 +48,9 @@ const DRAIN_SECONDS_MAX: u64 = 600;
 /// ones.
 const HISTORY_BYTES: usize = 128 * 1024 * 1024;
 
+/// Least and most memory for plugin instances, in bytes. One instance must not be able to fill it.
+const PLUGIN_MEMORY_BYTES: RangeInclusive<usize> = 2 * limit::PLUGIN_MEMORY_BYTES_MAX..=16 << 30;
+
 /// Everything that `millrace serve` can be told. `millrace.example.toml` shows every key with its
 /// default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,6 +149,8 @@ pub(crate) struct Config {
     pub(crate) client_crl: Option<PathBuf>,
     /// Memory for the past of queues and topics, in bytes; 0 remembers nothing.
     pub(crate) history_bytes_max: usize,
+    /// Memory for all plugin instances, running and idle, in bytes.
+    pub(crate) plugin_memory_bytes_max: usize,
     /// Form of the log on standard error.
     pub(crate) log_format: LogFormat,
 }
@@ -228,6 +233,7 @@ impl Default for Config {
             client_ca: None,
             client_crl: None,
             history_bytes_max: HISTORY_BYTES,
+            plugin_memory_bytes_max: millrace_plugin_host::Limits::default().node_memory_bytes_max,
             log_format: LogFormat::Text,
         }
     }
@@ -271,6 +277,8 @@ impl Config {
         let (idle, drain) = (Some(self.idle_timeout_seconds), Some(self.drain_seconds));
         check_range("idle_timeout_seconds", idle, 1..=IDLE_TIMEOUT_SECONDS_MAX)?;
         check_range("drain_seconds", drain, 0..=DRAIN_SECONDS_MAX)?;
+        let memory = Some(self.plugin_memory_bytes_max);
+        check_range("plugin_memory_bytes_max", memory, PLUGIN_MEMORY_BYTES)?;
         let is_wrong = |it: &&String| *it != "*" && !is_origin(it);
         if let Some(wrong) = self.cors_origins.iter().find(is_wrong) {
             return Err(Usage::new(format!(

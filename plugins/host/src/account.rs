@@ -12,7 +12,11 @@ const LIGHT_PER_SECOND: u64 = 1_000_000_000;
 
 /// The fuel budgets of one subscription on this node.
 #[derive(Debug)]
-pub(crate) struct Account(Mutex<Books>);
+pub(crate) struct Account {
+    books: Mutex<Books>,
+    /// Whether the subscription has a cursor, whose plans are throttled as a whole.
+    pub(crate) has_cursor: bool,
+}
 
 #[derive(Debug)]
 struct Books {
@@ -34,10 +38,14 @@ impl Account {
     /// The account of a subscription that may use so many instructions a second.
     pub(crate) fn new(per_second: Option<u64>) -> Self {
         let now = Instant::now();
-        Self(Mutex::new(Books {
+        let books = Mutex::new(Books {
             light: Allowance::new(LIGHT_PER_SECOND, now),
             limited: per_second.map(|it| Allowance::new(it, now)),
-        }))
+        });
+        Self {
+            books,
+            has_cursor: false,
+        }
     }
 
     /// Charges the instructions that a call has used.
@@ -54,15 +62,25 @@ impl Account {
         !self.books().light.debt(Instant::now()).is_zero()
     }
 
+    /// Waits up to `wait_max` until the subscription owes nothing, and returns whether it does not.
+    pub(crate) async fn settle(&self, wait_max: Duration) -> bool {
+        let debt = self.debt();
+        if debt.is_zero() || wait_max.is_zero() {
+            return debt.is_zero();
+        }
+        tokio::time::sleep(debt.min(wait_max)).await;
+        self.debt().is_zero()
+    }
+
     /// How long the next call has to wait until the subscription owes nothing.
-    pub(crate) fn debt(&self) -> Duration {
+    fn debt(&self) -> Duration {
         let mut books = self.books();
         let limited = books.limited.as_mut();
         limited.map_or(Duration::ZERO, |limited| limited.debt(Instant::now()))
     }
 
     fn books(&self) -> MutexGuard<'_, Books> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.books.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,13 +5,13 @@
 //! then give answers that depend on how events happen to be batched. So another instance repeats
 //! some runs in the background, event by event.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
 use millrace_model::{Event, Timestamp};
 
 use crate::binding::{Binding, Verdict};
 use crate::instance::Decision;
-use crate::shared::Shared;
 
 /// This many first runs of a binding are all audited.
 const FIRST_RUNS: u64 = 8;
@@ -21,6 +21,9 @@ const THEN_EVERY: u64 = 1_024;
 
 /// Most events of a run that are repeated.
 const EVENTS_MAX: usize = 64;
+
+/// After this long an audit repeats no further event, once it has repeated two.
+const TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Whether the run with this number, from 0 on, is audited.
 fn is_due(run: u64) -> bool {
@@ -37,7 +40,7 @@ struct Audit {
 
 impl Binding {
     /// Repeats a run of this binding in the background, if an audit is due and no other one is at
-    /// work on this node.
+    /// work for its account.
     pub(crate) fn audit(
         self: &Arc<Self>,
         events: &[&Event],
@@ -47,7 +50,7 @@ impl Binding {
         if self.remembers() || !is_due(self.next_run()) {
             return;
         }
-        let Ok(turn) = Arc::clone(&self.shared.audits).try_acquire_owned() else {
+        let Some(turn) = self.shared.audits.try_take(self.tenant) else {
             return;
         };
         let said = verdicts
@@ -62,10 +65,12 @@ impl Binding {
             accepted_at,
             said: said.take(EVENTS_MAX).collect(),
         };
-        let binding = Arc::clone(self);
+        let (binding, other) = (Arc::downgrade(self), self.for_audit());
         tokio::spawn(async move {
             let _turn = turn;
-            if let Some(event) = audit.differing(&binding.shared, &binding.for_audit()).await {
+            if let Some(event) = audit.differing(&binding, &other).await
+                && let Some(binding) = binding.upgrade()
+            {
                 binding.note_impurity(&event);
             }
         });
@@ -73,10 +78,14 @@ impl Binding {
 }
 
 impl Audit {
-    /// The `id` of an event that gets another answer from `other` when it is alone.
-    async fn differing(self, shared: &Shared, other: &Binding) -> Option<String> {
-        let room = shared.room();
-        for (event, said) in self.events.iter().zip(&self.said) {
+    /// The `id` of an event that gets another answer from `other` when it is alone. It ends
+    /// early when the audited binding is dropped.
+    async fn differing(self, audited: &Weak<Binding>, other: &Binding) -> Option<String> {
+        let (room, began) = (other.shared.room(), Instant::now());
+        for (done, (event, said)) in self.events.iter().zip(&self.said).enumerate() {
+            if audited.strong_count() == 0 || (done >= 2 && began.elapsed() > TIME_MAX) {
+                break;
+            }
             // A failure has been judged by a new instance already.
             let Some(said) = said else { continue };
             let mut verdicts = other.run(&[event], self.accepted_at, &room).await.ok()?;

@@ -1,11 +1,13 @@
 //! [`Binding`]: a plugin version with a configuration, as one subscription uses it.
 
+mod instances;
 mod stateful;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use millrace_lane::Tenant;
 use millrace_model::PluginVersion;
 use millrace_model::event::Event;
 use millrace_model::plugin::Wishes;
@@ -17,11 +19,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::account::Account;
 use crate::batching::Batching;
 use crate::configured::Configured;
-use crate::contract::{Problem, Setup};
+use crate::contract::Problem;
 use crate::failure::{CallError, Failure};
 use crate::instance::Decision;
 use crate::isolation::Isolation;
-use crate::jobs::CompileError;
 use crate::log_ring::Source;
 use crate::log_writer::LogWriter;
 use crate::owner::Owner;
@@ -83,6 +84,10 @@ pub(crate) struct Binding {
     runs: AtomicU64,
     /// The fuel account of the subscription.
     account: Arc<Account>,
+    /// Whose share of the slow lane and of the memory budget it uses.
+    pub(crate) tenant: Tenant,
+    /// The memory that a new instance reserves, in bytes: what earlier ones needed.
+    memory_bytes: AtomicUsize,
     /// Whether a run waits for fuel. Only the first stage of a pipeline does: a later one that gave
     /// up would waste the work of those before it, on every attempt.
     pub(crate) waits_for_fuel: bool,
@@ -94,6 +99,8 @@ enum NotReady {
     Failed(Failure),
     /// The node is at fault: no plan can be made now.
     Now(PlanError),
+    /// The memory budget stopped an instance that needed this many bytes.
+    Starved(usize),
 }
 
 impl Binding {
@@ -113,6 +120,9 @@ impl Binding {
             None => Arc::default(),
         };
         let account = owner.as_ref().map(|owner| Arc::clone(&owner.account));
+        let account = account.unwrap_or_else(|| Arc::new(Account::new(None)));
+        // The plugins of a subscription share its fuel account.
+        let tenant = Tenant::of(&version.name, Arc::as_ptr(&account).addr() as u64);
         let source = Source {
             plugin: plugin.clone(),
             subscription: owner.map(|owner| (owner.topic, owner.subscription)),
@@ -128,7 +138,9 @@ impl Binding {
             remembers: AtomicBool::new(false),
             batch_events: AtomicUsize::new(limits.batch_events_max),
             runs: AtomicU64::new(0),
-            account: account.unwrap_or_else(|| Arc::new(Account::new(None))),
+            account,
+            tenant,
+            memory_bytes: AtomicUsize::new(0),
             waits_for_fuel: true,
             shared: Arc::clone(shared),
             plugin,
@@ -157,17 +169,18 @@ impl Binding {
         let _turn = self.turn().await?;
         self.settle().await?;
         let mut verdicts = Vec::with_capacity(events.len());
-        match self
-            .run_in_turn(events, accepted_at, room, &mut verdicts)
-            .await
-        {
-            Ok(()) => {}
-            // The plugin cannot be started: all remaining events get this failure.
-            Err(NotReady::Failed(failure)) => {
-                let left = events.len() - verdicts.len();
-                fail_all(room, left, (&failure, 0), &mut verdicts)?;
+        let mut restarts = 0;
+        let ran = loop {
+            let attempt = self.run_in_turn(events, accepted_at, room, &mut verdicts);
+            let attempt = attempt.await;
+            if !self.restarts(&attempt, &mut restarts) {
+                break attempt;
             }
-            Err(NotReady::Now(error)) => return Err(error),
+        };
+        if let Err(not_ready) = ran {
+            // The plugin cannot be started: all remaining events get this failure.
+            let (failure, left) = (self.failure(not_ready)?, events.len() - verdicts.len());
+            fail_all(room, left, (&failure, 0), &mut verdicts)?;
         }
         self.try_again(events, accepted_at, room, &mut verdicts)
             .await?;
@@ -183,10 +196,7 @@ impl Binding {
         room: &Room<'_>,
         verdicts: &mut Vec<Verdict>,
     ) -> Result<(), NotReady> {
-        let mut instance = match self.shared.idle.take(self.number) {
-            Some(idle) => idle,
-            None => self.fresh().await?,
-        };
+        let mut instance = self.instance().await?;
         let mut batching = Batching::new(&self.shared.sandbox.limits, &self.batch_events);
         while verdicts.len() < events.len() {
             let rest = &events[verdicts.len()..];
@@ -201,7 +211,7 @@ impl Binding {
                 .await?;
             if instance.drew_unseeded() {
                 self.is_impure.store(true, Ordering::Relaxed);
-                instance = self.fresh().await?;
+                instance = self.renew(instance).await?;
                 continue;
             }
             let is_spent = result.is_err() || self.remembers() || instance.retains_random();
@@ -227,11 +237,11 @@ impl Binding {
                 if verdicts.len() == events.len() {
                     return Ok(());
                 }
-                instance = self.fresh().await?;
+                instance = self.renew(instance).await?;
             }
         }
         if instance.keeps() && !self.remembers() {
-            self.shared.idle.put(self.number, instance);
+            self.keep(instance);
         }
         Ok(())
     }
@@ -247,25 +257,39 @@ impl Binding {
         verdicts: &mut [Verdict],
     ) -> Result<(), PlanError> {
         let mut isolation = Isolation::new(self.shared.sandbox.limits.isolation_time_max);
+        let mut restarts = 0;
         for (event, verdict) in events.iter().zip(verdicts) {
             let may_succeed = matches!(&verdict.said, Err(failure) if failure.may_succeed);
             if !may_succeed || !isolation.goes_on() {
                 continue;
             }
-            // Without an instance, or without an answer, what the plugin said the first time holds.
-            let Ok(mut instance) = self.fresh().await else {
-                return Ok(());
+            let again = loop {
+                let attempt = self.call_alone(event, accepted_at, &mut isolation).await;
+                if !self.restarts(&attempt, &mut restarts) {
+                    break attempt;
+                }
             };
-            let again = self.call(&mut instance, &[event], accepted_at).await;
-            self.stats.tried_again();
-            isolation.spend(instance.ran());
             match again {
                 Ok(Ok(mut results)) => *verdict = kept(room, results.swap_remove(0))?,
                 Ok(Err(failure)) => verdict.said = Err(failure),
-                Err(_) => return Ok(()),
+                // If the plugin cannot be started, what it said the first time holds.
+                Err(not_ready) => return self.failure(not_ready).map(drop),
             }
         }
         Ok(())
+    }
+
+    async fn call_alone(
+        &self,
+        event: &Event,
+        accepted_at: Timestamp,
+        isolation: &mut Isolation,
+    ) -> Result<Result<Vec<Verdict>, Failure>, NotReady> {
+        let mut instance = self.fresh().await?;
+        let result = self.call(&mut instance, &[event], accepted_at).await?;
+        self.stats.tried_again();
+        isolation.spend(instance.ran());
+        Ok(result)
     }
 
     /// Instantiates and configures once, as a run would.
@@ -280,10 +304,13 @@ impl Binding {
             .try_acquire()
             .map_err(|_| PlanError::Overloaded)?;
         let _turn = self.turn().await?;
-        match self.configured().await {
-            Ok(answer) => Ok(Ok(answer.map(|configured| configured.wishes()))),
-            Err(NotReady::Failed(failure)) => Ok(Err(failure)),
-            Err(NotReady::Now(error)) => Err(error),
+        let mut restarts = 0;
+        loop {
+            match self.configured().await {
+                attempt if self.restarts(&attempt, &mut restarts) => {}
+                Ok(answer) => return Ok(Ok(answer.map(|configured| configured.wishes()))),
+                Err(not_ready) => return self.failure(not_ready).map(Err),
+            }
         }
     }
 
@@ -295,7 +322,7 @@ impl Binding {
         accepted_at: Timestamp,
     ) -> Result<Result<Vec<Verdict>, Failure>, NotReady> {
         if self.account.is_heavy() {
-            instance.begin_slowly(self.shared.sandbox.slow_place().await);
+            instance.begin_slowly(self.shared.sandbox.slow_place(self.tenant).await);
         }
         let began = Instant::now();
         let draws = self.is_impure() || self.is_stateful();
@@ -316,22 +343,18 @@ impl Binding {
                 Ok(Ok(verdicts.collect()))
             }
             Err(CallError::Failed(failure)) => Ok(Err(failure)),
-            Err(CallError::Busy) => Err(NotReady::Now(PlanError::Overloaded)),
+            Err(error) => Err(error.into()),
         }
     }
 
     /// Waits until the subscription has used no more instructions than it may.
     async fn settle(&self) -> Result<(), PlanError> {
-        let debt = self.account.debt();
-        if debt.is_zero() || !self.waits_for_fuel {
-            return Ok(());
-        }
+        let waits = self.waits_for_fuel && !self.account.has_cursor;
         let most = self.shared.sandbox.limits.binding_wait_max;
-        tokio::time::sleep(debt.min(most)).await;
-        match self.account.debt().is_zero() {
-            true => Ok(()),
-            false => Err(PlanError::FuelSpent(self.plugin.clone())),
+        if waits && !self.account.settle(most).await {
+            return Err(PlanError::FuelSpent(self.plugin.clone()));
         }
+        Ok(())
     }
 
     /// The counters of this plugin version for its subscription.
@@ -398,40 +421,6 @@ impl Binding {
             .ok_or(PlanError::Overloaded)
     }
 
-    /// A new instance, configured.
-    async fn fresh(&self) -> Result<Configured, NotReady> {
-        self.configured().await?.map_err(|problems| {
-            let first = problems.first().map_or_else(String::new, |one| {
-                format!("{}: {}", one.pointer, one.message)
-            });
-            let detail = format!("the plugin rejected its configuration: {first}");
-            NotReady::Failed(Failure::new("plugin_refuses_configuration", detail))
-        })
-    }
-
-    async fn configured(&self) -> Result<Result<Configured, Vec<Problem>>, NotReady> {
-        let version = &self.version;
-        let compiled = self
-            .shared
-            .compiler
-            .load(&version.digest, version.bytes)
-            .await
-            .map_err(|error| {
-                NotReady::Now(match error {
-                    CompileError::Overloaded => PlanError::Overloaded,
-                    CompileError::Invalid(why) | CompileError::Unavailable(why) => {
-                        PlanError::Unavailable(format!("{}: {why}", self.plugin))
-                    }
-                })
-            })?;
-        let instance = self.shared.instance(&compiled, &self.log).await?;
-        let setup = Setup {
-            config: &self.config,
-            destinations: &self.destinations,
-        };
-        Ok(Configured::new(instance, setup).await?)
-    }
-
     fn count(&self, verdicts: &[Verdict]) {
         let remembers = self.remembers();
         for verdict in verdicts {
@@ -488,6 +477,7 @@ impl From<CallError> for NotReady {
         match error {
             CallError::Failed(failure) => Self::Failed(failure),
             CallError::Busy => Self::Now(PlanError::Overloaded),
+            CallError::Starved(bytes) => Self::Starved(bytes),
         }
     }
 }

@@ -4,12 +4,11 @@
 //! Fuel is comparable only for equal batches, since each call has a fixed cost. So the other
 //! version gets the events of one run together.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
+use millrace_lane::Tenant;
 use millrace_model::Event;
-use millrace_model::job::DutyCycle;
-use millrace_model::score::{DeploymentId, Score, Tally};
-use tokio::time::Instant;
+use millrace_model::score::{DeploymentId, Guard, Score, Tally};
 
 use crate::binding::Verdict;
 use crate::chain::Chain;
@@ -17,11 +16,21 @@ use crate::contract::{AttributeEdit, Output, Payload};
 use crate::edit;
 use crate::instance::Decision;
 use crate::outputs::OutputCheck;
-use crate::score::Counted;
-use crate::shared::Shared;
+use crate::score::{Counted, Pending};
+use crate::side_lane::Backlog;
 
-/// The two versions of a deployment.
+/// Most events that are compared in one step, so that the failures of a slow version show early.
+/// A multiple of the events of a call, which keeps the batches of both versions equal.
+const STEP_EVENTS: usize = 128;
+
+/// The two versions of a deployment. Dropping it ends the work in the background.
 pub(crate) struct Comparison {
+    judge: Arc<Judge>,
+    backlog: Backlog,
+}
+
+/// The part of a [`Comparison`] that its background tasks share.
+struct Judge {
     /// The version that runs second, only for comparison.
     other: Arc<Chain>,
     /// Whether `other` is the new version, which is then a shadow and decides no events.
@@ -33,7 +42,7 @@ pub(crate) struct Comparison {
 struct Decided {
     events: Vec<Event>,
     verdicts: Vec<Verdict>,
-    check: OutputCheck,
+    check: Arc<OutputCheck>,
 }
 
 impl Comparison {
@@ -42,69 +51,100 @@ impl Comparison {
         deployment: DeploymentId,
         (present, new): (&Arc<Chain>, &Arc<Chain>),
         is_shadow: bool,
+        guard: &Guard,
     ) -> Self {
-        Self {
-            score: new.shared.scores.of(deployment),
+        let shared = &new.shared;
+        let stage = new.stage(0).or_else(|| present.stage(0));
+        let tenant = Tenant {
+            key: deployment.subscription.0.into(),
+            ..stage.map(|stage| stage.tenant).unwrap_or_default()
+        };
+        let judge = Judge {
+            score: shared.scores.of(deployment, guard),
             other: match is_shadow {
                 true => Arc::clone(new),
                 // The log and metrics of the present version cover only the events that it decides.
                 false => Arc::new(present.for_audit()),
             },
             is_shadow,
+        };
+        Self {
+            judge: Arc::new(judge),
+            backlog: shared.side_lane.backlog(tenant),
         }
     }
 
     /// Whether the present version decides about the events that are compared.
     pub(crate) fn is_shadow(&self) -> bool {
-        self.is_shadow
+        self.judge.is_shadow
     }
 
     /// The version that runs only for comparison.
     pub(crate) fn other(&self) -> &Chain {
-        &self.other
+        &self.judge.other
     }
 
-    /// Runs the other version on these events in the background, if the side lane has room.
+    /// Runs the other version in the background, on as many of these events as the backlog takes.
     /// `decider` is the version that has decided.
     pub(crate) fn add(
-        self: &Arc<Self>,
+        &self,
         decider: &Arc<Chain>,
         events: &[&Event],
         verdicts: &[Verdict],
         check: OutputCheck,
     ) {
-        let Some(room) = self.other.shared.side_lane.take(events) else {
-            return self.count(|score| score.skipped += events.len() as u64);
-        };
-        let decided = Decided {
-            events: events.iter().map(|event| (*event).clone()).collect(),
-            verdicts: verdicts.to_vec(),
-            check,
-        };
-        let (comparison, decider) = (Arc::clone(self), Arc::clone(decider));
-        tokio::spawn(async move {
-            comparison.run(&decider, decided).await;
-            drop(room);
-        });
-    }
-
-    async fn run(&self, decider: &Chain, decided: Decided) {
-        let shared: &Shared = &self.other.shared;
-        let Ok(_turn) = shared.side_lane.turn.acquire().await else {
-            return;
-        };
-        let began = Instant::now();
-        let events: Vec<&Event> = decided.events.iter().collect();
-        let room = shared.room();
-        let run = self.other.run(&events, decided.check.accepted_at, &room);
-        match run.await {
-            Ok(verdicts) => self.judge(decider, &decided, &verdicts).await,
-            Err(_) => self.count(|score| score.skipped += events.len() as u64),
+        let (check, score) = (Arc::new(check), &self.judge.score);
+        for (events, verdicts) in events.chunks(STEP_EVENTS).zip(verdicts.chunks(STEP_EVENTS)) {
+            let reservation = self.backlog.reserve(events);
+            let taken = reservation.as_ref().map_or(0, |it| it.events);
+            score.count(|score| score.skipped += (events.len() - taken) as u64);
+            let Some(reservation) = reservation else {
+                continue;
+            };
+            let decided = Decided {
+                events: events[..taken].iter().copied().cloned().collect(),
+                verdicts: verdicts[..taken].to_vec(),
+                check: Arc::clone(&check),
+            };
+            let failed = decided.verdicts.iter().filter(|it| it.said.is_err());
+            let failures = if self.is_shadow() { 0 } else { failed.count() };
+            let pending = score.pending(taken as u64, failures as u64);
+            // Whether both versions fail decides how the failures that wait are counted.
+            let is_urgent = pending.has_first_failure;
+            let run = Arc::clone(&self.judge).run(Arc::clone(decider), decided, pending);
+            self.backlog.spawn(reservation, is_urgent, run);
         }
-        tokio::time::sleep(DutyCycle::BACKGROUND.pause_after(began.elapsed())).await;
     }
 
-    async fn judge(&self, decider: &Chain, decided: &Decided, others: &[Verdict]) {
+    /// Counts an event that the caller gave to both versions. `other` is `None` if that version
+    /// could not run.
+    pub(crate) fn count_both(
+        &self,
+        event: &Event,
+        (decided, other): (&Verdict, Option<&Verdict>),
+        check: &OutputCheck,
+    ) {
+        let (mut run, judge) = (Score::default(), &self.judge);
+        match other {
+            Some(new) if judge.is_shadow => judge.compare(&mut run, event, (decided, new), check),
+            Some(present) => judge.compare(&mut run, event, (present, decided), check),
+            None => run.skipped = 1,
+        }
+        judge.score.count(|score| score.add(&run));
+    }
+}
+
+impl Judge {
+    async fn run(self: Arc<Self>, decider: Arc<Chain>, decided: Decided, pending: Pending) {
+        let events: Vec<&Event> = decided.events.iter().collect();
+        let room = self.other.shared.room();
+        let run = self.other.run(&events, decided.check.accepted_at, &room);
+        if let Ok(verdicts) = run.await {
+            pending.end(&self.judge(&decider, &decided, &verdicts).await);
+        }
+    }
+
+    async fn judge(&self, decider: &Chain, decided: &Decided, others: &[Verdict]) -> Score {
         let mut run = Score::default();
         for ((event, own), other) in decided.events.iter().zip(&decided.verdicts).zip(others) {
             let both = if self.is_shadow {
@@ -125,24 +165,7 @@ impl Comparison {
             decider
         };
         run.is_impure = new.remembers();
-        self.count(|score| score.add(&run));
-    }
-
-    /// Counts an event that the caller gave to both versions. `other` is `None` if that version
-    /// could not run.
-    pub(crate) fn count_both(
-        &self,
-        event: &Event,
-        (decided, other): (&Verdict, Option<&Verdict>),
-        check: &OutputCheck,
-    ) {
-        let mut run = Score::default();
-        match other {
-            Some(new) if self.is_shadow => self.compare(&mut run, event, (decided, new), check),
-            Some(present) => self.compare(&mut run, event, (present, decided), check),
-            None => run.skipped = 1,
-        }
-        self.count(|score| score.add(&run));
+        run
     }
 
     /// Adds one event to a score. A decision that cannot be carried out counts as a failure, and
@@ -162,10 +185,6 @@ impl Comparison {
             .is_some_and(|(from, to)| !is_same(from, to, names));
         score.events += 1;
         score.drifted += u64::from(drifts);
-    }
-
-    fn count(&self, count: impl FnOnce(&mut Score)) {
-        count(&mut self.score.lock().unwrap_or_else(PoisonError::into_inner));
     }
 }
 

@@ -11,6 +11,7 @@ use millrace_model::plugin::Wishes;
 use millrace_model::state::{Entry, Value};
 use millrace_model::time::Timestamp;
 
+use crate::budget::Claim;
 use crate::contract;
 use crate::failure::{CallError, Failure};
 use crate::instance::{Decision, Instance};
@@ -85,6 +86,21 @@ impl Configured {
     /// Lets the next call run on a place of the slow lane from the start.
     pub(crate) fn begin_slowly(&mut self, place: Permit) {
         self.instance.begin_slowly(place);
+    }
+
+    /// Bytes of linear memory.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.instance.memory_bytes()
+    }
+
+    /// Counts its memory as idle.
+    pub(crate) fn suspend(&mut self) {
+        self.instance.suspend();
+    }
+
+    /// The idle instance, ready to run. It is dropped if the budget does not allow that.
+    pub(crate) fn resume(mut self, claim: Claim) -> Option<Self> {
+        self.instance.resume(claim).then_some(self)
     }
 
     /// Whether it may be kept for later batches.

@@ -37,6 +37,8 @@ pub(crate) enum CallError {
     Failed(Failure),
     /// Every instance of the pool is in use, or the state of the plugin has changed meanwhile.
     Busy,
+    /// The node's budget did not let the memory grow to this many bytes. The instance is spent.
+    Starved(usize),
 }
 
 impl Failure {

@@ -9,6 +9,7 @@ use millrace_model::{Event, Timestamp};
 use wasmtime::component::WasmStr;
 use wasmtime::{ResourceLimiter, StoreContextMut, UpdateDeadline};
 
+use crate::budget::Lease;
 use crate::clock::FIRST_SLICE;
 use crate::contract;
 use crate::limits::Limits;
@@ -37,6 +38,9 @@ pub(crate) struct Guest {
     skipped_pages: u32,
     memory_bytes: usize,
     memory_refused: bool,
+    lease: Lease,
+    /// The size to which the node's budget did not let the memory grow.
+    starved_at: Option<usize>,
     lines_left: u32,
     lines_lost: u32,
     /// Bytes of log that are still decoded in this call.
@@ -64,7 +68,12 @@ impl std::error::Error for TimedOut {}
 
 impl Guest {
     /// A guest that may do nothing yet: [`Guest::begin`] comes first.
-    pub(crate) fn new(limits: Arc<Limits>, lane: SlowLane, log: Arc<LogWriter>) -> Self {
+    pub(crate) fn new(
+        limits: Arc<Limits>,
+        lane: SlowLane,
+        log: Arc<LogWriter>,
+        lease: Lease,
+    ) -> Self {
         Self {
             limits,
             lane,
@@ -77,6 +86,8 @@ impl Guest {
             skipped_pages: 0,
             memory_bytes: 0,
             memory_refused: false,
+            lease,
+            starved_at: None,
             lines_left: 0,
             lines_lost: 0,
             log_bytes_left: 0,
@@ -167,6 +178,16 @@ impl Guest {
         self.memory_bytes
     }
 
+    /// The instance's part of the node's memory budget.
+    pub(crate) fn lease(&mut self) -> &mut Lease {
+        &mut self.lease
+    }
+
+    /// The bytes that the guest needed when the node's budget stopped it.
+    pub(crate) fn starved_at(&self) -> Option<usize> {
+        self.starved_at
+    }
+
     /// Whether the guest asked for more memory than it may have.
     pub(crate) fn memory_refused(&self) -> bool {
         self.memory_refused
@@ -220,10 +241,12 @@ impl Guest {
         if guest.ran > guest.time_max {
             return Err(wasmtime::Error::new(TimedOut));
         }
-        Ok(UpdateDeadline::YieldCustom(
-            1,
-            Box::pin(guest.lane.clone().take(guest.place.clone())),
-        ))
+        Ok(UpdateDeadline::YieldCustom(1, Box::pin(guest.next_slice())))
+    }
+
+    fn next_slice(&self) -> impl Future<Output = ()> + Send + use<> {
+        let lane = self.lane.clone();
+        lane.take(self.lease.tenant(), self.place.clone())
     }
 
     /// A scan has skipped a page of expired values. The future yields the thread, and waits for a
@@ -240,7 +263,7 @@ impl Guest {
         if self.skipped_pages > SKIPPED_PAGES_MAX {
             return Err(wasmtime::Error::new(TimedOut));
         }
-        Ok(self.lane.clone().take(self.place.clone()))
+        Ok(self.next_slice())
     }
 
     /// The host side of `log.write`.
@@ -293,6 +316,11 @@ impl ResourceLimiter for Guest {
         if total > self.limits.memory_bytes_max {
             self.memory_refused = true;
             return Ok(false);
+        }
+        if !self.lease.grow_to(total) {
+            // A trap, which the guest cannot catch: its result must not depend on the node's load.
+            self.starved_at = Some(total);
+            return Err(wasmtime::Error::msg("the memory budget is spent"));
         }
         self.memory_bytes = total;
         Ok(true)

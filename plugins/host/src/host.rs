@@ -1,6 +1,7 @@
 //! [`Host`]: the sandbox as the rest of the broker sees it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use millrace_model::catalog::Catalog;
@@ -41,6 +42,8 @@ pub struct Host {
     shared: Arc<Shared>,
     routes: Routes,
     prepared: Prepared,
+    /// The catalog revision of the last cleanup.
+    cleaned_at: AtomicU64,
 }
 
 impl Host {
@@ -67,6 +70,7 @@ impl Host {
             shared: Arc::new(Shared::new(sandbox, compiler, scores)),
             routes: Routes::default(),
             prepared: Prepared::default(),
+            cleaned_at: AtomicU64::new(0),
         })
     }
 
@@ -87,6 +91,18 @@ impl Host {
         Box::pin(self.prepared.prepare(compiler, catalog, is_whole))
     }
 
+    /// Drops the instances that have been idle too long, and ends the background work of the
+    /// deployments and subscriptions that `catalog` does not have. Call this periodically.
+    pub fn clean_up<'h>(&'h self, catalog: &'h Arc<Catalog>) -> BoxFuture<'h, ()> {
+        Box::pin(async move {
+            let (shared, revision) = (&self.shared, catalog.revision.0);
+            shared.idle.expire(shared.sandbox.limits.idle_time_max);
+            if self.cleaned_at.swap(revision, Ordering::Relaxed) != revision {
+                self.routes.refresh(shared, catalog).await;
+            }
+        })
+    }
+
     async fn inspect_component(&self, component: Bytes) -> Result<Inspection, InvalidComponent> {
         let limit = self.shared.sandbox.limits.component_bytes_max as u64;
         let bytes = component.len() as u64;
@@ -96,7 +112,7 @@ impl Host {
         let digest = compiled::digest(&component);
         let compiler = &self.shared.compiler;
         let (shape, compiled) = compiler.upload(&digest, component).await.map_err(refused)?;
-        let inspected = inspect(&self.shared.sandbox, shape, &compiled, digest.clone()).await;
+        let inspected = inspect(&self.shared, shape, &compiled, digest.clone()).await;
         inspected.map_err(|error| match error {
             InspectError::Busy => InvalidComponent::Overloaded,
             InspectError::Invalid(why) => {

@@ -1,6 +1,7 @@
 //! [`Idle`]: configured instances that wait for the next batch of their binding.
 
 use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use lru::LruCache;
 
@@ -14,8 +15,8 @@ pub(crate) struct Idle {
 }
 
 struct Shelves {
-    /// In the order in which bindings last put an instance back.
-    of: LruCache<u64, Vec<Configured>>,
+    /// In the order in which bindings last put an instance back, each with the time of that.
+    of: LruCache<u64, Vec<(Configured, Instant)>>,
     count: usize,
 }
 
@@ -42,7 +43,7 @@ impl Idle {
         let mut shelves = self.shelves.lock().unwrap_or_else(PoisonError::into_inner);
         let instance = shelves.of.peek_mut(&binding)?.pop();
         shelves.count -= usize::from(instance.is_some());
-        instance
+        instance.map(|(instance, _)| instance)
     }
 
     /// Keeps an instance. When there is no room, one of the binding that was idle longest goes.
@@ -69,7 +70,20 @@ impl Idle {
         };
     }
 
-    /// Drops one idle instance, if there is one: somebody needs its place in the pool.
+    /// Drops the instances that have been idle for `time` or longer.
+    pub(crate) fn expire(&self, time: Duration) {
+        let mut expired = Vec::new();
+        let mut shelves = self.shelves.lock().unwrap_or_else(PoisonError::into_inner);
+        shelves.of.retain(|_, shelf| {
+            let old = shelf.partition_point(|(_, since)| since.elapsed() >= time);
+            expired.extend(shelf.drain(..old));
+            !shelf.is_empty()
+        });
+        shelves.count -= expired.len();
+        drop(shelves);
+    }
+
+    /// Drops one idle instance, if there is one: its memory or its place in the pool is needed.
     pub(crate) fn make_room(&self) -> bool {
         let evicted = self
             .shelves
@@ -81,14 +95,17 @@ impl Idle {
 }
 
 impl Shelves {
-    fn put(&mut self, binding: u64, instance: Configured) {
+    fn put(&mut self, binding: u64, mut instance: Configured) {
+        // Under the lock, so that a waiter whom this wakes can evict the instance.
+        instance.suspend();
         self.count += 1;
-        self.of.get_or_insert_mut(binding, Vec::new).push(instance);
+        let shelf = self.of.get_or_insert_mut(binding, Vec::new);
+        shelf.push((instance, Instant::now()));
     }
 
     fn evict(&mut self) -> Option<Configured> {
         let evicted = self.of.iter_mut().rev().find_map(|(_, shelf)| shelf.pop());
         self.count -= usize::from(evicted.is_some());
-        evicted
+        evicted.map(|(instance, _)| instance)
     }
 }

@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
+use millrace_lane::Tenant;
 use millrace_model::Name;
 use millrace_model::document::{self, JsonDocument};
 use millrace_model::limit::DESTINATIONS_MAX;
 use millrace_model::plugin::{Description, PluginDestination, is_version};
 use millrace_model::router::Inspection;
 
+use crate::budget::Claim;
 use crate::compiled::Compiled;
 use crate::contract;
 use crate::failure::CallError;
-use crate::instance::Instance;
 use crate::log_ring::Source;
 use crate::log_writer::LogWriter;
-use crate::sandbox::Sandbox;
 use crate::shape::Shape;
+use crate::shared::Shared;
 
 /// Largest JSON Schema of a configuration, in bytes.
 const SCHEMA_BYTES_MAX: usize = 64 << 10;
@@ -34,7 +35,7 @@ pub(crate) enum InspectError {
 
 /// Runs `describe` in an instance of its own and checks the answer.
 pub(crate) async fn inspect(
-    sandbox: &Arc<Sandbox>,
+    shared: &Shared,
     shape: Shape,
     compiled: &Compiled,
     digest: String,
@@ -44,12 +45,13 @@ pub(crate) async fn inspect(
             plugin: "inspection".to_owned(),
             subscription: None,
         };
-        let log = Arc::new(LogWriter::new(&sandbox.log, source, Arc::default()));
-        let mut instance = Instance::start(sandbox, compiled, log).await?;
+        let log = Arc::new(LogWriter::new(&shared.sandbox.log, source, Arc::default()));
+        let started = shared.instance(compiled, &log, (Tenant::default(), 0, Claim::First));
+        let mut instance = started.await?.ok_or(CallError::Busy)?;
         instance.describe().await
     };
     let said = described.await.map_err(|error| match error {
-        CallError::Busy => InspectError::Busy,
+        CallError::Busy | CallError::Starved(_) => InspectError::Busy,
         CallError::Failed(failure) => {
             InspectError::Invalid(format!("its describe function failed: {}", failure.detail))
         }

@@ -10,6 +10,7 @@ use millrace_model::{Event as CloudEvent, Timestamp};
 use wasmtime::Store;
 use wasmtime::component::{self, ComponentNamedList, Func, Lift, Lower};
 
+use crate::budget::{Claim, Lease};
 use crate::clock::FIRST_SLICE_TICKS;
 use crate::compiled::Compiled;
 use crate::contract::{
@@ -111,8 +112,9 @@ impl Instance {
         sandbox: &Arc<Sandbox>,
         compiled: &Compiled,
         log: Arc<LogWriter>,
+        lease: Lease,
     ) -> Result<Self, CallError> {
-        let mut store = sandbox.store(log);
+        let mut store = sandbox.store(log, lease);
         let started = {
             let _running = sandbox.clock.run();
             allow(
@@ -272,6 +274,22 @@ impl Instance {
         self.sandbox.limits.fuel_max.saturating_sub(left)
     }
 
+    /// Bytes of linear memory.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.store.data().memory_bytes()
+    }
+
+    /// Counts its memory as idle.
+    pub(crate) fn suspend(&mut self) {
+        let bytes = self.memory_bytes();
+        self.store.data_mut().lease().suspend(bytes);
+    }
+
+    /// Counts its memory as running again, if the budget allows that.
+    pub(crate) fn resume(&mut self, claim: Claim) -> bool {
+        self.store.data_mut().lease().resume(claim)
+    }
+
     /// Whether it may be kept for later batches: not too old, and not grown large.
     pub(crate) fn keeps(&self) -> bool {
         let limits = &self.sandbox.limits;
@@ -303,6 +321,9 @@ impl Instance {
 }
 
 fn failed(error: &wasmtime::Error, guest: &Guest) -> CallError {
+    if let Some(bytes) = guest.starved_at() {
+        return CallError::Starved(bytes);
+    }
     CallError::sort(error, guest.memory_refused()).after(guest.said())
 }
 

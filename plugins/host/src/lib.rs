@@ -15,8 +15,9 @@
 //! in slices of a millisecond, after which it yields the thread and goes on in a slow lane half as
 //! wide as the machine (`clock`, `slow_lane`), bytes that it returns, lines that it logs, calls
 //! that run or wait for each binding (`binding`), instances and compiled components over all
-//! (`idle`, `compiler`). After a failed call its instance is dropped, and the events run again in
-//! smaller calls until they pass or the bad event is alone (`batching`).
+//! (`idle`, `compiler`), the memory of all instances (`budget`). After a failed call its instance
+//! is dropped, and the events run again in smaller calls until they pass or the bad event is alone
+//! (`batching`).
 //!
 //! The fuel of each subscription is counted (`account`), and a heavy user runs in the slow lane at
 //! once. While a version is tried, the other one runs on the same events in the background
@@ -44,6 +45,7 @@ mod audit;
 mod backtest;
 mod batching;
 mod binding;
+mod budget;
 mod cache;
 mod cgroup;
 mod chain;
@@ -98,6 +100,7 @@ mod slow_lane;
 mod stats;
 mod tally;
 mod targets;
+mod throttle;
 mod trial;
 mod wasi;
 

@@ -11,6 +11,10 @@ pub struct Limits {
     pub component_bytes_max: usize,
     /// Memory of one instance, over all its linear memories, in bytes.
     pub memory_bytes_max: usize,
+    /// Memory of all instances, running and idle, in bytes. At least twice `memory_bytes_max`.
+    pub node_memory_bytes_max: usize,
+    /// How long a run waits for this memory before it is refused as overloaded.
+    pub memory_wait_max: Duration,
     /// Elements of one table. Components made from JavaScript need some 7,700.
     pub table_elements_max: usize,
     /// Core instances within one component instance. Components made from Python have some 110 of
@@ -51,6 +55,8 @@ pub struct Limits {
     pub instances_max: u32,
     /// Configured instances that are kept for the next batch, over all bindings.
     pub idle_instances_max: usize,
+    /// How long an instance is kept without a batch.
+    pub idle_time_max: Duration,
     /// Batches after which an instance is made anew, so that a leak in a guest stays small.
     pub instance_batches_max: u32,
     /// Memory of an instance above which it is not kept, in bytes.
@@ -104,6 +110,8 @@ impl Default for Limits {
         Self {
             component_bytes_max: limit::COMPONENT_BYTES_MAX,
             memory_bytes_max: limit::PLUGIN_MEMORY_BYTES_MAX,
+            node_memory_bytes_max: 512 << 20,
+            memory_wait_max: Duration::from_secs(10),
             table_elements_max: 20_000,
             core_instances_max: 200,
             memories_max: 4,
@@ -120,6 +128,7 @@ impl Default for Limits {
             isolation_time_max: Duration::from_secs(2),
             instances_max: 256,
             idle_instances_max: 128,
+            idle_time_max: Duration::from_secs(30),
             instance_batches_max: 10_000,
             idle_memory_bytes_max: 32 << 20,
             compiled_max: 64,

@@ -16,6 +16,7 @@ use crate::room::Room;
 use crate::shared::Shared;
 use crate::side_by_side::SideBySide;
 use crate::sight::{Matcher, Matches};
+use crate::throttle::Throttle;
 use futures::future::{try_join, try_join_all};
 use millrace_model::event::Event;
 use millrace_model::limit::TOPIC_HOPS_MAX;
@@ -44,6 +45,7 @@ pub(crate) struct Planner<'p> {
     /// Whether a subscription took the event that is decided about.
     pub(crate) is_taken: bool,
     pace: Pace,
+    throttle: Throttle,
     matcher: Matcher,
 }
 
@@ -85,6 +87,7 @@ impl<'p> Planner<'p> {
             keeps: request.route.topic.settings.config.retention_bytes > 0,
             is_taken: false,
             pace: Pace::default(),
+            throttle: Throttle::default(),
             matcher: Matcher::default(),
         }
     }
@@ -190,16 +193,17 @@ impl<'p> Planner<'p> {
         route: &Arc<ReadyRoute>,
         travellers: &[Traveller],
     ) -> Result<(), PlanError> {
-        if self.counts() {
-            let came = travellers.len() as u64;
-            route.seen.fetch_add(came, Ordering::Relaxed);
-        }
         let matches = self.filter(route, travellers).await?;
         let answers = self.shared.room();
         let mut verdicts = Verdicts::new();
         if route.has_plugins {
             // Boxed: events that meet no plugin pay nothing for it.
             verdicts = Box::pin(self.run_all(route, travellers, &matches, &answers)).await?;
+        }
+        // Only now, since events whose plugins could not run come again.
+        if self.counts() {
+            let came = travellers.len() as u64;
+            route.seen.fetch_add(came, Ordering::Relaxed);
         }
         let mut unmatched = 0;
         let explain = self.request.explain;
@@ -289,6 +293,11 @@ impl<'p> Planner<'p> {
             .taken_by_plugins(route, travellers, matches, answers)
             .await?;
         let request = self.request;
+        let wait_max = self.shared.sandbox.limits.binding_wait_max;
+        for at in taken.keys() {
+            let ready = &route.subscriptions[*at];
+            self.throttle.pass(ready, &request.scope, wait_max).await?;
+        }
         let event = |place: &usize| travellers[*place].event(&request.events);
         let is_scored = !self.is_repeat();
         let runs = taken.into_iter().map(async |(at, places)| {

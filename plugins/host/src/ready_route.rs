@@ -39,6 +39,8 @@ pub(crate) struct Ready {
     pub(crate) canary: Option<Arc<Chain>>,
     /// The plugin and its canary, side by side.
     pub(crate) comparison: Option<Arc<Comparison>>,
+    /// The fuel of the versions that decide.
+    pub(crate) account: Arc<Account>,
     /// Counts the decisions about published events.
     pub(crate) tally: Arc<Tally>,
 }
@@ -102,6 +104,37 @@ impl Routes {
         // Boxed: the first event after a change pays for it, and not every one.
         let made = Box::pin(LANE.run(account.unwrap_or_default(), job)).await;
         made.map_err(|_| PlanError::Unavailable("the subscriptions are not ready".to_owned()))?
+    }
+
+    /// Replaces the routes with plugins that `catalog` has changed, without waiting for their next
+    /// event, and drops those of deleted topics. That ends the work of their old plugins.
+    pub(crate) async fn refresh(&self, shared: &Arc<Shared>, catalog: &Arc<Catalog>) {
+        for route in self.outdated(catalog) {
+            // The topic's next event gets the error.
+            let _ = self.get(shared, &route, catalog).await;
+        }
+    }
+
+    fn outdated(&self, catalog: &Catalog) -> Vec<Arc<TopicRoute>> {
+        let (mut changed, mut deleted) = (Vec::new(), Vec::new());
+        let mut routes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        routes.retain(|id, known| {
+            if known.revision >= catalog.revision || !known.binds_plugins() {
+                return true;
+            }
+            let route = catalog.topics.get(known.topic());
+            let Some(route) = route.filter(|route| route.topic.id == *id) else {
+                // Dropped after the lock is released.
+                deleted.push(Arc::clone(known));
+                return false;
+            };
+            if !Arc::ptr_eq(route, &known.route) {
+                changed.push(Arc::clone(route));
+            }
+            true
+        });
+        drop(routes);
+        changed
     }
 
     fn known(&self, topic: TopicId) -> Option<Arc<ReadyRoute>> {
@@ -190,6 +223,11 @@ impl ReadyRoute {
             followers: Vec::new(),
             subscriptions,
         }
+    }
+
+    fn binds_plugins(&self) -> bool {
+        let mut all = self.subscriptions.iter().chain(&self.followers);
+        self.admission.is_some() || all.any(|ready| ready.chain.is_some())
     }
 
     /// The last revision that changed the subscriptions of the topic, or its admission.
@@ -293,10 +331,13 @@ impl Ready {
                 chain: before.chain.clone(),
                 canary: before.canary.clone(),
                 comparison: before.comparison.clone(),
+                account: Arc::clone(&before.account),
                 tally: Arc::default(),
             });
         }
-        let account = Arc::new(Account::new(config.fuel_per_second));
+        let mut account = Account::new(config.fuel_per_second);
+        account.has_cursor = subscription.is_follower();
+        let account = Arc::new(account);
         let bind = |stages, account: &Arc<Account>| {
             let owner = route.map(|route| Owner {
                 topic: route.topic.name.to_string(),
@@ -324,6 +365,7 @@ impl Ready {
             comparison: comparison(subscription, chain.as_ref(), canary.as_ref()),
             chain,
             canary,
+            account,
             targets,
             tally: Arc::default(),
         })
@@ -423,6 +465,6 @@ fn comparison(
         number: subscription.deployments.last()?.number,
     };
     let both = (chain?, canary?);
-    let comparison = Comparison::new(deployment, both, config.is_shadow());
+    let comparison = Comparison::new(deployment, both, config.is_shadow(), &config.guard);
     Some(Arc::new(comparison))
 }

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use millrace_lane::Tenant;
 use wasmtime::component::Linker;
 use wasmtime::{Engine, Store};
 
+use crate::budget::Lease;
 use crate::clock::Clock;
 use crate::engine::{self, Form};
 use crate::guest::Guest;
@@ -42,13 +44,13 @@ impl Sandbox {
     }
 
     /// Waits for a place in the slow lane.
-    pub(crate) async fn slow_place(&self) -> Permit {
-        self.lane.permit().await
+    pub(crate) async fn slow_place(&self, tenant: Tenant) -> Permit {
+        self.lane.permit(tenant).await
     }
 
     /// An empty store under all limits, whose guest writes to `log`.
-    pub(crate) fn store(&self, log: Arc<LogWriter>) -> Store<Guest> {
-        let guest = Guest::new(Arc::clone(&self.limits), self.lane.clone(), log);
+    pub(crate) fn store(&self, log: Arc<LogWriter>, lease: Lease) -> Store<Guest> {
+        let guest = Guest::new(Arc::clone(&self.limits), self.lane.clone(), log, lease);
         let mut store = Store::new(&self.engine, guest);
         store.limiter(|guest| guest);
         store.set_hostcall_fuel(self.limits.output_bytes_max);

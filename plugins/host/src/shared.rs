@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use millrace_lane::{Tenant, Turns};
 use millrace_model::limit;
-use tokio::sync::Semaphore;
 
+use crate::budget::{Budget, Claim};
 use crate::compiled::Compiled;
 use crate::compiler::Compiler;
 use crate::failure::CallError;
@@ -18,31 +19,38 @@ use crate::score::ScoreBoard;
 use crate::side_lane::SideLane;
 use crate::stats::AllStats;
 
+/// Audits that run at a time. An account has one of them at most.
+const AUDITS_MAX: usize = 4;
+
 /// Sandbox, compiler, idle instances, counters and room for plans.
 pub(crate) struct Shared {
     pub(crate) sandbox: Arc<Sandbox>,
-    pub(crate) idle: Idle,
+    pub(crate) idle: Arc<Idle>,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) stats: Arc<AllStats>,
     pub(crate) compiler: Arc<Compiler>,
     pub(crate) scores: Arc<ScoreBoard>,
     pub(crate) side_lane: SideLane,
-    /// One audit at a time.
-    pub(crate) audits: Arc<Semaphore>,
+    pub(crate) audits: Turns,
     bindings: AtomicU64,
     room: NodeRoom,
 }
 
 impl Shared {
     pub(crate) fn new(sandbox: Arc<Sandbox>, compiler: Compiler, scores: Arc<ScoreBoard>) -> Self {
+        let idle = Arc::new(Idle::new(sandbox.limits.idle_instances_max));
+        let evictable = Arc::downgrade(&idle);
+        let evict = move || evictable.upgrade().is_some_and(|idle| idle.make_room());
         Self {
-            idle: Idle::new(sandbox.limits.idle_instances_max),
+            idle,
+            budget: Arc::new(Budget::new(&sandbox.limits, evict)),
             compiler: Arc::new(compiler),
             room: NodeRoom::new(sandbox.limits.node_plans_bytes_max),
             sandbox,
             stats: Arc::clone(&scores.plugins),
             scores,
             side_lane: SideLane::default(),
-            audits: Arc::new(Semaphore::new(1)),
+            audits: Turns::new(AUDITS_MAX, 1),
             bindings: AtomicU64::new(0),
         }
     }
@@ -57,7 +65,8 @@ impl Shared {
         self.bindings.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A fresh instance; idle ones make room when the pool is used up.
+    /// A fresh instance with `bytes` of memory reserved. Idle ones make room when the budget or the
+    /// pool is used up. `None` if there is no memory in time.
     ///
     /// # Errors
     /// [`CallError`] when it fails in its start, or every instance is at work.
@@ -65,11 +74,15 @@ impl Shared {
         &self,
         compiled: &Compiled,
         log: &Arc<LogWriter>,
-    ) -> Result<Instance, CallError> {
+        (tenant, bytes, claim): (Tenant, usize, Claim),
+    ) -> Result<Option<Instance>, CallError> {
         loop {
-            match Instance::start(&self.sandbox, compiled, Arc::clone(log)).await {
+            let Some(lease) = self.budget.reserve(tenant, bytes, claim).await else {
+                return Ok(None);
+            };
+            match Instance::start(&self.sandbox, compiled, Arc::clone(log), lease).await {
                 Err(CallError::Busy) if self.idle.make_room() => {}
-                started => return started,
+                started => return started.map(Some),
             }
         }
     }

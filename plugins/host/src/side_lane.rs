@@ -1,45 +1,116 @@
 //! [`SideLane`]: where events wait to be run by the other version of a deployment.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
 
+use millrace_lane::{Background, Tenant};
 use millrace_model::Event;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
-/// Events that may wait to be compared, over all deployments. Those that come later are skipped.
-const EVENTS_MAX: usize = 4_096;
+/// The least that a waiting event is charged, in bytes.
+const EVENT_BYTES_MIN: usize = 4 << 10;
 
-/// Data of these events, in KiB.
-const DATA_KIB_MAX: usize = 16 << 10;
+/// Bytes that may wait for one deployment, and for all. Later events are skipped.
+const BACKLOG_BYTES_MAX: usize = 16 << 20;
+const NODE_BYTES_MAX: usize = 32 << 20;
 
-/// Where events wait to be compared, one run after the other.
+/// Bytes that may wait for a deployment however much the others hold; one event in any case.
+const RESERVED_BYTES: usize = 256 << 10;
+
+/// What the comparisons of a node share.
+#[derive(Default)]
 pub(crate) struct SideLane {
-    /// One run at a time.
-    pub(crate) turn: Semaphore,
-    events: Arc<Semaphore>,
-    kib: Arc<Semaphore>,
+    background: Background,
+    bytes: Arc<AtomicUsize>,
 }
 
-impl Default for SideLane {
-    fn default() -> Self {
-        Self {
-            turn: Semaphore::new(1),
-            events: Arc::new(Semaphore::new(EVENTS_MAX)),
-            kib: Arc::new(Semaphore::new(DATA_KIB_MAX)),
+/// The comparisons of one deployment, which run in order. Dropping it cancels them.
+pub(crate) struct Backlog {
+    background: Background,
+    tenant: Tenant,
+    /// The bytes that wait here, and on the node.
+    bytes: [Arc<AtomicUsize>; 2],
+    order: Arc<Semaphore>,
+    tasks: Mutex<JoinSet<()>>,
+}
+
+/// The memory of waiting events, which is released on drop.
+pub(crate) struct Reservation {
+    /// How many events it covers.
+    pub(crate) events: usize,
+    bytes: usize,
+    counters: [Arc<AtomicUsize>; 2],
+}
+
+impl SideLane {
+    /// An empty backlog.
+    pub(crate) fn backlog(&self, tenant: Tenant) -> Backlog {
+        Backlog {
+            background: self.background.clone(),
+            tenant,
+            bytes: [Arc::default(), Arc::clone(&self.bytes)],
+            order: Arc::new(Semaphore::new(1)),
+            tasks: Mutex::default(),
         }
     }
 }
 
-impl SideLane {
-    /// Room for these events, if there is some.
-    pub(crate) fn take(&self, events: &[&Event]) -> Option<[OwnedSemaphorePermit; 2]> {
-        let take = |room: &Arc<Semaphore>, count: usize| {
-            let count = u32::try_from(count).ok()?;
-            Arc::clone(room).try_acquire_many_owned(count).ok()
-        };
-        let bytes: usize = events.iter().map(|event| event.data.bytes().len()).sum();
-        Some([
-            take(&self.events, events.len())?,
-            take(&self.kib, bytes / 1_024)?,
-        ])
+impl Backlog {
+    /// Reserves memory for as many of the first events as fit; `None` if none does.
+    pub(crate) fn reserve(&self, events: &[&Event]) -> Option<Reservation> {
+        let [own, node] = self.bytes.each_ref().map(|bytes| bytes.load(Relaxed));
+        let free = BACKLOG_BYTES_MAX
+            .saturating_sub(own)
+            .min(NODE_BYTES_MAX.saturating_sub(node))
+            .max(RESERVED_BYTES.saturating_sub(own));
+        let (mut count, mut bytes) = (0, 0);
+        for event in events {
+            let more = event.data.bytes().len().max(EVENT_BYTES_MIN);
+            if bytes + more > free && own + bytes > 0 {
+                break;
+            }
+            (count, bytes) = (count + 1, bytes + more);
+        }
+        for counter in &self.bytes {
+            counter.fetch_add(bytes, Relaxed);
+        }
+        (count > 0).then(|| Reservation {
+            events: count,
+            bytes,
+            counters: self.bytes.clone(),
+        })
+    }
+
+    /// Runs a comparison in the background: after the earlier ones, unless it is urgent.
+    pub(crate) fn spawn(
+        &self,
+        reservation: Reservation,
+        is_urgent: bool,
+        comparison: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let (background, tenant) = (self.background.clone(), self.tenant);
+        let order = Arc::clone(&self.order);
+        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(async move {
+            let _first = if is_urgent {
+                None
+            } else {
+                order.acquire().await.ok()
+            };
+            // Boxed, so that the nested futures do not each hold a copy of it.
+            let ((), pause) = background.run(tenant, Box::pin(comparison)).await;
+            drop(reservation);
+            pause.wait().await;
+        });
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        for counter in &self.counters {
+            counter.fetch_sub(self.bytes, Relaxed);
+        }
     }
 }

@@ -3,22 +3,22 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use millrace_lane::{Tenant, Turn, Turns};
 use rustix::time::{ClockId, clock_gettime};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A call that has run for a whole slice goes on only in the slow lane, which is half as wide as
-/// the machine, a slice at a time and in turn. Short calls begin there, too, when their
-/// subscription has used much ([`crate::account::Account`]). So a slow plugin delays only other
-/// slow plugins; short calls of light plugins never come here.
+/// the machine, a slice at a time. Short calls begin there, too, when their subscription has used
+/// much ([`crate::account::Account`]). Accounts get equal shares of the lane, and so do the
+/// subscriptions of an account. Short calls of light plugins never come here.
 #[derive(Clone)]
-pub(crate) struct SlowLane(Arc<Semaphore>);
+pub(crate) struct SlowLane(Turns);
 
 /// The place of one call in the lane, if it has one.
 #[derive(Clone, Default)]
 pub(crate) struct Place(Arc<Mutex<Option<Taken>>>);
 
 /// The right to a place.
-pub(crate) type Permit = Option<OwnedSemaphorePermit>;
+pub(crate) type Permit = Turn;
 
 /// A place that was taken.
 struct Taken {
@@ -31,20 +31,19 @@ impl SlowLane {
     /// A lane for half of the machine's cores, at least one.
     pub(crate) fn new() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        Self(Arc::new(Semaphore::new((cores / 2).max(1))))
+        let width = (cores / 2).max(1);
+        Self(Turns::new(width, width))
     }
 
     /// Gives the worker thread to others, then waits for a place.
-    pub(crate) async fn take(self, place: Place) {
+    pub(crate) async fn take(self, tenant: Tenant, place: Place) {
         tokio::task::yield_now().await;
-        place.take(self.permit().await);
+        place.take(self.permit(tenant).await);
     }
 
     /// Waits for a place.
-    pub(crate) async fn permit(&self) -> Permit {
-        let permit = Arc::clone(&self.0).acquire_owned().await.ok();
-        debug_assert!(permit.is_some(), "the semaphore is never closed");
-        permit
+    pub(crate) async fn permit(&self, tenant: Tenant) -> Permit {
+        self.0.take(tenant).await
     }
 }
 

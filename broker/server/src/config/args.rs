@@ -100,6 +100,14 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "BYTES", value_parser = super::file::parse_bytes, setting())]
     pub(crate) history_bytes_max: Option<usize>,
 
+    /// Memory limit for all plugin instances, in bytes or with a unit, from 128MiB to 16GiB
+    /// [default: 536870912]
+    ///
+    /// At the limit, idle instances are dropped first. Then calls wait, and a publish that has
+    /// waited ten seconds gets 429. The running instances of one account get up to three quarters.
+    #[arg(long, value_name = "BYTES", value_parser = super::file::parse_bytes, setting())]
+    pub(crate) plugin_memory_bytes_max: Option<usize>,
+
     /// Private networks that queues and notifiers may push to [default: none]
     ///
     /// Comma-separated, such as `10.0.0.0/8,127.0.0.1/32`. Anyone who can create a queue or a

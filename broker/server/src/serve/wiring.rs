@@ -66,7 +66,7 @@ pub(super) async fn run(
     };
     let cluster = Arc::new(cluster.map_err(|fault| damage::at_start(&config, &fault))?);
     let ledger = Arc::clone(&cluster) as Arc<dyn ReplicatedLog>;
-    let host = Arc::new(sandbox(Arc::clone(&ledger), &config.data, (log, scores))?);
+    let host = Arc::new(sandbox(Arc::clone(&ledger), &config, (log, scores))?);
     let nodes = Arc::new(Board::default());
     let watcher = history::open(&config, &cluster, &nodes);
     let (service, gateway, supervisor, senders) = front(
@@ -88,8 +88,7 @@ pub(super) async fn run(
     // After the shared secrets, which decrypt the keys of pushes and notifiers.
     run_jobs(&supervisor, &service, nodes, senders);
     run_reloads(&supervisor, &service, (certificates, tokens, providers));
-    let prepare = |(ledger, host)| plugins::prepare(ledger, host);
-    supervisor.spawn("plugins", (ledger, host), prepare);
+    plugins::run(&supervisor, ledger, host);
     supervisor.spawn("history", Arc::clone(&watcher), Watcher::run);
     let lifecycle = Lifecycle {
         config: &config,
@@ -165,16 +164,19 @@ fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<Clust
 /// the tables.
 fn sandbox(
     ledger: Arc<dyn ReplicatedLog>,
-    data: &Path,
+    config: &Config,
     (log, scores): (Arc<LogRing>, Arc<ScoreBoard>),
 ) -> anyhow::Result<Host> {
     let compilation = Compilation {
         program: PathBuf::from("/proc/self/exe"),
         arguments: vec![COMPILE_PLUGIN.to_owned()],
-        folder: data.join("compiled"),
+        folder: config.data.join("compiled"),
     };
     let components = Arc::new(Catalog(ledger));
-    let limits = Limits::default();
+    let limits = Limits {
+        node_memory_bytes_max: config.plugin_memory_bytes_max,
+        ..Limits::default()
+    };
     Ok(Host::new(limits, components, &compilation, log, scores)?)
 }
 

@@ -1,6 +1,7 @@
 //! Runs stateful plugins, one event at a time.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_model::event::Event;
 use millrace_model::limit::{STATE_GET_KEYS_MAX, STATE_MIGRATED_BYTES_MAX};
@@ -18,6 +19,9 @@ use crate::room::Room;
 
 /// One step of a migration ends once its writes have this many bytes.
 const MIGRATED_BYTES_MAX: usize = 4 << 20;
+
+/// It also ends once its successful calls have run for this long.
+const MIGRATING_TIME_MAX: Duration = Duration::from_millis(500);
 
 impl Binding {
     /// Whether the plugin is of the world `stateful`.
@@ -42,11 +46,17 @@ impl Binding {
         let _turn = self.turn().await?;
         self.settle().await?;
         let mut verdicts = Vec::with_capacity(events.len());
-        let handled = self.handle_in_turn(events, (accepted_at, memory), room, &mut verdicts);
-        match handled.await {
-            Ok(()) => {}
-            Err(NotReady::Failed(failure)) => verdicts.push(Verdict::of(Err(failure))),
-            Err(NotReady::Now(error)) => return Err(error),
+        let mut restarts = 0;
+        let handled = loop {
+            let rest = &events[verdicts.len()..];
+            let attempt = self.handle_in_turn(rest, (accepted_at, memory), room, &mut verdicts);
+            let attempt = attempt.await;
+            if !self.restarts(&attempt, &mut restarts) {
+                break attempt;
+            }
+        };
+        if let Err(not_ready) = handled {
+            verdicts.push(Verdict::of(Err(self.failure(not_ready)?)));
         }
         verdicts.resize_with(events.len(), Verdict::no_room);
         self.count(&verdicts);
@@ -60,12 +70,10 @@ impl Binding {
         room: &Room<'_>,
         verdicts: &mut Vec<Verdict>,
     ) -> Result<(), NotReady> {
-        let mut instance = match self.shared.idle.take(self.number) {
-            Some(idle) => idle,
-            None => self.fresh().await?,
-        };
+        let mut instance = self.instance().await?;
         for event in events {
-            let verdict = self.handle_one(&mut instance, event, with).await?;
+            let verdict;
+            (verdict, instance) = self.handle_one(instance, event, with).await?;
             let verdict = kept(room, verdict).map_err(NotReady::Now)?;
             let goes_on = matches!(verdict.said, Ok(Decision::Handled(..)));
             verdicts.push(verdict);
@@ -75,31 +83,31 @@ impl Binding {
         }
         instance.lend(None);
         if instance.keeps() && !instance.retains_random() {
-            self.shared.idle.put(self.number, instance);
+            self.keep(instance);
         }
         Ok(())
     }
 
     async fn handle_one(
         &self,
-        instance: &mut Configured,
+        mut instance: Configured,
         event: &Event,
         (accepted_at, memory): (Timestamp, &Arc<dyn Memory>),
-    ) -> Result<Verdict, NotReady> {
+    ) -> Result<(Verdict, Configured), NotReady> {
         if instance.retains_random() {
-            *instance = self.fresh().await?;
+            instance = self.renew(instance).await?;
         }
         loop {
             let was_fresh = instance.is_fresh();
             instance.lend(Some(Arc::clone(memory)));
             memory.begin(accepted_at);
-            match self.call(instance, &[event], accepted_at).await? {
+            match self.call(&mut instance, &[event], accepted_at).await? {
                 Ok(mut verdicts) => {
                     let mut verdict = verdicts.swap_remove(0);
                     let said = &verdict.said;
                     if !was_fresh && matches!(said, Err(failure) if failure.may_succeed) {
                         self.stats.tried_again();
-                        *instance = self.fresh().await?;
+                        instance = self.renew(instance).await?;
                         continue;
                     }
                     let writes = memory.end(verdict.said.is_ok());
@@ -107,13 +115,13 @@ impl Binding {
                         Decision::Outputs(outputs) => Decision::Handled(outputs, writes),
                         other => other,
                     });
-                    return Ok(verdict);
+                    return Ok((verdict, instance));
                 }
                 // What earlier events left in the instance may be to blame.
-                Err(_) if !was_fresh => *instance = self.fresh().await?,
+                Err(_) if !was_fresh => instance = self.renew(instance).await?,
                 Err(failure) => {
                     memory.end(false);
-                    return Ok(Verdict::of(Err(failure)));
+                    return Ok((Verdict::of(Err(failure)), instance));
                 }
             }
         }
@@ -122,8 +130,7 @@ impl Binding {
 
 impl Binding {
     /// Lets the plugin build its state, `memory`, from the state `old` of another version. Stops
-    /// before the last key if the writes reach `MIGRATED_BYTES_MAX`. The inner error is the
-    /// plugin's failure.
+    /// before the last key at the limits of a step. The inner error is the plugin's failure.
     ///
     /// # Errors
     /// As [`Binding::handle`].
@@ -135,13 +142,17 @@ impl Binding {
         let place = self.places.try_acquire();
         let _place = place.map_err(|_| PlanError::Overloaded)?;
         let _turn = self.turn().await?;
-        match self.migrate_in_turn(old, (at, memory)).await {
-            Ok(migrated) => Ok(Ok(migrated)),
-            Err(NotReady::Failed(failure)) => {
-                self.stats.failed(&failure.code);
-                Ok(Err(failure))
+        let (mut migrated, mut restarts) = (Migrated::default(), 0);
+        loop {
+            match self.migrate_in_turn(old, (at, memory), &mut migrated).await {
+                attempt if self.restarts(&attempt, &mut restarts) => {}
+                Ok(()) => return Ok(Ok(migrated)),
+                Err(not_ready) => {
+                    let failure = self.failure(not_ready)?;
+                    self.stats.failed(&failure.code);
+                    return Ok(Err(failure));
+                }
             }
-            Err(NotReady::Now(error)) => Err(error),
         }
     }
 
@@ -149,14 +160,14 @@ impl Binding {
         &self,
         old: &[Entry],
         (at, memory): (Timestamp, &Arc<dyn Memory>),
-    ) -> Result<Migrated, NotReady> {
-        let mut migrated = Migrated::default();
+        migrated: &mut Migrated,
+    ) -> Result<(), NotReady> {
         if old.is_empty() {
-            return Ok(migrated);
+            return Ok(());
         }
         let mut instance = self.fresh().await?;
         instance.lend(Some(Arc::clone(memory)));
-        let mut most = STATE_GET_KEYS_MAX;
+        let (mut most, mut ran) = (STATE_GET_KEYS_MAX, Duration::ZERO);
         while migrated.keys < old.len() && writes_bytes(&migrated.writes) < MIGRATED_BYTES_MAX {
             let part = first_part(&old[migrated.keys..], most);
             memory.begin(at);
@@ -166,14 +177,18 @@ impl Binding {
             if part.len() > 1 && matches!(said, Err(CallError::Failed(_))) {
                 // The limits of a call may be too tight for these keys together.
                 most = part.len() / 2;
-                instance = self.fresh().await?;
+                instance = self.renew(instance).await?;
                 instance.lend(Some(Arc::clone(memory)));
                 continue;
             }
             said?.map_err(NotReady::Failed)?;
             migrated.keys += part.len();
+            ran += instance.ran();
+            if ran >= MIGRATING_TIME_MAX {
+                break;
+            }
         }
-        Ok(migrated)
+        Ok(())
     }
 }
 

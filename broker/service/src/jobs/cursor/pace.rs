@@ -73,7 +73,9 @@ impl Pace {
 
     /// Records that a step finished `done` items in `time`, and ended at `obstacle`.
     pub(super) fn record(&mut self, done: usize, time: Duration, obstacle: Option<&Obstacle>) {
-        if done == 0 && obstacle.is_some_and(|it| it.code == THROTTLED) {
+        let is_throttled = obstacle.is_some_and(|it| it.code == THROTTLED);
+        if is_throttled && done == 0 && time < SLOW_EVENT {
+            // No plugin has run.
             return;
         }
         self.size.record(done, time);
