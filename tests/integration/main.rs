@@ -58,6 +58,7 @@ mod outgoing;
 mod pages;
 mod parked;
 mod patterns;
+mod pipelines;
 mod plugin_logs;
 mod plugin_safety;
 mod process;

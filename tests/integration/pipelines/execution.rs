@@ -64,7 +64,10 @@ pub(super) fn destinations_and_delays_stay_until_a_stage_replaces_them(client: &
     let plugins = json!([upload_splits(client, "lost", with_data(wrong)), to("b")]);
     scene.put(json!({ "plugins": plugins })).expect(200);
     let explained = scene.publish(&[("3", json!({}))]);
-    assert_reason(&explained[0], "unknown_destination: stage 1 (splits@lost): ");
+    assert_reason(
+        &explained[0],
+        "unknown_destination: stage 1 (splits@lost): ",
+    );
 }
 
 #[track_caller]

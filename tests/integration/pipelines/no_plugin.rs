@@ -44,18 +44,28 @@ fn the_first_plugin_and_its_removal_have_a_guard_and_a_rollback() {
     let redo = json!({"from": {"sequence": 41}, "plugins": []});
     scene.post("/redo", &redo).expect(202);
     let redo = scene.ended("/redo");
-    assert_eq!((&redo["plugin"], &redo["unparked"]), (&json!("none"), &json!(20)));
+    assert_eq!(
+        (&redo["plugin"], &redo["unparked"]),
+        (&json!("none"), &json!(20))
+    );
     assert_eq!(scene.take("a").len(), 20);
 
     let shadow = deploy(&scene, &json!({"plugin": splits(), "mode": "shadow"}));
     assert_eq!(outputs(&scene), 20);
-    eventually("the score", PATIENCE, || scene.get(&shadow)["score"]["drifted"] == 20);
+    eventually("the score", PATIENCE, || {
+        scene.get(&shadow)["score"]["drifted"] == 20
+    });
     let canary = json!({"plugin": splits(), "mode": "canary", "share_percent": 50});
     deploy(&scene, &canary);
     assert!((21..40).contains(&outputs(&scene)));
-    scene.post("/deployments/latest/promote", &json!({})).expect(200);
+    scene
+        .post("/deployments/latest/promote", &json!({}))
+        .expect(200);
 
-    let removal = deploy(&scene, &json!({"plugins": [], "guard": {"drift_percent": 0}}));
+    let removal = deploy(
+        &scene,
+        &json!({"plugins": [], "guard": {"drift_percent": 0}}),
+    );
     assert_eq!(scene.get("")["canary"]["plugins"], json!([]));
     assert_eq!(outputs(&scene), 20);
     assert_eq!(scene.ended(&removal)["state"], "rolled_back");
@@ -63,7 +73,8 @@ fn the_first_plugin_and_its_removal_have_a_guard_and_a_rollback() {
 
     let born = Scene::new(&client, "born-with-a-plugin");
     born.put(json!({"plugin": splits()})).expect(201);
-    born.post(ROLLBACK, &json!({})).refused(404, "deployment_not_found");
+    born.post(ROLLBACK, &json!({}))
+        .refused(404, "deployment_not_found");
 }
 
 #[test]

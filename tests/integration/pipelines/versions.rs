@@ -29,7 +29,8 @@ pub(super) fn invalid_pipelines_are_refused_at_their_stage(client: &Client) {
             "/1/config/rules/0/to/0",
         ),
     ] {
-        let mut refusals = Vec::from(["/deployments", "/backtests"].map(|it| scene.post(it, &version)));
+        let mut refusals =
+            Vec::from(["/deployments", "/backtests"].map(|it| scene.post(it, &version)));
         version["run"] = json!("from_events");
         refusals.push(scene.put(version));
         for refusal in refusals {
@@ -59,13 +60,18 @@ pub(super) fn a_pipeline_is_compared_deployed_redone_and_rolled_back(client: &Cl
     let more = json!({"plugins": [to("a"), stage("splits", "1", json!({}))]});
     let routes = Scene::new(client, "consent");
     routes.put(json!({"plugin": to("a")})).expect(201);
-    routes.post("/deployments", &more).refused(409, "consent_needed");
+    routes
+        .post("/deployments", &more)
+        .refused(409, "consent_needed");
 
     let new = json!({"plugins": [inherits, inherits, to("b")]});
     let id = scene.post("/backtests", &new).with(202).json()["id"].take();
     let report = scene.ended(&format!("/backtests/{id}"))["report"].take();
     let label = "field-redactor@1.0.0 | field-redactor@1.0.0 | content-router@1.0.0";
-    assert_eq!((&report["to"], &report["rerouted"]["count"]), (&json!(label), &json!(1)));
+    assert_eq!(
+        (&report["to"], &report["rerouted"]["count"]),
+        (&json!(label), &json!(1))
+    );
     let deployment = scene.post("/deployments", &new).with(201).json();
     assert_eq!(deployment["from_plugins"], old);
     assert_eq!(deployment["plugins"], json!([old[0], old[1], to("b")]));
@@ -75,7 +81,10 @@ pub(super) fn a_pipeline_is_compared_deployed_redone_and_rolled_back(client: &Cl
     let from = json!({"from": {"sequence": 1}});
     scene.post("/redo", &from).expect(202);
     let redo = scene.ended("/redo");
-    assert_eq!((&redo["plugin"], &redo["changed"]), (&json!(label), &json!(1)));
+    assert_eq!(
+        (&redo["plugin"], &redo["changed"]),
+        (&json!(label), &json!(1))
+    );
     assert!(scene.take("a").is_empty());
     assert_eq!(each(&scene.take("b"), "data"), json!([{"z": 1}]));
 
@@ -96,8 +105,13 @@ pub(super) fn an_account_sees_its_own_names(broker: &Broker) {
     let operator = Person { broker, token };
     operator.run(&format!("account create {SHOP}"));
     let run = |line: &str| operator.shown(&format!("{line} --account {SHOP}"));
-    let redact = format!("--plugin field-redactor@1.0.0 --plugin-config {}", rename("x", "y")["config"]);
-    run(&format!("subscription create t s --to q --create-missing {redact} {redact}"));
+    let redact = format!(
+        "--plugin field-redactor@1.0.0 --plugin-config {}",
+        rename("x", "y")["config"]
+    );
+    run(&format!(
+        "subscription create t s --to q --create-missing {redact} {redact}"
+    ));
     run(r#"publish t {"x":1}"#);
     run(r#"publish t {"x":1,"y":2}"#);
     let label = "field-redactor@1.0.0 | field-redactor@1.0.0";
@@ -105,6 +119,9 @@ pub(super) fn an_account_sees_its_own_names(broker: &Broker) {
     assert!(explained.contains(&format!("\"{label}\"")), "{explained}");
     let parked = run("parked list t/s");
     let reason = parked["items"][0]["reason"].as_str().expect("a reason");
-    assert!(reason.starts_with("stage 1 (field-redactor@1.0.0): "), "{reason}");
+    assert!(
+        reason.starts_with("stage 1 (field-redactor@1.0.0): "),
+        "{reason}"
+    );
     assert_eq!(run("plugin redo --on t/s --from 1")["plugin"], label);
 }
