@@ -170,11 +170,6 @@ impl Chain {
         self.stages.get(index).map(|stage| &**stage)
     }
 
-    /// The names by which the plugins know their destinations.
-    pub(crate) fn destinations(&self) -> &[String] {
-        &self.site.destinations
-    }
-
     /// Whether a stage was seen to remember something between events.
     pub(crate) fn remembers(&self) -> bool {
         self.stages.iter().any(|stage| stage.remembers())

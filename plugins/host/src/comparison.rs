@@ -8,12 +8,11 @@ use std::sync::Arc;
 
 use millrace_lane::Tenant;
 use millrace_model::Event;
+use millrace_model::output::{Original, Output};
 use millrace_model::score::{DeploymentId, Guard, Score, Tally};
 
 use crate::binding::Verdict;
 use crate::chain::Chain;
-use crate::contract::{AttributeEdit, Output, Payload};
-use crate::edit;
 use crate::instance::Decision;
 use crate::outputs::OutputCheck;
 use crate::score::{Counted, Pending};
@@ -179,94 +178,24 @@ impl Judge {
     ) {
         let from = tally(&mut score.from, event, present, check);
         let to = tally(&mut score.to, event, new, check);
-        let names = self.other.destinations();
-        let drifts = from
-            .zip(to)
-            .is_some_and(|(from, to)| !is_same(from, to, names));
+        let has_room = |it: &Verdict| !matches!(it.said, Ok(Decision::NoRoom));
+        let both = from.zip(to).filter(|_| has_room(present) && has_room(new));
+        let drifts = both.is_some_and(|(from, to)| !Original::new(event).is_same(&from, &to));
         score.events += 1;
         score.drifted += u64::from(drifts);
     }
 }
 
-/// Counts the verdict of one version. Returns its decision, unless the version failed.
-fn tally<'v>(
+/// Counts the verdict of one version. Returns its outputs, unless the version failed.
+fn tally(
     tally: &mut Tally,
     event: &Event,
-    verdict: &'v Verdict,
+    verdict: &Verdict,
     check: &OutputCheck,
-) -> Option<&'v Decision> {
+) -> Option<Vec<Output>> {
     let decision = verdict.said.as_ref().ok();
-    let decision = decision.filter(|decision| check.passes(event, decision));
-    tally.failed += u64::from(decision.is_none());
+    let outputs = decision.and_then(|decision| check.outputs(event, decision));
+    tally.failed += u64::from(outputs.is_none());
     tally.fuel.count(verdict.fuel);
-    decision
-}
-
-/// Whether two versions send an event to the same destinations, in the same form. `names` are all
-/// destinations of the subscription.
-pub(crate) fn is_same(one: &Decision, other: &Decision, names: &[String]) -> bool {
-    let is_told = |decision: &Decision| !matches!(decision, Decision::NoRoom);
-    one == other || !is_told(one) || !is_told(other) || sent(one, names) == sent(other, names)
-}
-
-/// An event at a destination: its name, and how the event was changed.
-type Sent<'d> = (
-    &'d str,
-    Option<(&'d [AttributeEdit], &'d Payload, Option<u64>)>,
-);
-
-/// Where a decision sends the event, by destination.
-fn sent<'d>(decision: &'d Decision, names: &'d [String]) -> Vec<Sent<'d>> {
-    let mut sent: Vec<Sent<'d>> = match decision {
-        Decision::Keep(false) | Decision::Refuse(_) | Decision::NoRoom => Vec::new(),
-        Decision::Keep(true) => names.iter().map(|name| (&**name, None)).collect(),
-        Decision::To(to) => to.iter().map(|name| (&**name, None)).collect(),
-        Decision::Outputs(outputs) | Decision::Handled(outputs, _) => {
-            outputs.iter().flat_map(|one| output(one, names)).collect()
-        }
-    };
-    // In which order a plugin names destinations changes nothing, nor how often.
-    sent.sort_by_key(|(name, _)| *name);
-    sent.dedup();
-    sent
-}
-
-fn output<'d>(output: &'d Output, names: &'d [String]) -> impl Iterator<Item = Sent<'d>> {
-    let to = if output.to.is_empty() {
-        names
-    } else {
-        &output.to[..]
-    };
-    let is_changed = !edit::is_untouched(output) || output.delay_ms.is_some();
-    let edits = (&*output.attributes, &output.payload, output.delay_ms);
-    let edits = is_changed.then_some(edits);
-    to.iter().map(move |name| (&**name, edits))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn to(names: &[&str]) -> Vec<String> {
-        names.iter().map(|name| (*name).to_owned()).collect()
-    }
-
-    #[test]
-    fn versions_agree_when_the_events_arrive_alike() {
-        let names = to(&["eu", "us"]);
-        let same = |one, other| is_same(&one, &other, &names);
-        let routed = |names| Decision::To(to(names));
-        assert!(same(routed(&["us", "eu"]), routed(&["eu", "us", "eu"])));
-        assert!(!same(routed(&["us"]), routed(&["eu"])));
-        assert!(same(routed(&[]), Decision::Keep(false)));
-        assert!(same(routed(&["eu", "us"]), Decision::Keep(true)));
-        let whole = |names| Decision::Outputs(vec![Output::same(to(names))]);
-        assert!(same(whole(&[]), Decision::Keep(true)));
-        assert!(same(whole(&["eu"]), routed(&["eu"])));
-        let delayed = Output {
-            delay_ms: Some(1),
-            ..Output::same(to(&["eu"]))
-        };
-        assert!(!same(Decision::Outputs(vec![delayed]), routed(&["eu"])));
-    }
+    outputs
 }

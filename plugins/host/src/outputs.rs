@@ -141,11 +141,6 @@ pub(crate) struct OutputCheck {
 }
 
 impl OutputCheck {
-    /// Whether the event would be delivered or dropped as decided, and not fail.
-    pub(crate) fn passes(&self, event: &Event, decision: &Decision) -> bool {
-        self.outputs(event, decision).is_some()
-    }
-
     /// The outputs of a decision; `None` if it cannot be carried out.
     pub(crate) fn outputs(
         &self,
