@@ -24,7 +24,7 @@ pub struct ExplainArgs {
     client: ClientArgs,
 }
 
-const COLUMNS: [&str; 5] = ["name", "outcome", "to", "plugin", "reason"];
+const COLUMNS: [&str; 6] = ["name", "outcome", "to", "plugin", "config_digest", "reason"];
 
 #[derive(Deserialize)]
 struct Explanation {
@@ -78,11 +78,20 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
         let to = Vec::from_iter(it.to.iter().map(place));
         json!({
             "name": name, "outcome": it.outcome, "to": to, "plugin": it.plugin, "reason": it.reason,
+            "config_digest": it.config_digest,
         })
     });
+    let mut columns = COLUMNS.to_vec();
+    if explained
+        .subscriptions
+        .iter()
+        .all(|it| it.config_digest.is_none())
+    {
+        columns.retain(|column| *column != "config_digest");
+    }
     out.items(
         &json!({ "items": Value::from_iter(rows) }),
-        &COLUMNS,
+        &columns,
         NOBODY,
     )?;
     let lines = explained.subscriptions.iter().flat_map(|it| &it.log);

@@ -177,6 +177,7 @@ pub(crate) struct Decision<T> {
     pub(crate) outcome: String,
     pub(crate) to: Vec<T>,
     pub(crate) plugin: Option<String>,
+    pub(crate) config_digest: Option<String>,
     pub(crate) reason: Option<String>,
     #[serde(default)]
     pub(crate) log: Vec<LogLine>,

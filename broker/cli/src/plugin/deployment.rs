@@ -224,7 +224,16 @@ impl EndArgs {
 /// Lists the deployments of a subscription.
 pub(super) async fn history(client: &mut Client, out: Output, on: &Subscription) -> Result<()> {
     let history = client.get(on.endpoint("deployments")).await?;
-    let columns = ["id", "at", "by", "to", "share_percent", "state", "reason"];
+    let columns = [
+        "id",
+        "at",
+        "by",
+        "to",
+        "config_digest",
+        "share_percent",
+        "state",
+        "reason",
+    ];
     out.items(&history, &columns, "the subscription has no deployments")
 }
 

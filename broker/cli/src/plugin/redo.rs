@@ -37,6 +37,9 @@ pub(crate) struct RedoArgs {
     /// Show what would change without changing it
     #[arg(long)]
     dry_run: bool,
+    /// Accept a permission that the version has beyond the deployed one; repeatable
+    #[arg(long, value_name = "PERMISSION", conflicts_with = "cancel")]
+    accept: Vec<String>,
     /// Cancel the running redo
     #[arg(long, conflicts_with_all = ["from", "to", "dry_run"], conflicts_with_all = VersionArgs::IDS)]
     cancel: bool,
@@ -86,6 +89,7 @@ impl RedoArgs {
         let fields = Fields::default()
             .with("from", self.from.as_ref())
             .with("to", self.to)
+            .with("accept", Some(&self.accept).filter(|it| !it.is_empty()))
             .with("dry_run", self.dry_run.then_some(true));
         let mut body = Value::Object(fields.0);
         self.version.add_to(&mut body, "with");

@@ -30,6 +30,12 @@ pub(super) struct Report {
     pub(super) costs: Costs,
     /// Present if a version is stateful.
     pub(super) state: Option<States>,
+    redo: Option<Forecast>,
+}
+
+#[derive(Deserialize)]
+struct Forecast {
+    changed: u64,
 }
 
 #[derive(Deserialize)]
@@ -100,6 +106,14 @@ fn summary(report: &Report) -> String {
     }
     if report.gone > 0 {
         said += &format!("; {} no longer retained", report.gone);
+    }
+    if let Some(redo) = report
+        .redo
+        .as_ref()
+        .filter(|it| it.changed != report.changed)
+    {
+        let events = output::count(redo.changed, "event");
+        said += &format!("\na redo would change {events}, compared with what was delivered");
     }
     if let Some(States { keys }) = &report.state {
         said += &format!(
