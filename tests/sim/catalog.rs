@@ -66,6 +66,7 @@ impl Client {
 
     fn put_topic(&self) -> CatalogCommand {
         CatalogCommand::PutTopic {
+            cause: Cause::default(),
             name: name(TOPIC),
             config: TopicConfig {
                 retention_seconds: Some(60),

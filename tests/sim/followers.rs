@@ -55,6 +55,7 @@ pub(crate) fn put_followers() -> Vec<Proposal> {
 
 fn put_topic(retention_bytes: u64) -> Proposal {
     Proposal::bare(Command::Catalog(CatalogCommand::PutTopic {
+        cause: Cause::default(),
         name: name(PAST),
         config: TopicConfig {
             retention_seconds: None,

@@ -14,7 +14,7 @@ use millrace_model::plugin::{PluginVersion, Wishes};
 use millrace_model::ports::{CatalogCopy, Message, Relay, Status};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Inspection, InvalidComponent, PlanError,
-    Rejection, Scope,
+    Rejection, Scope, TopicRules,
 };
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trial::{TrialRequest, Tried};
@@ -92,7 +92,11 @@ impl Router for Plugins {
         Box::pin(async { Ok(plans) })
     }
 
-    fn admit(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
+    fn admit(
+        &self,
+        request: PlanRequest,
+        _: Option<Arc<dyn TopicRules>>,
+    ) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
         let admitted = request.events.iter().map(|_| Ok(None)).collect();
         Box::pin(async { Ok(admitted) })
     }

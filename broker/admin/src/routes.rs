@@ -130,6 +130,23 @@ fn subscribing() -> Vec<Route> {
     ]
 }
 
+/// The deployments and backtests of a topic's admission plugin.
+#[rustfmt::skip]
+fn admission() -> Vec<Route> {
+    vec![
+        get("/v1/topics/{topic}/admission/deployments", "list_admission_deployments", deployment::list).gives::<Page<DeploymentView<'_>>>(200).refuses(READ),
+        post("/v1/topics/{topic}/admission/permissions", "show_admission_permissions", deployment::permissions).takes::<Candidate>(true).gives::<Permissions>(200).refuses(VERB),
+        post("/v1/topics/{topic}/admission/deployments", "deploy_admission", deployment::deploy).versioned().takes::<Deploy>(true).gives::<DeploymentView<'_>>(201).refuses(CHANGE),
+        get("/v1/topics/{topic}/admission/deployments/{deployment}", "get_admission_deployment", deployment::show).gives::<DeploymentView<'_>>(200).or_gives_stream().refuses(ASK),
+        post("/v1/topics/{topic}/admission/deployments/{deployment}/promote", "promote_admission", deployment::promote).versioned().takes::<ReasonBody>(false).gives::<DeploymentView<'_>>(200).refuses(CHANGE),
+        post("/v1/topics/{topic}/admission/deployments/{deployment}/rollback", "roll_back_admission", deployment::roll_back).versioned().takes::<ReasonBody>(false).gives::<DeploymentView<'_>>(200).refuses(CHANGE),
+        get("/v1/topics/{topic}/admission/backtests", "list_admission_backtests", backtest::list).gives::<Page<BacktestView<'_>>>(200).refuses(ASK),
+        get("/v1/topics/{topic}/admission/backtests/{sequence}", "get_admission_backtest", backtest::show).gives::<BacktestView<'_>>(200).or_gives_stream().refuses(ASK),
+        post("/v1/topics/{topic}/admission/backtests", "start_admission_backtest", backtest::start).takes::<Backtest>(true).gives::<BacktestView<'_>>(202).refuses(VERB),
+        delete("/v1/topics/{topic}/admission/backtests/{sequence}", "stop_admission_backtest", backtest::stop).gives::<BacktestView<'_>>(200).refuses(ASK),
+    ]
+}
+
 /// The routes of alarms, and of whoever is told of them.
 #[rustfmt::skip]
 fn watching() -> Vec<Route> {
@@ -200,6 +217,7 @@ pub(crate) fn all() -> &'static [Route] {
             millrace_gateway::messaging_routes(),
             table(),
             subscribing(),
+            admission(),
             routes::<Alarm>(),
             routes::<Notifier>(),
             routes::<Silence>(),

@@ -9,6 +9,7 @@ pub use placement::Placement;
 pub use sizes::{Size, Sizes};
 pub use uses::Uses;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::access::{
 };
 use crate::account;
 use crate::alarm::{self, AlarmConfig, NotifierConfig, SilenceConfig};
-use crate::deployment::Deployment;
+use crate::deployment::{Deployment, OldState};
 use crate::document::JsonDocument;
 use crate::encoding::json_text;
 use crate::id::{GroupId, KeyId, QueueId, Revision, SubscriptionId, TopicId};
@@ -30,6 +31,7 @@ use crate::schedule::ScheduleConfig;
 use crate::subscription::SubscriptionConfig;
 use crate::time::Timestamp;
 use crate::topic::TopicConfig;
+use crate::trail::Actor;
 use crate::user::{AccountConfig, CollaboratorConfig, Key, TeamConfig, UserConfig};
 use crate::version::{Feature, FormatVersion};
 
@@ -64,9 +66,41 @@ pub struct Topic {
     /// Its policy, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<Arc<ResourcePolicy>>,
+    /// The recorded changes of its admission plugin, oldest first. See [`Topic::history`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deployments: Vec<Deployment>,
 }
 
 impl Topic {
+    /// The deployments of its admission plugin, oldest first. Format 1 records none, so a plugin
+    /// from then appears as a first deployment, at the topic's last change.
+    #[must_use]
+    pub fn history(&self) -> Cow<'_, [Deployment]> {
+        let stages = self.settings.config.stages();
+        if stages.is_empty() || !self.deployments.is_empty() {
+            return Cow::Borrowed(&self.deployments);
+        }
+        Cow::Owned(vec![Deployment {
+            number: 1,
+            revision: self.settings.version,
+            at: self.settings.updated_at,
+            by: Some(Actor::default()),
+            pipeline: stages.into(),
+            canary: None,
+            reason: None,
+            score: None,
+            old_state: OldState::Keep,
+            follows_no_plugin: false,
+        }])
+    }
+
+    /// Identifies its admission in scores and backtests. These ids count down from the largest one,
+    /// so they never meet those of subscriptions.
+    #[must_use]
+    pub fn admission_id(&self) -> SubscriptionId {
+        SubscriptionId(u32::MAX - self.id.0)
+    }
+
     /// Whether the topic takes what subscriptions of another topic bring, as [`Queue::takes_from`].
     #[must_use]
     pub fn takes_from(&self, topic: &Name) -> bool {

@@ -149,6 +149,9 @@ pub enum CatalogCommand {
         name: Name,
         /// Its configuration from now on.
         config: TopicConfig,
+        /// Why its admission plugin changes, if it does.
+        #[serde(default, skip_serializing_if = "Cause::is_default")]
+        cause: Cause,
         /// The data groups that a new one may be placed in; empty when there is only one.
         among: Vec<GroupId>,
         /// What must be so before.

@@ -5,17 +5,17 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use crate::candidate::{Candidate, Candidates};
-use crate::id::Revision;
+use crate::id::{Revision, SubscriptionId};
 use crate::pipeline::{Pipeline, PluginBinding};
 use crate::plugin::{Description, PluginLimits, Wishes, World};
 use crate::problem::Problem;
-use crate::score::{Figures, Guard};
+use crate::score::{DeploymentId, Figures, Guard};
 use crate::subscription::Canary;
 use crate::time::Timestamp;
 use crate::trail::Actor;
 
-/// A change of the plugin of a subscription, or of its canary. It holds for every event that the
-/// topic's group accepts after it adopted the change, and for none before.
+/// A change of the plugin or canary of a subscription, or of a topic's admission. It holds for
+/// every event that the topic's group accepts after it adopted the change, and for none before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
     /// Its number: the first of a subscription is 1.
@@ -53,6 +53,12 @@ pub struct Cause {
     pub old_state: OldState,
 }
 
+impl Cause {
+    pub(crate) fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
 /// The state of a deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -69,6 +75,17 @@ pub enum State {
 }
 
 impl Deployment {
+    /// The deployment of a history whose two versions are being compared.
+    #[must_use]
+    pub fn on_trial(subscription: SubscriptionId, all: &[Self]) -> Option<DeploymentId> {
+        let last = all.last()?;
+        let canary = last.canary.as_ref().filter(|canary| !canary.migrates);
+        canary.map(|_| DeploymentId {
+            subscription,
+            number: last.number,
+        })
+    }
+
     /// The version from before the deployment at `place` of a history; for a canary, the one that
     /// kept running beside it. `None` if there was none, or it is no longer in the history.
     #[must_use]

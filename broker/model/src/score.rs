@@ -253,7 +253,7 @@ pub struct Both {
 /// Names a deployment over all subscriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DeploymentId {
-    /// The subscription.
+    /// The subscription, or [`crate::catalog::Topic::admission_id`].
     pub subscription: SubscriptionId,
     /// Its number in the subscription.
     pub number: u64,

@@ -169,7 +169,7 @@ impl Canary {
         self.share_percent == 0 && !self.migrates
     }
 
-    fn problems(&self) -> Vec<Problem> {
+    pub(crate) fn problems(&self) -> Vec<Problem> {
         let mut problems = problem::below("/canary/guard", self.guard.problems());
         problems.extend(self.fields().problem(true));
         if self.share_percent > 100 {

@@ -6,8 +6,12 @@ use utoipa::ToSchema;
 use crate::document::JsonDocument;
 use crate::labels::Labels;
 use crate::limit;
+use crate::pipeline::{Fields, PluginBinding};
 use crate::problem::{Problem, out_of_range};
-use crate::subscription::PluginBinding;
+use crate::subscription::Canary;
+
+/// The JSON Pointer of [`TopicConfig::admission_canary`].
+const CANARY: &str = "/admission_canary";
 
 /// The configuration of a topic (`docs/reference/api.md`, Topics).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -56,6 +60,10 @@ pub struct TopicConfig {
     /// The plugin that checks each event before the topic accepts it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub admission: Option<Admission>,
+    /// Another admission plugin, or none, that handles a share of the events instead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub admission_canary: Option<Canary>,
     /// Client-defined labels. The broker stores them and does not interpret them.
     #[serde(skip_serializing_if = "Labels::is_empty")]
     #[schema(required = false)]
@@ -69,6 +77,19 @@ pub struct TopicConfig {
 pub struct Admission {
     /// The plugin; its world is `admission`.
     pub plugin: PluginBinding,
+}
+
+impl Admission {
+    /// The problem of a version that has more than one plugin.
+    #[must_use]
+    pub fn problem<T>(version: &Fields<'_, T>) -> Option<Problem> {
+        let count = version.stages().len();
+        (count > 1).then(|| {
+            let detail = format!("a topic runs one admission plugin or none, got {count}");
+            let pointer = format!("{}/plugins", version.parent);
+            Problem::new(pointer, "out_of_range", detail)
+        })
+    }
 }
 
 /// How many of its events a topic keeps.
@@ -112,6 +133,7 @@ impl Default for TopicConfig {
             schema: None,
             schema_mode: SchemaMode::default(),
             admission: None,
+            admission_canary: None,
             labels: Labels::default(),
         }
     }
@@ -151,12 +173,64 @@ impl TopicConfig {
             ),
         ];
         let checks = checks.map(|(at, value, range)| (at, value, *range.start(), *range.end()));
-        let admission = self.admission.iter();
-        let admission = admission.filter_map(|it| it.plugin.problem("/admission/plugin"));
+        let admission = self.located_plugins();
+        let admission = admission.filter_map(|(pointer, plugin)| plugin.problem(&pointer));
         let schema = self.schema.iter();
         let schema = schema.filter_map(|it| it.depth_problem("/schema"));
         let found = out_of_range(checks).chain(schema).chain(admission);
+        let found = found.chain(self.canary_problems());
         found.chain(self.labels.problems()).collect()
+    }
+
+    fn canary_problems(&self) -> Vec<Problem> {
+        let Some(canary) = &self.admission_canary else {
+            return Vec::new();
+        };
+        let mut problems = Vec::from_iter(Admission::problem(&canary.fields()));
+        if canary.migrates {
+            let detail = "an admission plugin has no state to migrate";
+            let code = "conflicting_settings";
+            problems.push(Problem::new("/canary/migrates", code, detail));
+        }
+        problems.extend(canary.problems());
+        if self.all_plugins().next().is_none() {
+            let detail = "neither the topic nor its canary has an admission plugin";
+            problems.push(Problem::new("/canary", "invalid_value", detail));
+        }
+        for problem in &mut problems {
+            problem.pointer = problem.pointer.replacen("/canary", CANARY, 1);
+        }
+        problems
+    }
+
+    /// Whether events pass through an admission plugin, or through one on trial.
+    #[must_use]
+    pub fn has_admission(&self) -> bool {
+        self.admission.is_some() || self.admission_canary.is_some()
+    }
+
+    /// The current version of the admission: one plugin or none.
+    #[must_use]
+    pub fn stages(&self) -> &[PluginBinding] {
+        let admission = self.admission.as_ref();
+        admission.map_or(&[], |it| std::slice::from_ref(&it.plugin))
+    }
+
+    /// The admission plugin, and the one on trial.
+    pub fn all_plugins(&self) -> impl Iterator<Item = &PluginBinding> {
+        let canary = self.admission_canary.iter().flat_map(Canary::stages);
+        self.stages().iter().chain(canary)
+    }
+
+    /// As [`Self::all_plugins`], each with its JSON Pointer.
+    pub fn located_plugins(&self) -> impl Iterator<Item = (String, &PluginBinding)> {
+        let own = self.stages().iter();
+        let own = own.map(|plugin| ("/admission/plugin".to_owned(), plugin));
+        let canary = self.admission_canary.iter().map(|canary| Fields {
+            parent: CANARY,
+            ..canary.fields()
+        });
+        own.chain(canary.flat_map(Fields::located))
     }
 
     /// How many events are kept.
@@ -219,6 +293,22 @@ mod tests {
         let problems = wrong.problems().into_iter();
         let pointers: Vec<_> = problems.map(|problem| problem.pointer).collect();
         assert_eq!(pointers, ["/retention_seconds", "/retention_bytes"]);
+    }
+
+    #[test]
+    fn an_admission_canary_has_at_most_one_plugin_and_no_state() {
+        let plugin = json!({"name": "gate", "version": "1"});
+        let pointers = |canary: Value| {
+            let problems = read(json!({ "admission_canary": canary })).problems();
+            Vec::from_iter(problems.into_iter().map(|problem| problem.pointer))
+        };
+        assert!(pointers(json!({"plugin": plugin, "share_percent": 5})).is_empty());
+        let two = json!({"plugins": [plugin, plugin], "share_percent": 5});
+        assert_eq!(pointers(two), ["/admission_canary/plugins"]);
+        let migrates = json!({"plugin": plugin, "share_percent": 0, "migrates": true});
+        assert_eq!(pointers(migrates), ["/admission_canary/migrates"]);
+        let none = json!({"plugins": [], "share_percent": 5});
+        assert_eq!(pointers(none), ["/admission_canary"]);
     }
 
     #[test]

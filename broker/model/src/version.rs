@@ -101,6 +101,8 @@ pub enum Feature {
     EmptyPipelines,
     /// A trial can have a stateful version on one side only.
     MixedTrials,
+    /// A topic has a history of its admission plugins, and can have one on trial.
+    AdmissionDeployments,
 }
 
 impl Feature {
@@ -130,6 +132,7 @@ impl Feature {
             | Self::KeyedRequests
             | Self::CronSteps
             | Self::PolicyConditions
+            | Self::AdmissionDeployments
             | Self::DeliveryRecord
             | Self::Pipelines
             | Self::EmptyPipelines

@@ -1,6 +1,7 @@
 //! Commands must stay readable for replicas.
 
 use millrace_model::command::{CatalogCommand, Expect};
+use millrace_model::deployment::Cause;
 use millrace_model::document::JsonDocument;
 use millrace_model::{Name, TopicConfig, limit};
 use serde_json::json;
@@ -8,6 +9,7 @@ use serde_json::json;
 #[test]
 fn a_command_that_replicas_could_not_read_is_noticed() {
     let put = |levels: usize| CatalogCommand::PutTopic {
+        cause: Cause::default(),
         name: Name::new("t").expect("a name"),
         config: TopicConfig {
             schema: Some(JsonDocument(

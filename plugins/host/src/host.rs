@@ -9,7 +9,7 @@ use millrace_model::cursor::Obstacle;
 use millrace_model::plugin::{PluginVersion, Wishes};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Inspection, InvalidComponent,
-    MigrateRequest, Migrated, Plan, PlanError, PlanRequest,
+    MigrateRequest, Migrated, Plan, PlanError, PlanRequest, TopicRules,
 };
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trial::{TrialRequest, Tried};
@@ -178,7 +178,11 @@ impl Router for Host {
         })
     }
 
-    fn admit(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
+    fn admit(
+        &self,
+        request: PlanRequest,
+        _: Option<Arc<dyn TopicRules>>,
+    ) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
         Box::pin(async move { admission::run(&self.shared, &self.routes, &request).await })
     }
 

@@ -176,8 +176,7 @@ fn bound(catalog: &Catalog) -> Versions<'_> {
     let bound = catalog.topics.values().flat_map(|route| {
         let subscriptions = route.subscriptions.values();
         let plugins = subscriptions.flat_map(|one| one.settings.config.all_plugins());
-        let admission = route.topic.settings.config.admission.iter();
-        plugins.chain(admission.map(|admission| &admission.plugin))
+        plugins.chain(route.topic.settings.config.all_plugins())
     });
     bound
         .filter_map(|binding| catalog.plugin(&binding.name, &binding.version))

@@ -2,6 +2,7 @@
 
 use millrace_gateway::GatewayConfig;
 use millrace_model::command::{CatalogCommand, Expect};
+use millrace_model::deployment::Cause;
 use millrace_model::{GroupId, Name, QueueConfig, TopicConfig};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -32,6 +33,7 @@ fn put(queue: &str, config: QueueConfig) -> CatalogCommand {
 fn put_topic(topic: &str, config: &Value) -> CatalogCommand {
     let config = TopicConfig::deserialize(config).expect("a configuration");
     CatalogCommand::PutTopic {
+        cause: Cause::default(),
         name: name(topic),
         config,
         among: Vec::new(),

@@ -11,7 +11,7 @@ use millrace_model::event::Attribute;
 use millrace_model::plugin::{Description, Wishes, World};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Explained, Inspection, InvalidComponent,
-    Plan, PlanError, PlanRequest, Rejection, Scope,
+    Plan, PlanError, PlanRequest, Rejection, Scope, TopicRules,
 };
 use millrace_model::subscription::{DestinationRef, PluginBinding};
 use millrace_model::trial::{PluginAnswer, TrialRequest, Tried};
@@ -47,7 +47,11 @@ impl Router for TestPlanner {
         Box::pin(async move { Ok(plans) })
     }
 
-    fn admit(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
+    fn admit(
+        &self,
+        request: PlanRequest,
+        _: Option<Arc<dyn TopicRules>>,
+    ) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
         let admission = request.route.topic.settings.config.admission.as_ref();
         let plugin = &admission.expect("else nobody asks").plugin;
         let order = plugin.config.0["do"].as_str().unwrap_or_default();

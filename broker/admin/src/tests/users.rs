@@ -42,6 +42,18 @@ const BODIES: &[(&str, &str)] = &[
         "start_backtest",
         r#"{"plugin": {"name": "p", "version": "1"}}"#,
     ),
+    (
+        "show_admission_permissions",
+        r#"{"name": "p", "version": "1"}"#,
+    ),
+    (
+        "deploy_admission",
+        r#"{"plugin": {"name": "p", "version": "1"}}"#,
+    ),
+    (
+        "start_admission_backtest",
+        r#"{"plugin": {"name": "p", "version": "1"}}"#,
+    ),
     ("replay", r#"{"from": {"sequence": 1}}"#),
     (
         "redo",

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use millrace_model::command::{
     CatalogCommand, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed,
 };
+use millrace_model::deployment::Cause;
 use millrace_model::ports::{ChangeError, MemberChange};
 use millrace_model::{
     Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, QueueId,
@@ -51,6 +52,7 @@ pub(super) async fn queue_in(node: &Cluster, name: &str, group: u32) -> QueueId 
 
 async fn world(node: &Cluster) -> World {
     let command = CatalogCommand::PutTopic {
+        cause: Cause::default(),
         name: Name::new("orders").unwrap(),
         config: TopicConfig::default(),
         among: node.data_groups(),

@@ -7,6 +7,7 @@ use millrace_model::command::{
     CatalogCommand, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed, Send,
     Settle, Verb,
 };
+use millrace_model::deployment::Cause;
 use millrace_model::ports::Message;
 use millrace_model::{
     Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, QueueId, Refusal,
@@ -48,6 +49,7 @@ pub(super) async fn queue(cluster: &Cluster, name: &str, config: QueueConfig) ->
 pub(super) async fn topic(cluster: &Cluster, name: &str) -> TopicId {
     let name = Name::new(name).unwrap();
     let command = CatalogCommand::PutTopic {
+        cause: Cause::default(),
         among: vec![],
         name,
         config: TopicConfig::default(),

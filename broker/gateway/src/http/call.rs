@@ -72,7 +72,12 @@ impl Call {
 
     /// The part of the path that the route names `name`, decoded.
     pub fn param(&self, name: &str) -> &str {
-        self.params.get(self.head.uri.path(), name).unwrap_or("")
+        self.optional_param(name).unwrap_or("")
+    }
+
+    /// The same; `None` if the route has no such parameter.
+    pub fn optional_param(&self, name: &str) -> Option<&str> {
+        self.params.get(self.head.uri.path(), name)
     }
 
     /// The same, as a [`Name`].

@@ -190,7 +190,7 @@ pub const CODES: &[Code] = &[
         .fix("Ask the broker's operator to create the alarm without `--account`."),
     code(409, "deployment_ended", "The deployment has ended.")
         .fix("`millrace plugin history TOPIC/SUBSCRIPTION` shows its outcome."),
-    code(409, "deployment_open", "The subscription has a canary or a state migration in progress.")
+    code(409, "deployment_open", "The subscription or admission has a canary or a state migration in progress.")
         .fix("End the canary first: `millrace plugin promote TOPIC/SUBSCRIPTION` or `millrace plugin rollback TOPIC/SUBSCRIPTION`. A migration ends by itself."),
     code(409, "events_not_stored", "A subscription runs from events that the topic would not retain.")
         .fix("`detail` gives the reason. The topic needs `retention_bytes`, and events from another topic are not retained."),

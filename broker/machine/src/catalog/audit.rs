@@ -119,9 +119,12 @@ fn is_there(catalog: &Catalog, to: DestinationRef<'_>) -> bool {
 fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
     let is_bound = |it: &PluginBinding| catalog.plugin(&it.name, &it.version).is_some();
     for (topic, route) in &catalog.topics {
-        let mut admission = route.topic.settings.config.admission.iter();
-        if !admission.all(|it| is_bound(&it.plugin)) {
+        let config = &route.topic.settings.config;
+        if !config.all_plugins().all(is_bound) {
             violations.push(format!("topic {topic} is admitted to by what is not there"));
+        }
+        if !deployment::is_last(&route.topic.history(), config) {
+            violations.push(format!("topic {topic} differs from its last deployment"));
         }
         for subscription in route.subscriptions.values() {
             let config = &subscription.settings.config;

@@ -1,18 +1,35 @@
-//! Which changes of its plugin a subscription remembers.
+//! The deployment history of a subscription, or of a topic's admission.
 
 use millrace_model::deployment::{Cause, Deployment};
-use millrace_model::subscription::Canary;
+use millrace_model::subscription::{Canary, PluginBinding};
 use millrace_model::trail::Actor;
-use millrace_model::{SubscriptionConfig, Versioned, limit};
+use millrace_model::{SubscriptionConfig, TopicConfig, Versioned, limit};
 
-/// The history of a subscription that gets these settings. Another plugin or canary than the last
-/// one is added to `before`.
+/// A configuration with a current version of plugins, and perhaps a canary.
+pub(super) trait Versions {
+    fn versions(&self) -> (&[PluginBinding], Option<&Canary>);
+}
+
+impl Versions for SubscriptionConfig {
+    fn versions(&self) -> (&[PluginBinding], Option<&Canary>) {
+        (self.stages(), self.canary.as_ref())
+    }
+}
+
+impl Versions for TopicConfig {
+    fn versions(&self) -> (&[PluginBinding], Option<&Canary>) {
+        (self.stages(), self.admission_canary.as_ref())
+    }
+}
+
+/// The history of a subscription or topic that gets these settings. Another plugin or canary than
+/// the last one is added to `before`.
 ///
 /// The oldest deployments go when there are more than [`limit::DEPLOYMENTS_KEPT_MAX`], or when the
 /// configurations of their plugins take more than [`limit::CONFIG_BYTES_MAX`]; the last two stay.
 pub(super) fn record(
     before: &[Deployment],
-    settings: &Versioned<SubscriptionConfig>,
+    settings: &Versioned<impl Versions>,
     by: Option<Actor>,
     cause: Cause,
 ) -> Vec<Deployment> {
@@ -23,13 +40,14 @@ pub(super) fn record(
     if let Some(ended) = all.last_mut().filter(|last| last.canary.is_some()) {
         ended.score = cause.score;
     }
+    let (stages, canary) = config.versions();
     all.push(Deployment {
         number: before.last().map_or(1, |last| last.number + 1),
         revision: settings.version,
         at: settings.updated_at,
         by,
-        pipeline: config.stages().into(),
-        canary: config.canary.clone(),
+        pipeline: stages.into(),
+        canary: canary.cloned(),
         reason: cause.reason,
         score: None,
         old_state: cause.old_state,
@@ -45,12 +63,11 @@ pub(super) fn record(
     all
 }
 
-/// Whether a subscription has the plugin and the canary of its last deployment.
-pub(super) fn is_last(all: &[Deployment], config: &SubscriptionConfig) -> bool {
-    match all.last() {
-        Some(last) => (&last.pipeline[..], &last.canary) == (config.stages(), &config.canary),
-        None => config.all_plugins().next().is_none(),
-    }
+/// Whether a configuration has the plugin and the canary of its last deployment.
+pub(super) fn is_last(all: &[Deployment], config: &impl Versions) -> bool {
+    let last = all.last();
+    let last = last.map(|last| (&last.pipeline[..], last.canary.as_ref()));
+    last.unwrap_or_default() == config.versions()
 }
 
 fn config_bytes(deployment: &Deployment) -> usize {
@@ -64,7 +81,6 @@ fn config_bytes(deployment: &Deployment) -> usize {
 #[cfg(test)]
 mod tests {
     use millrace_model::document::JsonDocument;
-    use millrace_model::subscription::PluginBinding;
     use millrace_model::{Revision, Timestamp};
     use serde_json::{Value, json};
 
@@ -81,7 +97,7 @@ mod tests {
     fn history(plugins: &[Option<PluginBinding>]) -> Vec<Deployment> {
         let add = |all: Vec<_>, plugin: &Option<PluginBinding>| {
             let to = json!({"to": {"queue": "q"}, "plugin": plugin});
-            let settings = Versioned {
+            let settings = Versioned::<SubscriptionConfig> {
                 version: Revision(7),
                 created_at: Timestamp(7),
                 updated_at: Timestamp(7),

@@ -120,9 +120,10 @@ impl Changing<'_> {
             C::PutTopic {
                 name,
                 config,
+                cause,
                 among,
                 expect,
-            } => self.put_topic(name, config, &among, expect),
+            } => self.put_topic(name, (config, cause), &among, expect),
             C::DeleteTopic {
                 name,
                 cascade,

@@ -84,10 +84,7 @@ impl Changing<'_> {
             binding.name == plugin.name && binding.version == plugin.version
         };
         let mut topics = self.catalog.topics.values().map(|route| &route.topic);
-        let admits = topics.find(|topic| {
-            let admission = topic.settings.config.admission.as_ref();
-            admission.is_some_and(|admission| is_it(&admission.plugin))
-        });
+        let admits = topics.find(|topic| topic.settings.config.all_plugins().any(is_it));
         if let Some(topic) = admits {
             return Some(format!("topic {:?}", topic.name));
         }

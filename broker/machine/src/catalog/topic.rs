@@ -4,11 +4,15 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{SharedMap, Subscription, Topic, TopicRoute};
 use millrace_model::command::{Change, Expect};
+use millrace_model::deployment::{Cause, Deployment};
 use millrace_model::subscription::DestinationRef;
 use millrace_model::topic::Retention;
-use millrace_model::{GroupId, Name, Outcome, Refusal, Revision, TopicConfig, TopicId, limit, row};
+use millrace_model::{
+    Feature, GroupId, Name, Outcome, Refusal, Revision, TopicConfig, TopicId, Versioned, limit, row,
+};
 
 use super::account::Limited;
+use super::deployment::{self, Versions as _};
 use super::place::place;
 use super::{Changed, Changing, check, within};
 use crate::keys;
@@ -17,7 +21,7 @@ impl Changing<'_> {
     pub(super) fn put_topic(
         &mut self,
         name: Name,
-        config: TopicConfig,
+        (config, cause): (TopicConfig, Cause),
         among: &[GroupId],
         expect: Expect,
     ) -> Changed {
@@ -33,12 +37,12 @@ impl Changing<'_> {
                 created: false,
             });
         }
-        self.check_plugins(config.admission.iter().map(|it| &it.plugin))?;
+        self.check_plugins(config.all_plugins())?;
         if let Some(route) = &before {
             self.check_retention(route, config.retention_bytes)?;
         }
         let admits_otherwise =
-            present.is_some_and(|topic| topic.settings.config.admission != config.admission);
+            present.is_some_and(|topic| topic.settings.config.versions() != config.versions());
         let (id, group) = match present {
             Some(topic) => (topic.id, topic.group),
             None => {
@@ -48,11 +52,13 @@ impl Changing<'_> {
         };
         let kept = present.map_or_else(Retention::default, |it| it.settings.config.retention());
         let retention = config.retention();
+        let settings = self.versioned(present.map(|topic| &topic.settings), config);
         let topic = Arc::new(Topic {
             id,
             group,
             name: name.clone(),
-            settings: self.versioned(present.map(|topic| &topic.settings), config),
+            deployments: self.record_admission(present, &settings, cause),
+            settings,
             policy: present.and_then(|topic| topic.policy.clone()),
         });
         if retention != kept {
@@ -61,10 +67,20 @@ impl Changing<'_> {
         let key = keys::numbered(keys::TOPIC, id.0);
         self.tables.put(&key, row::encode_json(&*topic));
         let created = before.is_none();
-        let route = Arc::new(match &before {
+        self.insert_topic(&topic, before.as_deref());
+        if admits_otherwise {
+            // So that each event is admitted by one version, whichever node it came to.
+            self.change_route(&topic.name, |_| {});
+        }
+        Ok(Outcome::Topic { topic, created })
+    }
+
+    /// Puts a topic into the catalog in memory, in place of `before`.
+    fn insert_topic(&mut self, topic: &Arc<Topic>, before: Option<&TopicRoute>) {
+        let route = Arc::new(match before {
             Some(before) => TopicRoute {
                 topic: topic.clone(),
-                ..TopicRoute::clone(before)
+                ..before.clone()
             },
             None => TopicRoute {
                 topic: topic.clone(),
@@ -74,18 +90,31 @@ impl Changing<'_> {
         });
         let catalog = Arc::make_mut(self.catalog);
         catalog.uses.add_topic(&topic.settings.config);
-        if let Some(before) = &before {
+        if let Some(before) = before {
             catalog.uses.remove_topic(&before.topic.settings.config);
         } else {
-            catalog.placement.add_topic(group);
-            catalog.sizes.change(&name, |size| size.topics += 1);
+            catalog.placement.add_topic(topic.group);
+            catalog.sizes.change(&topic.name, |size| size.topics += 1);
         }
-        catalog.topics.insert(name, route);
-        if admits_otherwise {
-            // So that each event is admitted by one version, whichever node it came to.
-            self.change_route(&topic.name, |_| {});
+        catalog.topics.insert(topic.name.clone(), route);
+    }
+
+    /// The admission history of a topic that gets these settings.
+    fn record_admission(
+        &mut self,
+        before: Option<&Arc<Topic>>,
+        settings: &Versioned<TopicConfig>,
+        cause: Cause,
+    ) -> Vec<Deployment> {
+        if !self.catalog.has(Feature::AdmissionDeployments) {
+            return Vec::new();
         }
-        Ok(Outcome::Topic { topic, created })
+        let history = before.map(|topic| topic.history()).unwrap_or_default();
+        let mut all = deployment::record(&history, settings, self.actor.take(), cause);
+        if let ([], [first]) = (&history[..], &mut all[..]) {
+            first.follows_no_plugin = before.is_some();
+        }
+        all
     }
 
     fn new_topic(&mut self, name: &Name) -> Result<TopicId, Refusal> {

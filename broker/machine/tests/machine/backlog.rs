@@ -9,6 +9,7 @@ use millrace_model::command::{
     Adopt, CatalogCommand, Change, Elsewhere, EventOptions, Expect, Park, Publish, Purge, Receive,
     Redrive, Routed, Send, Settle, Verb,
 };
+use millrace_model::deployment::Cause;
 use millrace_model::outcome::Lease;
 use millrace_model::query::States;
 use millrace_model::schedule::ScheduleConfig;
@@ -443,6 +444,7 @@ fn the_catalog_holds_a_bounded_number_of_things() {
     let mut group = Group::new(GroupId::CATALOG);
     let catalog = |command| Proposal::bare(Command::Catalog(command));
     let topic = catalog(CatalogCommand::PutTopic {
+        cause: Cause::default(),
         among: vec![],
         name: Name::new("t").unwrap(),
         config: TopicConfig::default(),

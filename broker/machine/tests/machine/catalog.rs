@@ -76,6 +76,7 @@ fn proposal(command: &Do) -> Option<Proposal> {
     let mut payloads = vec![];
     let command = match command {
         Do::Topic(topic, small, admission) => C::PutTopic {
+            cause: Cause::default(),
             among: vec![],
             name: name('t', *topic),
             config: TopicConfig {

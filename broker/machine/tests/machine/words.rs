@@ -259,6 +259,7 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
     let format = || FormatVersion(line.word(0).parse().unwrap());
     let command = match line.verb {
         "put-topic" => CatalogCommand::PutTopic {
+            cause: Cause::default(),
             name: line.name(0),
             config: line.config(),
             among: line.among(),

@@ -53,15 +53,15 @@ impl Ties {
 impl Uses {
     /// Notes the configuration of a topic.
     pub fn add_topic(&mut self, config: &TopicConfig) {
-        if let Some(admission) = &config.admission {
-            add(&mut self.plugins, version(&admission.plugin));
+        for plugin in config.all_plugins() {
+            add(&mut self.plugins, version(plugin));
         }
     }
 
     /// Notes that a topic with this configuration is gone, or is about to change.
     pub fn remove_topic(&mut self, config: &TopicConfig) {
-        if let Some(admission) = &config.admission {
-            remove(&mut self.plugins, &version(&admission.plugin));
+        for plugin in config.all_plugins() {
+            remove(&mut self.plugins, &version(plugin));
         }
     }
 

@@ -1,5 +1,6 @@
 //! The seam between `broker/service` and `plugins/host`: the decisions of filters and plugins.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use crate::id::{Revision, TopicId};
 use crate::limit;
 use crate::memory::Memory;
 use crate::output::Output;
+use crate::pipeline::Pipeline;
 use crate::plugin::{Description, PluginVersion, Wishes};
 use crate::problem::Problem;
 use crate::score::Both;
@@ -32,11 +34,29 @@ pub trait Router: Send + Sync + 'static {
     fn plan(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Plan>, PlanError>>;
 
     /// Asks the admission plugin of the topic about events that are published to it: one
-    /// [`Admitted`] an event, in order. The topic of the request has such a plugin.
+    /// [`Admitted`] an event, in order. The topic of the request has such a plugin, or one on
+    /// trial. The versions of a trial are compared only if `rules` are given.
     ///
     /// # Errors
     /// As [`Router::plan`].
-    fn admit(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>>;
+    fn admit(
+        &self,
+        request: PlanRequest,
+        rules: Option<Arc<dyn TopicRules>>,
+    ) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>>;
+
+    /// As [`Router::backtest`], for two versions of a topic's admission. The plan of an accepted
+    /// event has the topic as its only destination.
+    ///
+    /// # Errors
+    /// As [`Router::plan`]; and always where no plugins run.
+    fn backtest_admission(
+        &self,
+        request: AdmissionBacktest,
+    ) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
+        let topic = request.route.topic.name.to_string();
+        Box::pin(async { Err(PlanError::Unavailable(topic)) })
+    }
 
     /// Runs a subscription with its own plugin and with another one on the same events, and carries
     /// nothing out: one [`Compared`] an event, in order. With [`BacktestRequest::scratch`] it may
@@ -101,6 +121,29 @@ pub trait Router: Send + Sync + 'static {
 /// What an admission plugin leaves of an event: another form of it, `None` for the event as it is,
 /// or why the topic does not take it in.
 pub type Admitted = Result<Option<Event>, Rejection>;
+
+/// The checks that a topic makes after its admission plugin: key, size and schema.
+pub trait TopicRules: Debug + Send + Sync {
+    /// Why the topic would refuse an event, if it would. Counts in no metric.
+    fn refusal(&self, event: Event) -> BoxFuture<'_, Option<Problem>>;
+}
+
+/// Events on which two versions of a topic's admission are compared.
+#[derive(Clone, Debug)]
+pub struct AdmissionBacktest {
+    /// The catalog that has the plugins.
+    pub catalog: Arc<Catalog>,
+    /// The topic.
+    pub route: Arc<TopicRoute>,
+    /// The current version and the new one.
+    pub versions: [Pipeline; 2],
+    /// The events, as the topic has stored them.
+    pub events: Arc<[Event]>,
+    /// When the broker accepted them.
+    pub accepted_at: Timestamp,
+    /// The checks for the results of both versions.
+    pub rules: Arc<dyn TopicRules>,
+}
 
 /// Events of one topic to be planned.
 #[derive(Clone, Debug)]

@@ -180,6 +180,8 @@ impl Names for TopicConfig {
     fn names(&mut self, change: Change<'_>) {
         let admission = self.admission.iter_mut();
         admission.for_each(|it| it.plugin.names(change));
+        let canary = self.admission_canary.iter_mut();
+        (canary.flat_map(Canary::stages_mut)).for_each(|plugin| plugin.names(change));
     }
 }
 
@@ -231,6 +233,8 @@ impl Names for Topic {
     fn names(&mut self, change: Change<'_>) {
         change(Role::Own, &mut self.name);
         self.settings.config.names(change);
+        let deployments = self.deployments.iter_mut();
+        deployments.for_each(|deployment| deployment.names(change));
         if let Some(policy) = &mut self.policy {
             change(Role::Own, &mut Arc::make_mut(policy).name);
         }

@@ -14,7 +14,7 @@ use millrace_model::{Catalog, Event, Name, PluginVersion, SubscriptionConfig};
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::catalog::pipeline::Proposed;
-use crate::{CatalogApi, Principal, ServiceError};
+use crate::{CatalogApi, PluginTarget, Principal, ServiceError};
 
 /// Number of events in the purity check: the maximum for one plugin call.
 const PROBE_EVENTS: u32 = 64;
@@ -96,8 +96,8 @@ impl CatalogApi<'_> {
         })
     }
 
-    /// Returns a plugin version's permissions in a subscription, including those that the current
-    /// version lacks.
+    /// Returns a plugin version's permissions in a subscription or admission, including those that
+    /// the current version lacks.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`, or
@@ -105,14 +105,14 @@ impl CatalogApi<'_> {
     pub async fn permissions(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
+        target: PluginTarget<'_>,
         wanted: Candidates<'_>,
     ) -> Result<Permissions, ServiceError> {
         self.authorize_candidates(principal, &wanted).await?;
-        let subscription = self.subscription(principal, topic, name).await?;
-        let config = &subscription.settings.config;
-        let wanted = Proposed::new(&wanted, config.stages())?;
-        let permissions = self.compare_permissions((config.stages(), Some(&config.to)), &wanted);
+        let present = self.deployable(principal, target).await?;
+        let wanted = present.propose(&wanted)?;
+        let present = (present.stages(), present.destinations());
+        let permissions = self.compare_permissions(present, &wanted);
         permissions.await?.ok_or_else(|| {
             let detail = "name at least one plugin: only plugins have permissions";
             ServiceError::problem("/plugins", "out_of_range", detail)
@@ -158,11 +158,11 @@ impl CatalogApi<'_> {
     /// are not in `accepted`.
     pub(crate) async fn check_consent(
         self,
-        config: &SubscriptionConfig,
+        present: (&[PluginBinding], Option<&Destinations>),
         wanted: &Proposed,
         accepted: &[String],
     ) -> Result<Option<Permissions>, ServiceError> {
-        let present = (config.stages(), Some(&config.to));
+        check_accepted(accepted)?;
         let permissions = self.compare_permissions(present, wanted).await?;
         let mut added: Vec<_> = permissions.iter().flat_map(|it| it.added.clone()).collect();
         added.retain(|one| !accepted.contains(one));
@@ -268,6 +268,24 @@ impl CatalogApi<'_> {
         }
         Ok(())
     }
+}
+
+/// Refuses an entry of `accept` that is no permission. One that is not needed is harmless: a
+/// repeated request has such entries.
+fn check_accepted(accepted: &[String]) -> Result<(), ServiceError> {
+    let is_permission = |entry: &String| match entry.split_once(':') {
+        Some((kind, _)) => ["world", "import", "destination", "attribute"].contains(&kind),
+        None => entry == "data",
+    };
+    let Some(at) = accepted.iter().position(|entry| !is_permission(entry)) else {
+        return Ok(());
+    };
+    let detail = "must be `world:W`, `import:I`, `destination:D`, `attribute:A` or `data`";
+    Err(ServiceError::problem(
+        &format!("/accept/{at}"),
+        "invalid_value",
+        detail,
+    ))
 }
 
 /// Where versions of a plugin run: for a subscription, or for the topic itself.

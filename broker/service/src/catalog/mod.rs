@@ -3,6 +3,7 @@
 mod accounts;
 pub(crate) mod candidate;
 pub(crate) mod close;
+pub(crate) mod deployable;
 pub(crate) mod detach;
 pub(crate) mod effects;
 pub(crate) mod moves;

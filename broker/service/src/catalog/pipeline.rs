@@ -115,6 +115,16 @@ pub(crate) fn check_version_format(
         [_] => return Ok(()),
         _ => (Feature::Pipelines, "a pipeline"),
     };
+    check_feature(catalog, feature, what)
+}
+
+/// Refuses a deployment of an admission plugin if the format of the cluster cannot record it.
+pub(crate) fn check_admission_format(catalog: &Catalog) -> Result<(), ServiceError> {
+    let what = "a deployment or canary of an admission plugin";
+    check_feature(catalog, Feature::AdmissionDeployments, what)
+}
+
+fn check_feature(catalog: &Catalog, feature: Feature, what: &str) -> Result<(), ServiceError> {
     if catalog.has(feature) {
         return Ok(());
     }

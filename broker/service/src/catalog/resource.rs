@@ -81,6 +81,15 @@ pub trait NamedResource: Stored {
         ready(Ok(()))
     }
 
+    /// Adds to the command what only other nodes know.
+    fn annotate(
+        _change: Change<'_>,
+        _catalog: &Catalog,
+        _command: &mut CatalogCommand,
+    ) -> impl Future<Output = ()> + Send {
+        ready(())
+    }
+
     /// Refuses to put or delete a resource of this name.
     ///
     /// # Errors
@@ -197,7 +206,8 @@ impl CatalogApi<'_> {
         let catalog = context.fresh().await?;
         R::check(change, &catalog, &config).await?;
         let expect = expect::<R>(&catalog, &name, precondition)?;
-        let command = R::put_command(change, &catalog, config, expect)?;
+        let mut command = R::put_command(change, &catalog, config, expect)?;
+        R::annotate(change, &catalog, &mut command).await;
         let auth = self.auth().with(&context);
         let Put { thing, is_new } = auth.put::<R>(principal, command).await?;
         // Wait even if nothing changed: this may be the retry of an update whose response was lost.

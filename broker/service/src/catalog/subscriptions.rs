@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use millrace_model::catalog::Subscription;
 use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::deployment::{Cause, Permissions};
+use millrace_model::deployment::{Cause, Deployment, Permissions};
 use millrace_model::filter::FilterConfig;
 use millrace_model::plugin::World;
-use millrace_model::score::{DeploymentId, Score};
 use millrace_model::subscription::{Canary, DestinationRef, Destinations, PluginBinding};
 use millrace_model::{Catalog, Feature, Name, Revision, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::error::in_plugin_config;
 use crate::base::lookup;
+use crate::catalog::deployable::check_guard;
 use crate::catalog::pipeline::{self, Proposed};
 use crate::messaging::plugin_state::is_stateful;
 use crate::{CatalogApi, Precondition, Principal, Put, ServiceError, Span, Subscribed};
@@ -104,28 +104,13 @@ impl CatalogApi<'_> {
         let found = found.await?;
         self.check_new_plugins(principal, names.0.as_str(), found.0.as_deref(), &config)
             .await?;
-        self.write_subscription(principal, names, (config, Cause::default()), found)
-            .await
-    }
-
-    /// Like `put_subscription`, with the cause of a plugin change and without the purity check. The
-    /// plugin was checked before, or this is a rollback, which nothing may block.
-    pub(crate) async fn change_subscription(
-        self,
-        principal: Principal,
-        names: (Name, Name),
-        (config, cause): (SubscriptionConfig, Cause),
-        precondition: &Precondition,
-    ) -> Result<Put<Subscription>, ServiceError> {
-        let found = self.check_subscription(principal, &names, &config, precondition);
-        let found = found.await?;
-        self.write_subscription(principal, names, (config, cause), found)
+        self.write_subscription(principal, names, config, found)
             .await
     }
 
     /// Refuses a configuration that `principal` may not set, or that does not hold. Gives the
     /// present subscription, and what must still be so when the configuration is written.
-    async fn check_subscription(
+    pub(super) async fn check_subscription(
         self,
         principal: Principal,
         (topic, name): &(Name, Name),
@@ -156,6 +141,7 @@ impl CatalogApi<'_> {
             ServiceError::check(problem.into_iter().collect())?;
         }
         let expect = precondition.expect(version(&catalog, topic, name))?;
+        check_effective(stored.map(|it| &it.settings.config), config)?;
         pipeline::check_format(&catalog, config)?;
         let canary = config.canary.as_ref().map(Canary::fields);
         let versions = [Some(config.fields()), canary].map(|it| it.map(Proposed::of));
@@ -189,22 +175,20 @@ impl CatalogApi<'_> {
         self,
         principal: Principal,
         (topic, name): (Name, Name),
-        (mut config, cause): (SubscriptionConfig, Cause),
+        mut config: SubscriptionConfig,
         (present, expect): (Option<Arc<Subscription>>, Expect),
     ) -> Result<Put<Subscription>, ServiceError> {
         config.normalize();
         let ends = present.filter(|it| it.settings.config.canary != config.canary);
-        let score = match ends {
-            Some(present) => self.score(&present).await,
-            None => None,
-        };
+        let ends = ends.and_then(|it| Deployment::on_trial(it.id, &it.deployments));
+        let score = self.score(ends).await;
         let command = CatalogCommand::PutSubscription {
             topic,
             name,
             config,
             cause: Cause {
                 score: score.map(|score| score.figures()),
-                ..cause
+                ..Cause::default()
             },
             expect,
         };
@@ -268,26 +252,32 @@ impl CatalogApi<'_> {
         self.context.check_not_replaced(version)?;
         Ok(Permissions::new(&version.description, Some(wishes)))
     }
-
-    /// How the canary of a subscription does on all nodes that answer.
-    pub(crate) async fn score(self, subscription: &Subscription) -> Option<Score> {
-        let canary = subscription.settings.config.canary.as_ref();
-        canary.filter(|canary| !canary.migrates)?;
-        let deployment = DeploymentId {
-            subscription: subscription.id,
-            number: subscription.deployments.last()?.number,
-        };
-        let mut all = Score::default();
-        let scores = self.state.reports.scores(deployment).await;
-        scores.values().flatten().for_each(|score| all.add(score));
-        Some(all)
-    }
 }
 
 fn version(catalog: &Catalog, topic: &Name, name: &Name) -> Option<Revision> {
     let route = catalog.topics.get(topic)?;
     let subscription = route.subscriptions.get(name)?;
     Some(subscription.settings.version)
+}
+
+/// Refuses changes that would have no effect. Stored settings may stay as they are.
+fn check_effective(
+    before: Option<&SubscriptionConfig>,
+    config: &SubscriptionConfig,
+) -> Result<(), ServiceError> {
+    let start = before.and_then(|before| before.start);
+    if start.is_some() && config.start.is_some() && start != config.start {
+        let detail = "the subscription has already started: keep or omit `start`, and move it \
+                      with `millrace subscription replay`";
+        let code = "conflicting_settings";
+        return Err(ServiceError::problem("/start", code, detail));
+    }
+    match &config.canary {
+        Some(canary) if before.is_none_or(|before| before.canary != config.canary) => {
+            check_guard(config.stages(), canary, "/canary")
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Refuses settings under which a stateful plugin cannot work: it needs the events in order, each

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use millrace_model::catalog::Topic;
 use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::subscription::PluginBinding;
-use millrace_model::{Catalog, Name, Refusal, TopicConfig, Versioned, problem};
+use millrace_model::deployment::Cause;
+use millrace_model::{Catalog, Name, Pipeline, Refusal, TopicConfig, Versioned, problem};
 
 use crate::auth::access::{Action, Resource};
+use crate::catalog::deployable::{Deployable, check_guard};
+use crate::catalog::pipeline::check_admission_format;
 use crate::catalog::resource::{self, Change, NamedResource, Stored};
 use crate::{CatalogApi, Precondition, Principal, ServiceError, Span, schema};
 
@@ -44,6 +46,7 @@ impl Stored for Topic {
         expect: Expect,
     ) -> Result<CatalogCommand, ServiceError> {
         Ok(CatalogCommand::PutTopic {
+            cause: Cause::default(),
             name: change.name.clone(),
             config,
             among: change.api.context.placement_groups(),
@@ -62,11 +65,10 @@ impl Stored for Topic {
 
 impl NamedResource for Topic {
     async fn validate(change: Change<'_>, config: &mut TopicConfig) -> Result<(), ServiceError> {
-        if let Some(admission) = &config.admission {
-            let plugin = Resource::Plugin(admission.plugin.name.as_str());
-            change.authorize(Action::Use, plugin).await?;
+        change.api.validate_topic(change.principal, config).await?;
+        if let Some(canary) = &mut config.admission_canary {
+            (canary.plugin, canary.plugins) = Pipeline::from(canary.stages()).into_fields();
         }
-        ServiceError::check(config.problems())?;
         change.api.check_new_schema(change.name, config).await
     }
 
@@ -75,12 +77,30 @@ impl NamedResource for Topic {
         catalog: &Catalog,
         config: &TopicConfig,
     ) -> Result<(), ServiceError> {
-        let Some(admission) = &config.admission else {
+        change.api.check_admission(catalog, config).await?;
+        let Some(present) = Self::find(catalog, change.name.as_str()) else {
             return Ok(());
         };
-        let (api, plugin) = (change.api, &admission.plugin);
-        let checked = api.check_admission(change.principal, catalog, change.name, plugin);
-        checked.await.map_err(|error| error.below("/admission"))
+        let is_new = |plugin| present.settings.config.all_plugins().all(|it| it != plugin);
+        let new: Vec<_> = config.located_plugins().filter(|it| is_new(it.1)).collect();
+        for (pointer, plugin) in new {
+            let (api, topic) = (change.api, change.name.as_str());
+            let checked = api.check_purity(change.principal, topic, None, plugin);
+            checked.await.map_err(|error| located(error, &pointer))?;
+        }
+        Ok(())
+    }
+
+    /// Records the score of a canary that the change ends.
+    async fn annotate(change: Change<'_>, catalog: &Catalog, command: &mut CatalogCommand) {
+        if let CatalogCommand::PutTopic { config, cause, .. } = command
+            && let Some(present) = Self::find(catalog, change.name.as_str())
+            && present.settings.config.admission_canary != config.admission_canary
+        {
+            let on_trial = Deployable::new(&present, None).on_trial();
+            let score = change.api.score(on_trial).await;
+            cause.score = score.map(|score| score.figures());
+        }
     }
 }
 
@@ -147,24 +167,41 @@ impl CatalogApi<'_> {
         ServiceError::check(problem::below("/schema", found.into_iter().collect()))
     }
 
-    /// Checks the plugin that is to admit events to a topic, and its purity if it is another one
-    /// than the present one.
-    async fn check_admission(
+    /// Authorizes the use of a topic's plugins, and checks its configuration.
+    pub(super) async fn validate_topic(
         self,
         principal: Principal,
-        catalog: &Catalog,
-        topic: &Name,
-        plugin: &PluginBinding,
+        config: &TopicConfig,
     ) -> Result<(), ServiceError> {
-        self.check_plugin(catalog, plugin, None).await?;
-        let Some(route) = catalog.topics.get(topic) else {
-            return Ok(());
-        };
-        let present = route.topic.settings.config.admission.as_ref();
-        if present.is_some_and(|present| present.plugin == *plugin) {
-            return Ok(());
+        let names: Vec<_> = config.all_plugins().map(|it| it.name.as_str()).collect();
+        for name in names {
+            self.auth()
+                .authorize(principal, Action::Use, Resource::Plugin(name))
+                .await?;
         }
-        self.check_purity(principal, topic.as_str(), None, plugin)
-            .await
+        ServiceError::check(config.problems())
     }
+
+    /// Checks the admission plugin of a valid configuration, and the one on trial.
+    pub(super) async fn check_admission(
+        self,
+        catalog: &Catalog,
+        config: &TopicConfig,
+    ) -> Result<(), ServiceError> {
+        if let Some(canary) = &config.admission_canary {
+            check_admission_format(catalog)?;
+            check_guard(config.stages(), canary, "/admission_canary")?;
+        }
+        let plugins: Vec<_> = config.located_plugins().collect();
+        for (pointer, plugin) in plugins {
+            let checked = self.check_plugin(catalog, plugin, None).await;
+            checked.map_err(|error| located(error, &pointer))?;
+        }
+        Ok(())
+    }
+}
+
+/// Moves the pointers of an error from `/plugin` to the plugin's place in a topic.
+fn located(error: ServiceError, pointer: &str) -> ServiceError {
+    error.below(pointer.strip_suffix("/plugin").unwrap_or(pointer))
 }

@@ -17,8 +17,8 @@ use millrace_model::plugin::Wishes;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{ByNode, CatalogCopy, Message, Relay, Status};
 use millrace_model::router::{
-    Admitted, BacktestRequest, Compared, ConfigureError, Inspection, InvalidComponent,
-    MigrateRequest, Migrated, PlanError, Scope,
+    AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
+    InvalidComponent, MigrateRequest, Migrated, PlanError, Scope, TopicRules,
 };
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trial::{TrialRequest, Tried};
@@ -275,9 +275,24 @@ impl Router for AccountScope {
         })
     }
 
-    fn admit(&self, mut request: PlanRequest) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
+    fn admit(
+        &self,
+        mut request: PlanRequest,
+        rules: Option<Arc<dyn TopicRules>>,
+    ) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
         self.whole(&mut request.catalog, &mut request.route, &mut []);
-        self.router.admit(request)
+        self.router.admit(request, rules)
+    }
+
+    fn backtest_admission(
+        &self,
+        mut request: AdmissionBacktest,
+    ) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
+        self.whole(&mut request.catalog, &mut request.route, &mut []);
+        for plugin in request.versions.iter_mut().flat_map(|it| it.iter_mut()) {
+            plugin.name = plugin.name.full(self.account);
+        }
+        self.router.backtest_admission(request)
     }
 
     fn backtest(

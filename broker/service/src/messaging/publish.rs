@@ -3,6 +3,7 @@
 mod admit;
 mod commit;
 mod redact;
+mod rules;
 
 mod results;
 mod size;
@@ -179,7 +180,7 @@ impl Messaging<'_> {
             .take_bytes(events.iter().flatten().map(Incoming::bytes))?;
         let config = &topic.settings.config;
         // With an admission plugin, the topic's rules are checked later, after the plugin has run.
-        let is_judged = config.admission.is_none();
+        let is_judged = !config.has_admission();
         let taken = |event: Incoming| match is_judged {
             true => event.checked_for_topic(config),
             false => event.taken(limit::EVENT_BYTES_MAX),

@@ -1,6 +1,6 @@
-//! Backtests compare a plugin version with a subscription's current one, on retained events.
-//! Nothing is delivered or stored: a backtest lives in the memory of the node that started it, and
-//! can be queried through any node.
+//! Backtests compare a plugin version with the current one of a subscription or admission, on
+//! retained events. Nothing is delivered or stored: a backtest lives in the memory of the node that
+//! started it, and can be queried through any node.
 
 mod comparison;
 mod forecast;
@@ -18,16 +18,17 @@ use millrace_model::backtest::{
     Backtest, BacktestReport, BacktestState, BacktestTask, BacktestsWanted, RedoForecast,
 };
 use millrace_model::catalog::{Subscription, TopicRoute};
-use millrace_model::pipeline::{SEPARATOR, label};
+use millrace_model::decimal::Decimal;
+use millrace_model::pipeline::{PluginBinding, SEPARATOR, label};
 use millrace_model::subscription::OnFailure;
 use millrace_model::{Catalog, Feature, Pipeline, Timestamp, Unavailable};
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::catalog::pipeline::Proposed;
+use crate::catalog::deployable::Deployable;
 use crate::messaging::plugin_state::is_stateful;
-use crate::{Principal, Rollout, ServiceError};
+use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
 /// How many events are compared when the request does not say it.
 const LAST_DEFAULT: u64 = 10_000;
@@ -38,11 +39,29 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Whoever follows a backtest hears of it so often, even if nothing has changed.
 const TOLD_EVERY: Duration = Duration::from_secs(15);
 
-/// A subscription as it is, and as it would be.
-type Versions = [Arc<Subscription>; 2];
+/// The current version and the new one.
+enum Versions {
+    /// A subscription as it is, and as it would be.
+    Subscription([Arc<Subscription>; 2]),
+    /// Two versions of a topic's admission.
+    Admission([Pipeline; 2]),
+}
+
+impl Versions {
+    fn new(present: &Deployable, candidate: Pipeline) -> Result<Self, ServiceError> {
+        let pipelines = [present.stages().into(), candidate];
+        let Some(subscription) = &present.subscription else {
+            return Ok(Self::Admission(pipelines));
+        };
+        let versions = pipelines.map(|pipeline| with_pipeline(subscription, pipeline));
+        // A configuration that cannot be deployed need not be compared.
+        ServiceError::check(versions[1].settings.config.problems())?;
+        Ok(Self::Subscription(versions))
+    }
+}
 
 impl Rollout<'_> {
-    /// Begins to compare a plugin version with that of a subscription, on this node.
+    /// Begins to compare a plugin version with the current one, on this node.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`,
@@ -53,50 +72,47 @@ impl Rollout<'_> {
     pub async fn start_backtest(
         self,
         principal: Principal,
-        names: (&str, &str),
+        target: PluginTarget<'_>,
         wanted: Backtest,
     ) -> Result<BacktestTask, ServiceError> {
-        self.authorize_backtest(principal, names).await?;
+        self.authorize_backtest(principal, target).await?;
         let candidates = wanted.candidates();
         self.catalog()
             .authorize_candidates(principal, &candidates)
             .await?;
         let catalog = self.context.fresh_with_shipped().await?;
-        let (route, present) = lookup::subscription(&catalog, names.0, names.1)?;
-        let config = &present.settings.config;
-        let proposed = Proposed::new(&candidates, config.stages())?;
+        let route = lookup::topic(&catalog, target.topic)?;
+        let present = Deployable::find(&catalog, target)?;
+        let proposed = present.propose(&candidates)?;
         self.catalog()
-            .check_stages(&catalog, &proposed, Some(&config.to))
+            .check_stages(&catalog, &proposed, present.destinations())
             .await?;
-        let versions = [
-            with_pipeline(present, config.stages().into()),
-            with_pipeline(present, proposed.pipeline),
-        ];
-        // A configuration that cannot be deployed need not be compared.
-        ServiceError::check(versions[1].settings.config.problems())?;
-        let scratch = scratch_states(&catalog, &versions, &wanted)?;
-        let report = self.range(route, &wanted).await?;
-        let has_redo = scratch.is_none() && catalog.has(Feature::DeliveryRecord);
+        let stages = &proposed.pipeline;
+        let versions = Versions::new(&present, stages.clone())?;
+        let scratch = scratch_states(&catalog, [present.stages(), stages], &wanted)?;
+        let has_redo = present.subscription.is_some()
+            && scratch.is_none()
+            && catalog.has(Feature::DeliveryRecord);
         let report = BacktestReport {
-            from: plugin_of(&versions[0]),
-            to: label(versions[1].settings.config.stages()),
             redo: has_redo.then(RedoForecast::default),
+            from: (!present.stages().is_empty()).then(|| label(present.stages())),
+            to: label(stages),
             state: scratch.as_ref().map(|_| BacktestState::default()),
-            ..report
+            ..self.range(route, &wanted).await?
         };
-        let stages = versions[1].settings.config.stages();
         let catalog = self.auth().store_shipped(principal, stages).await?;
-        let route = lookup::topic(&catalog, names.0)?;
+        let route = lookup::topic(&catalog, target.topic)?;
         let begins = (self.context.log().status().node, self.context.clock().now());
         let tasks = &*self.state.backtests;
         let task = tasks
-            .begin(begins, present.id, report)
+            .begin(begins, present.id(), report)
             .ok_or(ServiceError::Overloaded(
                 "too many backtests on this node: wait for one to finish, or cancel one",
             ))?;
         let run = Run {
             catalog: Arc::clone(&catalog),
             route: Arc::clone(route),
+            present,
             versions,
             wanted,
             scratch,
@@ -108,17 +124,16 @@ impl Rollout<'_> {
         Ok(task)
     }
 
-    /// The backtests of a subscription that run, and the last ones that have ended, the oldest
-    /// first.
+    /// The backtests that run, and the last ones that have ended, the oldest first.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, or an availability error.
     pub async fn backtests(
         self,
         principal: Principal,
-        names: (&str, &str),
+        target: PluginTarget<'_>,
     ) -> Result<Vec<BacktestTask>, ServiceError> {
-        let nodes = self.ask_backtests(principal, names, (None, None)).await?;
+        let nodes = self.ask_backtests(principal, target, (None, None)).await?;
         let mut found: Vec<_> = nodes.into_values().flatten().flatten().collect();
         found.sort_by_key(|task| task.id);
         Ok(found)
@@ -132,12 +147,12 @@ impl Rollout<'_> {
     pub async fn backtest(
         self,
         principal: Principal,
-        names: (&str, &str),
+        target: PluginTarget<'_>,
         id: u64,
     ) -> Result<BacktestTask, ServiceError> {
         one(
             id,
-            self.ask_backtests(principal, names, (Some(id), None))
+            self.ask_backtests(principal, target, (Some(id), None))
                 .await?,
         )
     }
@@ -150,10 +165,10 @@ impl Rollout<'_> {
     pub async fn stop_backtest(
         self,
         principal: Principal,
-        names: (&str, &str),
+        target: PluginTarget<'_>,
         id: u64,
     ) -> Result<BacktestTask, ServiceError> {
-        let task = self.backtest(principal, names, id).await?;
+        let task = self.backtest(principal, target, id).await?;
         for stage in task.report.to.split(SEPARATOR) {
             if let Some((plugin, _)) = stage.split_once('@') {
                 self.auth()
@@ -162,7 +177,7 @@ impl Rollout<'_> {
             }
         }
         let wanted = (Some(id), Some(self.context.clock().now()));
-        one(id, self.ask_backtests(principal, names, wanted).await?)
+        one(id, self.ask_backtests(principal, target, wanted).await?)
     }
 
     /// Waits until a backtest is another than `known`, or 15 seconds are over. `None` when the node
@@ -173,7 +188,7 @@ impl Rollout<'_> {
     pub async fn backtest_after(
         self,
         principal: Principal,
-        names: (&str, &str),
+        target: PluginTarget<'_>,
         known: &BacktestTask,
     ) -> Result<Option<BacktestTask>, ServiceError> {
         let until = Instant::now() + TOLD_EVERY;
@@ -182,7 +197,7 @@ impl Rollout<'_> {
                 () = tokio::time::sleep(LOOK_EVERY) => {}
                 () = self.context.stopped() => return Ok(None),
             }
-            let now = self.backtest(principal, names, known.id).await?;
+            let now = self.backtest(principal, target, known.id).await?;
             if now != *known || Instant::now() >= until {
                 return Ok(Some(now));
             }
@@ -192,14 +207,13 @@ impl Rollout<'_> {
     async fn ask_backtests(
         self,
         principal: Principal,
-        names: (&str, &str),
+        target: PluginTarget<'_>,
         (id, cancelled_at): (Option<u64>, Option<Timestamp>),
     ) -> Result<BTreeMap<u64, Option<Vec<BacktestTask>>>, ServiceError> {
-        self.authorize_backtest(principal, names).await?;
+        self.authorize_backtest(principal, target).await?;
         let catalog = self.context.fresh().await?;
-        let (_, subscription) = lookup::subscription(&catalog, names.0, names.1)?;
         let wanted = BacktestsWanted {
-            subscription: subscription.id,
+            subscription: Deployable::find(&catalog, target)?.id(),
             id,
             cancelled_at,
         };
@@ -210,13 +224,13 @@ impl Rollout<'_> {
     async fn authorize_backtest(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
+        target: PluginTarget<'_>,
     ) -> Result<(), ServiceError> {
         self.auth()
-            .authorize(principal, Action::Get, Resource::Subscription(topic, name))
+            .authorize(principal, Action::Get, target.resource())
             .await?;
         self.auth()
-            .authorize(principal, Action::Peek, Resource::Topic(topic))
+            .authorize(principal, Action::Peek, Resource::Topic(target.topic))
             .await
     }
 
@@ -233,6 +247,10 @@ impl Rollout<'_> {
                 "out_of_range",
                 "must be 1 or more",
             ));
+        }
+        if wanted.sample > Some(Decimal::whole(100)) {
+            let detail = "must be a percentage from 0 to 100";
+            return Err(ServiceError::problem("/sample", "out_of_range", detail));
         }
         let (first, last) = self.messaging().retained_range(topic).await?;
         let to_sequence = wanted.to_sequence.unwrap_or(last).min(last);
@@ -289,11 +307,10 @@ pub(crate) fn with_pipeline(present: &Subscription, pipeline: Pipeline) -> Arc<S
 /// The temporary states of a backtest, if a version is stateful.
 fn scratch_states(
     catalog: &Catalog,
-    versions: &Versions,
+    versions: [&[PluginBinding]; 2],
     wanted: &Backtest,
 ) -> Result<Option<ScratchStates>, ServiceError> {
-    let mut stages = versions.iter().map(|one| one.settings.config.stages());
-    if !stages.any(|stages| is_stateful(catalog, stages)) {
+    if !versions.iter().any(|stages| is_stateful(catalog, stages)) {
         return Ok(None);
     }
     if wanted.sample.is_some() {
@@ -306,9 +323,4 @@ fn scratch_states(
         ));
     }
     Ok(Some(ScratchStates::new()))
-}
-
-fn plugin_of(subscription: &Subscription) -> Option<String> {
-    let stages = subscription.settings.config.stages();
-    (!stages.is_empty()).then(|| label(stages))
 }

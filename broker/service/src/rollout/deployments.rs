@@ -1,24 +1,21 @@
-//! Deploys a plugin version to a subscription (switch, canary or shadow), and promotes it or rolls
-//! it back.
+//! Deploys a plugin version to a subscription or to a topic's admission (switch, canary or shadow),
+//! and promotes it or rolls it back.
 
 mod guard;
 mod history;
 
-use std::sync::Arc;
-
-use millrace_model::catalog::Subscription;
 use millrace_model::deployment::{Cause, Deploy, Deployment, Mode, OldState, Permissions};
 use millrace_model::pipeline::label;
 use millrace_model::plugin::World;
 use millrace_model::score::Guard;
 use millrace_model::subscription::{Canary, PluginBinding};
-use millrace_model::{Name, Pipeline, SubscriptionConfig, limit, problem};
+use millrace_model::{Pipeline, Revision, limit, problem};
 
-use crate::auth::access::{Action, Resource};
-use crate::base::precondition::Tag;
-use crate::catalog::pipeline::Proposed;
+use crate::auth::access::Action;
+use crate::catalog::deployable::{Deployable, check_guard};
+use crate::catalog::pipeline::check_admission_format;
 use crate::messaging::plugin_state::check_not_migrating;
-use crate::{Precondition, Principal, Rollout, ServiceError};
+use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError};
 
 pub(crate) use guard::GuardDecision;
 pub use history::{DeploymentEnd, DeploymentStatus};
@@ -27,7 +24,7 @@ pub use history::{DeploymentEnd, DeploymentStatus};
 /// it, in seconds.
 const GUARDED_SECONDS: u32 = 600;
 
-/// Which deployment of a subscription is meant.
+/// Selects a deployment of a history.
 #[derive(Clone, Copy, Debug)]
 pub enum DeploymentRef {
     /// The newest.
@@ -36,23 +33,35 @@ pub enum DeploymentRef {
     Number(u64),
 }
 
+/// The result of a deployment, promotion or rollback.
+#[derive(Debug)]
+pub struct Deployed {
+    /// The deployment that is in force now.
+    pub deployment: DeploymentRef,
+    /// The version of the subscription or topic.
+    pub version: Revision,
+    /// Whether the request changed nothing, and so made no deployment.
+    pub is_unchanged: bool,
+    /// What the deployed plugins may do; only from [`Rollout::deploy`].
+    pub permissions: Option<Permissions>,
+}
+
 impl Rollout<'_> {
-    /// Gives a subscription another plugin, version or configuration, or a canary. The rest of its
-    /// configuration stays. Gives also what the version may do, unless it has no plugin.
+    /// Gives a subscription or an admission another plugin, version or configuration, or a canary.
+    /// The rest of the configuration stays.
     ///
     /// # Errors
-    /// As [`crate::CatalogApi::put_subscription`]; `subscription_not_found`, `consent_needed`,
+    /// As for a `PUT` of the subscription or topic; `subscription_not_found`, `consent_needed`,
     /// `impure_plugin`, or `deployment_open` while another version is the canary.
     pub async fn deploy(
         self,
         principal: Principal,
-        names: (Name, Name),
+        target: PluginTarget<'_>,
         wanted: Deploy,
         precondition: &Precondition,
-    ) -> Result<(Arc<Subscription>, Option<Permissions>), ServiceError> {
-        let (topic, name) = (names.0.as_str(), names.1.as_str());
+    ) -> Result<Deployed, ServiceError> {
         self.auth()
-            .authorize(principal, Action::Put, Resource::Subscription(topic, name))
+            .authorize(principal, Action::Put, target.resource())
             .await?;
         let candidates = wanted.candidates();
         self.catalog()
@@ -62,37 +71,33 @@ impl Rollout<'_> {
             .share()
             .map_err(|problem| ServiceError::Problems(vec![problem]))?;
         let guard = guard(&wanted)?;
-        let present = self.catalog().subscription(principal, topic, name).await?;
-        let config = &present.settings.config;
-        let proposed = Proposed::new(&candidates, config.stages())?;
-        check_no_other_canary(config, &proposed.pipeline)?;
-        if proposed.pipeline.is_empty() && present.deployments.is_empty() {
-            let detail = "the subscription has never had a plugin: there is nothing to remove";
-            let code = "conflicting_settings";
-            return Err(ServiceError::problem("/plugins", code, detail));
-        }
+        let present = self.changeable(principal, target).await?;
+        let proposed = present.propose(&candidates)?;
+        check_can_replace(&present, &proposed.pipeline)?;
+        let to = present.destinations();
         let permissions = self
             .catalog()
-            .check_consent(config, &proposed, &wanted.accept)
+            .check_consent((present.stages(), to), &proposed, &wanted.accept)
             .await?;
-        let before = Pipeline::from(config.stages());
+        let before = Pipeline::from(present.stages());
         let versions = (&before, &proposed.pipeline);
         check_state(&wanted, versions, permissions.as_ref())?;
         self.catalog()
-            .check_purity_of_stages(principal, topic, Some(&config.to), &proposed)
+            .check_purity_of_stages(principal, target.topic, to, &proposed)
             .await?;
         let pipeline = proposed.pipeline;
         // A repeated request must not convert the state a second time.
         let has_migrated = |last: &Deployment| {
             last.old_state == OldState::Migrate && last.canary.is_none() && before == pipeline
         };
-        let is_repeat = present.deployments.last().is_some_and(has_migrated);
+        let is_repeat = present.history().last().is_some_and(has_migrated);
         let migrates = wanted.state == OldState::Migrate && !is_repeat;
-        let plugins = match share.or(migrates.then_some(0)) {
-            None => (pipeline, None),
+        let next = match share.or(migrates.then_some(0)) {
+            None => present.with(pipeline, None),
             Some(share_percent) => {
                 let canary = Canary::new(pipeline, share_percent, guard);
-                (before, Some(Canary { migrates, ..canary }))
+                check_guard(&before, &canary, "")?;
+                present.with(before, Some(Canary { migrates, ..canary }))
             }
         };
         let cause = Cause {
@@ -100,12 +105,14 @@ impl Rollout<'_> {
             old_state: wanted.state,
             score: None,
         };
-        let change = (&*present, plugins);
-        let deployed = self.change_plugins(principal, names, change, cause, precondition);
-        Ok((deployed.await?, permissions))
+        let deployed = self.change_plugins(principal, &next, cause, precondition);
+        Ok(Deployed {
+            permissions,
+            ..deployed.await?
+        })
     }
 
-    /// Lets the canary or shadow of a subscription handle all events.
+    /// Lets the canary or shadow handle all events.
     ///
     /// # Errors
     /// As [`Self::deploy`]; `deployment_not_found`, or `deployment_ended`. One that migrates the
@@ -113,84 +120,85 @@ impl Rollout<'_> {
     pub async fn promote(
         self,
         principal: Principal,
-        names: (Name, Name),
+        target: PluginTarget<'_>,
         (which, reason): (DeploymentRef, Option<String>),
         precondition: &Precondition,
-    ) -> Result<Arc<Subscription>, ServiceError> {
-        let present = self.subscription_to_change(principal, &names).await?;
-        let place = history::place(&present.deployments, which)?;
-        let is_last = place + 1 == present.deployments.len();
-        check_not_migrating(&present.settings.config)?;
-        let canary = present.settings.config.canary.clone();
-        let Some(canary) = canary.filter(|_| is_last) else {
-            let number = present.deployments[place].number;
-            let detail = format!("deployment {number} is no longer active");
+    ) -> Result<Deployed, ServiceError> {
+        let present = self.changeable(principal, target).await?;
+        let all = present.history();
+        let place = history::place(&all, which)?;
+        if let Some(subscription) = &present.subscription {
+            check_not_migrating(&subscription.settings.config)?;
+        }
+        let Some(canary) = present.canary().filter(|_| place + 1 == all.len()) else {
+            let detail = format!("deployment {} is no longer active", all[place].number);
             return Err(ServiceError::problem("", "deployment_ended", detail));
         };
-        let plugins = (canary.stages().into(), None);
-        let cause = because(reason);
-        self.change_plugins(principal, names, (&present, plugins), cause, precondition)
+        let next = present.with(canary.stages().into(), None);
+        self.change_plugins(principal, &next, because(reason), precondition)
             .await
     }
 
-    /// Brings back the plugin that a subscription had before a deployment. A canary ends.
+    /// Restores the version from before a deployment. A canary ends.
     ///
     /// # Errors
     /// As [`Self::deploy`], and `deployment_not_found`.
     pub async fn roll_back(
         self,
         principal: Principal,
-        names: (Name, Name),
+        target: PluginTarget<'_>,
         (which, reason): (DeploymentRef, Option<String>),
         precondition: &Precondition,
-    ) -> Result<Arc<Subscription>, ServiceError> {
-        let present = self.subscription_to_change(principal, &names).await?;
-        let plugins = (before(&present.deployments, which)?, None);
+    ) -> Result<Deployed, ServiceError> {
+        let present = self.changeable(principal, target).await?;
+        let next = present.with(before(&present.history(), which)?, None);
         let cause = because(reason.or_else(|| Some("rollback".to_owned())));
-        self.change_plugins(principal, names, (&present, plugins), cause, precondition)
+        self.change_plugins(principal, &next, cause, precondition)
             .await
     }
 
-    async fn subscription_to_change(
+    /// Looks up a target whose plugins the caller may change.
+    async fn changeable(
         self,
         principal: Principal,
-        (topic, name): &(Name, Name),
-    ) -> Result<Arc<Subscription>, ServiceError> {
-        let (topic, name) = (topic.as_str(), name.as_str());
+        target: PluginTarget<'_>,
+    ) -> Result<Deployable, ServiceError> {
         self.auth()
-            .authorize(principal, Action::Put, Resource::Subscription(topic, name))
+            .authorize(principal, Action::Put, target.resource())
             .await?;
-        self.catalog().subscription(principal, topic, name).await
+        let present = self.catalog().deployable(principal, target).await?;
+        if present.subscription.is_none() {
+            check_admission_format(&self.context.log().catalog())?;
+        }
+        Ok(present)
     }
 
-    /// Changes the plugins of a subscription, unless somebody else has changed the subscription
-    /// since the caller looked at `present`: preparing a plugin takes up to minutes.
+    /// Stores the result of [`Deployable::with`], unless somebody else has changed the original
+    /// meanwhile: preparing a plugin takes up to minutes.
     async fn change_plugins(
         self,
         principal: Principal,
-        names: (Name, Name),
-        (present, (pipeline, canary)): (&Subscription, Plugins),
-        cause: Cause,
+        next: &Deployable,
+        mut cause: Cause,
         precondition: &Precondition,
-    ) -> Result<Arc<Subscription>, ServiceError> {
+    ) -> Result<Deployed, ServiceError> {
         let bytes = cause.reason.as_ref().map_or(0, String::len) as u64;
         let most = limit::DEPLOYMENT_REASON_BYTES_MAX as u64;
         ServiceError::check_range("/reason", bytes, 0, most)?;
-        let version = present.settings.version;
-        precondition.check(version)?;
-        let mut config = SubscriptionConfig {
-            canary,
-            ..present.settings.config.clone()
-        };
-        config.set_pipeline(pipeline);
-        let unchanged = Precondition {
-            matches: vec![Tag::Version(version)],
-            matches_none: Vec::new(),
-        };
-        let put = self
-            .catalog()
-            .change_subscription(principal, names, (config, cause), &unchanged);
-        Ok(put.await?.thing)
+        precondition.check(next.revision())?;
+        let catalog = self.catalog();
+        catalog.check_deployable(principal, next).await?;
+        // The history of `next` is still that of the original.
+        let score = catalog.score(next.on_trial()).await;
+        cause.score = score.map(|score| score.figures());
+        let stored = catalog.store_deployable(principal, next, cause).await?;
+        let number = stored.history().last().map(|last| last.number);
+        Ok(Deployed {
+            deployment: number.map_or(DeploymentRef::Latest, DeploymentRef::Number),
+            version: stored.revision(),
+            is_unchanged: stored.revision() == next.revision(),
+            permissions: None,
+        })
     }
 }
 
@@ -253,15 +261,14 @@ fn guard(wanted: &Deploy) -> Result<Guard, ServiceError> {
     Ok(guard)
 }
 
-/// Two versions that are tried at once would tell nothing of each other.
-fn check_no_other_canary(
-    config: &SubscriptionConfig,
-    pipeline: &[PluginBinding],
-) -> Result<(), ServiceError> {
-    let other = config
-        .canary
-        .as_ref()
-        .filter(|canary| canary.stages() != pipeline);
+/// Refuses to remove a plugin that was never there, and to try two versions at once.
+fn check_can_replace(present: &Deployable, pipeline: &[PluginBinding]) -> Result<(), ServiceError> {
+    if pipeline.is_empty() && present.history().is_empty() {
+        let detail = "no plugin has been deployed: there is nothing to remove";
+        let code = "conflicting_settings";
+        return Err(ServiceError::problem("/plugins", code, detail));
+    }
+    let other = present.canary().filter(|it| it.stages() != pipeline);
     let Some(other) = other else {
         return Ok(());
     };
@@ -269,9 +276,6 @@ fn check_no_other_canary(
     let detail = format!("{version} is being tried: promote it or roll it back first");
     Err(ServiceError::problem("", "deployment_open", detail))
 }
-
-/// The plugin of a subscription, and its canary.
-type Plugins = (Pipeline, Option<Canary>);
 
 /// The version from before a deployment. A subscription that was created with a plugin never ran
 /// without one, so its first deployment has none: removing the plugin could leak what it redacts.

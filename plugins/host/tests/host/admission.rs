@@ -7,7 +7,10 @@ use serde_json::json;
 use crate::support::{World, event, events, fixture, guest};
 
 async fn admit(world: &World, events: Vec<Event>) -> Result<Vec<Admitted>, PlanError> {
-    world.host.admit(world.request("orders", events)).await
+    world
+        .host
+        .admit(world.request("orders", events), None)
+        .await
 }
 
 #[tokio::test]

@@ -291,6 +291,7 @@ fn new_route(topic: &str, number: u32) -> TopicRoute {
         name: name(topic),
         settings: versioned(Revision(u64::from(number)), config),
         policy: None,
+        deployments: Vec::new(),
     };
     TopicRoute {
         topic: Arc::new(topic),

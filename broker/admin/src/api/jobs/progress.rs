@@ -1,4 +1,4 @@
-//! The progress of a subscription's task, as Server-Sent Events.
+//! The progress of a deployment or backtest, as Server-Sent Events.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use millrace_gateway::http::sse::{event, headed};
 use millrace_gateway::http::{accept, json};
 use millrace_gateway::problem::Failure;
 use millrace_gateway::response::{EVENTS, JSON};
-use millrace_service::{LiveStreamPermit, Principal, Service, ServiceError};
+use millrace_service::{LiveStreamPermit, PluginTarget, Principal, Service, ServiceError};
 
 use crate::api::reply::{Reply, Source, streamed};
 
-/// Something of a subscription that changes until it is over.
+/// Something of a subscription or admission that changes until it is over.
 pub(crate) trait Followed: PartialEq + Send + Sync + Sized + 'static {
     /// Whether it changes no more.
     fn is_over(&self) -> bool;
@@ -27,7 +27,7 @@ pub(crate) trait Followed: PartialEq + Send + Sync + Sized + 'static {
         &self,
         service: &Service,
         principal: Principal,
-        names: (&str, &str),
+        target: PluginTarget<'_>,
     ) -> impl Future<Output = Result<Option<Self>, ServiceError>> + Send;
 }
 
@@ -35,7 +35,8 @@ pub(crate) trait Followed: PartialEq + Send + Sync + Sized + 'static {
 struct Progress<T> {
     service: Service,
     principal: Principal,
-    names: (String, String),
+    topic: String,
+    subscription: Option<String>,
     exchange: Arc<Exchange>,
     has_begun: bool,
     known: T,
@@ -49,7 +50,7 @@ struct Progress<T> {
 ///
 /// # Errors
 /// `too_many_streams`.
-pub(crate) fn respond<T: Followed>(call: &Call, found: T) -> Reply {
+pub(crate) fn respond<T: Followed>(call: &Call, target: PluginTarget<'_>, found: T) -> Reply {
     let is_followed = accept::choose(&call.head.headers, &[JSON, EVENTS]) == 1;
     if !is_followed || call.head.method == Method::HEAD {
         return Ok(json::raw(StatusCode::OK, found.text()));
@@ -58,10 +59,8 @@ pub(crate) fn respond<T: Followed>(call: &Call, found: T) -> Reply {
         _place: call.service().observe().open_live_stream(call.principal)?,
         service: call.service().clone(),
         principal: call.principal,
-        names: (
-            call.param("topic").to_owned(),
-            call.param("subscription").to_owned(),
-        ),
+        topic: target.topic.to_owned(),
+        subscription: target.subscription.map(str::to_owned),
         exchange: Arc::clone(&call.exchange),
         has_begun: false,
         known: found,
@@ -79,8 +78,11 @@ impl<T: Followed> Source for Progress<T> {
             self.has_begun = true;
             return Some(self.tell());
         }
-        let names = (&*self.names.0, &*self.names.1);
-        let more = self.known.after(&self.service, self.principal, names);
+        let target = PluginTarget {
+            topic: &self.topic,
+            subscription: self.subscription.as_deref(),
+        };
+        let more = self.known.after(&self.service, self.principal, target);
         let more = tokio::select! {
             more = more => more,
             () = self.exchange.left() => return None,

@@ -1,14 +1,15 @@
-//! `/v1/topics/{topic}/subscriptions/{subscription}/backtests`: plugin versions are compared with
-//! that of the subscription, and nothing is delivered.
+//! `…/backtests` of a subscription or of a topic's admission: plugin versions are compared with the
+//! current one, and nothing is delivered.
 
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{json, rfc3339};
 use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask};
 use millrace_model::job::JobState;
-use millrace_service::{Principal, Service, ServiceError};
+use millrace_service::{PluginTarget, Principal, Service, ServiceError};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::target;
 use crate::api::jobs::cursor::ObstacleView;
 use crate::api::jobs::progress::{self, Followed};
 use crate::api::reply::{Reply, accepted, ok, single_page};
@@ -68,29 +69,29 @@ impl Followed for BacktestTask {
         &self,
         service: &Service,
         principal: Principal,
-        names: (&str, &str),
+        target: PluginTarget<'_>,
     ) -> Result<Option<Self>, ServiceError> {
         let rollout = service.rollout();
-        rollout.backtest_after(principal, names, self).await
+        rollout.backtest_after(principal, target, self).await
     }
 }
 
 /// Begins a backtest.
 pub(crate) async fn start(mut call: Call) -> Reply {
     let wanted: Backtest = json::exact_body(&mut call).await?;
-    let names = call.subscription();
+    let target = target::of(&call);
     let rollout = call.service().rollout();
     let task = rollout
-        .start_backtest(call.principal, names, wanted)
+        .start_backtest(call.principal, target, wanted)
         .await?;
     Ok(accepted(&BacktestView::from(&task)))
 }
 
-/// Lists the last backtests of a subscription.
+/// Lists the last backtests.
 pub(crate) async fn list(call: Call) -> Reply {
-    let names = call.subscription();
+    let target = target::of(&call);
     let rollout = call.service().rollout();
-    let tasks = rollout.backtests(call.principal, names).await?;
+    let tasks = rollout.backtests(call.principal, target).await?;
     let page = single_page(tasks.iter().map(BacktestView::from));
     let text = json::text(&page, 0);
     let budget = call.service().context().responses();
@@ -100,16 +101,16 @@ pub(crate) async fn list(call: Call) -> Reply {
 
 /// Shows a backtest, or streams what becomes of it.
 pub(crate) async fn show(call: Call) -> Reply {
-    let (id, names) = (call.sequence()?, call.subscription());
+    let (id, target) = (call.sequence()?, target::of(&call));
     let rollout = call.service().rollout();
-    let task = rollout.backtest(call.principal, names, id).await?;
-    progress::respond(&call, task)
+    let task = rollout.backtest(call.principal, target, id).await?;
+    progress::respond(&call, target, task)
 }
 
 /// Cancels a backtest.
 pub(crate) async fn stop(call: Call) -> Reply {
-    let (id, names) = (call.sequence()?, call.subscription());
+    let (id, target) = (call.sequence()?, target::of(&call));
     let rollout = call.service().rollout();
-    let task = rollout.stop_backtest(call.principal, names, id);
+    let task = rollout.stop_backtest(call.principal, target, id);
     Ok(ok(&BacktestView::from(&task.await?)))
 }

@@ -1,12 +1,11 @@
-//! `/v1/topics/{topic}/subscriptions/{subscription}/deployments`: which plugin versions a
-//! subscription had, another one, and the way back.
+//! `…/deployments` of a subscription or of a topic's admission: its plugin versions, another one,
+//! and the way back.
 
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{etag, json, rfc3339};
 use millrace_gateway::problem::Failure;
 use millrace_model::Name;
-use millrace_model::catalog::Subscription;
 use millrace_model::deployment::{
     Candidate, Candidates, Deploy, Mode, OldState, Permissions, State,
 };
@@ -14,11 +13,13 @@ use millrace_model::score::{Figures, Guard};
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trail::Actor;
 use millrace_service::{
-    DeploymentEnd, DeploymentRef, DeploymentStatus, Principal, Service, ServiceError,
+    Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, PluginTarget, Principal, Service,
+    ServiceError,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::target;
 use crate::api::jobs::progress::{self, Followed};
 use crate::api::reply::{Reply, ok, single_page};
 
@@ -30,11 +31,11 @@ pub(crate) struct ReasonBody {
     reason: Option<String>,
 }
 
-/// A change of a subscription's plugin, and its outcome.
+/// A change of the plugin of a subscription or admission, and its outcome.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Deployment)]
 pub(crate) struct DeploymentView<'a> {
-    /// The id, counted from 1 for each subscription.
+    /// The id, counted from 1 for each subscription or admission.
     id: u64,
     /// When it was created.
     #[schema(format = DateTime)]
@@ -103,6 +104,10 @@ pub(crate) struct DeploymentView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     permissions: Option<&'a Permissions>,
+    /// Set in the response to a request that changed nothing, whose `reason` is not recorded.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    unchanged: bool,
 }
 
 /// How a deployment ended.
@@ -147,6 +152,7 @@ impl<'a> From<&'a DeploymentStatus> for DeploymentView<'a> {
             old_state: deployment.old_state,
             score: history.score,
             permissions: None,
+            unchanged: false,
         }
     }
 }
@@ -192,75 +198,68 @@ impl Followed for DeploymentStatus {
         &self,
         service: &Service,
         principal: Principal,
-        names: (&str, &str),
+        target: PluginTarget<'_>,
     ) -> Result<Option<Self>, ServiceError> {
         let rollout = service.rollout();
-        rollout.deployment_after(principal, names, self).await
+        rollout.deployment_after(principal, target, self).await
     }
 }
 
 /// Lists the deployments that are remembered, newest first.
 pub(crate) async fn list(call: Call) -> Reply {
-    let names = call.subscription();
+    let target = target::of(&call);
     let rollout = call.service().rollout();
-    let found = rollout.deployments(call.principal, names).await?;
+    let found = rollout.deployments(call.principal, target).await?;
     let page = single_page(found.iter().map(DeploymentView::from));
     Ok(ok(&page))
 }
 
 /// Shows a deployment, or streams what becomes of it.
 pub(crate) async fn show(call: Call) -> Reply {
-    let names = call.subscription();
+    let target = target::of(&call);
     let which = which(&call)?;
     let rollout = call.service().rollout();
-    let found = rollout.deployment(call.principal, names, which).await?;
-    progress::respond(&call, found)
+    let found = rollout.deployment(call.principal, target, which).await?;
+    progress::respond(&call, target, found)
 }
 
-/// Gives a subscription another plugin, or a canary.
+/// Deploys another plugin, or a canary.
 pub(crate) async fn deploy(mut call: Call) -> Reply {
-    let names = (call.name("topic")?, call.name("subscription")?);
     let wanted: Deploy = json::exact_body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let rollout = call.service().rollout();
-    let deployed = rollout.deploy(call.principal, names, wanted, &precondition);
-    let (subscription, permissions) = deployed.await?;
-    let permissions = permissions.as_ref();
-    newest(&call, StatusCode::CREATED, &subscription, permissions).await
+    let deployed = rollout.deploy(call.principal, target::of(&call), wanted, &precondition);
+    newest(&call, StatusCode::CREATED, &deployed.await?).await
 }
 
-/// What a plugin version may do for a subscription.
+/// What a plugin version may do.
 pub(crate) async fn permissions(mut call: Call) -> Reply {
     let wanted: Candidate = json::body(&mut call).await?;
-    let names = call.subscription();
+    let target = target::of(&call);
     let catalog = call.service().catalog();
     let wanted = Candidates::of(Some(&wanted), None);
-    let permissions = catalog.permissions(call.principal, names, wanted);
+    let permissions = catalog.permissions(call.principal, target, wanted);
     Ok(ok(&permissions.await?))
 }
 
 /// Lets the canary or shadow handle all events.
 pub(crate) async fn promote(mut call: Call) -> Reply {
-    let names = (call.name("topic")?, call.name("subscription")?);
     let body: ReasonBody = json::body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let wanted = (which(&call)?, body.reason);
     let rollout = call.service().rollout();
-    let promoted = rollout.promote(call.principal, names, wanted, &precondition);
-    let subscription = promoted.await?;
-    newest(&call, StatusCode::OK, &subscription, None).await
+    let promoted = rollout.promote(call.principal, target::of(&call), wanted, &precondition);
+    newest(&call, StatusCode::OK, &promoted.await?).await
 }
 
 /// Brings back the plugin from before a deployment.
 pub(crate) async fn roll_back(mut call: Call) -> Reply {
-    let names = (call.name("topic")?, call.name("subscription")?);
     let body: ReasonBody = json::body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let wanted = (which(&call)?, body.reason);
     let rollout = call.service().rollout();
-    let back = rollout.roll_back(call.principal, names, wanted, &precondition);
-    let subscription = back.await?;
-    newest(&call, StatusCode::OK, &subscription, None).await
+    let back = rollout.roll_back(call.principal, target::of(&call), wanted, &precondition);
+    newest(&call, StatusCode::OK, &back.await?).await
 }
 
 /// The deployment that the path names.
@@ -275,23 +274,14 @@ fn which(call: &Call) -> Result<DeploymentRef, Failure> {
 }
 
 /// The deployment that a change has made.
-async fn newest(
-    call: &Call,
-    status: StatusCode,
-    subscription: &Subscription,
-    permissions: Option<&Permissions>,
-) -> Reply {
-    let newest = subscription.deployments.last();
-    let which = newest.map_or(DeploymentRef::Latest, |newest| {
-        DeploymentRef::Number(newest.number)
-    });
-    let names = call.subscription();
+async fn newest(call: &Call, status: StatusCode, deployed: &Deployed) -> Reply {
     let rollout = call.service().rollout();
-    let found = rollout.deployment(call.principal, names, which).await?;
+    let found = rollout.deployment(call.principal, target::of(call), deployed.deployment);
+    let found = found.await?;
     let view = DeploymentView {
-        permissions,
+        permissions: deployed.permissions.as_ref(),
+        unchanged: deployed.is_unchanged,
         ..DeploymentView::from(&found)
     };
-    let version = subscription.settings.version;
-    Ok(json::versioned(status, version, &view))
+    Ok(json::versioned(status, deployed.version, &view))
 }

@@ -3,4 +3,5 @@
 pub(crate) mod backtest;
 pub(crate) mod deployment;
 pub(crate) mod redo;
+mod target;
 pub(crate) mod trial;

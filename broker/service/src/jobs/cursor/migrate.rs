@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::pace::Pace;
 use super::run::{PAUSE_MAX, Place};
+use crate::catalog::deployable::Deployable;
 use crate::messaging::plugin_state::StepMemory;
 use crate::rollout::deployments::GuardDecision;
 use crate::{Jobs, ServiceError};
@@ -73,10 +74,8 @@ impl Jobs<'_> {
                 Part::Failed(why) => GuardDecision::RollBack(why),
             }
         };
-        let topic = &route.topic.name;
-        self.rollout()
-            .end_deployment((topic, subscription), sentence, None)
-            .await?;
+        let open = Deployable::new(&route.topic, Some(subscription));
+        self.rollout().end_deployment(&open, sentence, None).await?;
         Ok(None)
     }
 

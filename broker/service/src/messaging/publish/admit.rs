@@ -26,7 +26,7 @@ impl Messaging<'_> {
         mut events: Vec<Result<Incoming, Refused>>,
     ) -> Result<Vec<Result<CheckedEvent, Refused>>, ServiceError> {
         let config = &route.topic.settings.config;
-        if config.admission.is_some() {
+        if config.has_admission() {
             self.ask_admission(catalog, route, &mut events).await?;
         }
         let taken = events
@@ -49,7 +49,9 @@ impl Messaging<'_> {
         let asked: Arc<[Event]> = events.iter().flatten().map(|it| it.event.clone()).collect();
         let count = asked.len();
         let request = self.plan_request(catalog, route, asked);
-        let answers = self.context.router().admit(request).await?;
+        let on_trial = route.topic.settings.config.admission_canary.is_some();
+        let rules = on_trial.then(|| self.topic_rules(catalog, &route.topic));
+        let answers = self.context.router().admit(request, rules).await?;
         if answers.len() != count {
             return Err(ServiceError::bug(
                 "the number of admission results differs from the number of events",

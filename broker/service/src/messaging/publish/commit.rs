@@ -102,7 +102,7 @@ impl Publishing<'_> {
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
     ) -> Result<Option<Request>, ServiceError> {
-        if route.topic.settings.config.admission.is_none() {
+        if !route.topic.settings.config.has_admission() {
             return Ok(None);
         }
         let passed = &self.request.passed;

@@ -122,7 +122,7 @@ impl Messaging<'_> {
         };
         let route = lookup::topic(catalog, name.as_str())?;
         let config = &route.topic.settings.config;
-        if config.admission.is_some() {
+        if config.has_admission() {
             // The rules of the topic apply to the event that the plugin returns.
             return Ok(taken.stored);
         }

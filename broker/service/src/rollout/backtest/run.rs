@@ -10,15 +10,17 @@ use millrace_model::backtest::{
 use millrace_model::catalog::TopicRoute;
 use millrace_model::cursor::Obstacle;
 use millrace_model::job::DutyCycle;
+use millrace_model::pipeline::NO_PLUGIN;
 use millrace_model::query::{EventsWanted, KeptEvent};
-use millrace_model::router::{BacktestRequest, Compared, Rejection};
+use millrace_model::router::{AdmissionBacktest, BacktestRequest, Compared, Rejection};
 use millrace_model::{Catalog, Event, Refusal, limit};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::comparison::{self, Spent};
 use super::scratch::{ScratchStates, check_size};
-use super::{LOOK_EVERY, Versions, plugin_of};
+use super::{LOOK_EVERY, Versions};
+use crate::catalog::deployable::Deployable;
 use crate::rollout::wrong_messages::Search;
 use crate::{Rollout, ServiceError};
 
@@ -40,6 +42,7 @@ const ATTEMPTS_MAX: usize = 60;
 pub(super) struct Run {
     pub(super) catalog: Arc<Catalog>,
     pub(super) route: Arc<TopicRoute>,
+    pub(super) present: Deployable,
     pub(super) versions: Versions,
     pub(super) wanted: Backtest,
     /// Set if a version is stateful.
@@ -69,7 +72,7 @@ impl Rollout<'_> {
         let obstacle = compared.err().map(|denied| Obstacle {
             code: denied.code().to_owned(),
             detail: denied.to_string(),
-            plugin: plugin_of(&run.versions[1]),
+            plugin: Some(task.report.to.clone()).filter(|label| label != NO_PLUGIN),
         });
         let tasks = &*self.state.backtests;
         tasks.end(task.id, self.context.clock().now(), obstacle);
@@ -141,9 +144,11 @@ impl Rollout<'_> {
         page.items
             .retain(|(event, _)| run.wanted.takes(event.sequence));
         let mut forecast = None;
-        if let Some(total) = found.report.redo.take() {
+        if let (Some(total), Versions::Subscription([_, candidate])) =
+            (found.report.redo.take(), &run.versions)
+        {
             let place = (&run.catalog, &run.route);
-            let begun = self.begin_forecast(place, &run.versions[1], total, (next, most));
+            let begun = self.begin_forecast(place, candidate, total, (next, most));
             forecast = Some(begun.await?);
         }
         let mut parts = vec![page.items];
@@ -182,13 +187,16 @@ impl Rollout<'_> {
         Ok(found)
     }
 
-    /// A backtest ends with its subscription.
+    /// A backtest ends with its subscription or topic.
     fn check_backtested(self, run: &Run) -> Result<(), ServiceError> {
         let catalog = self.context.log().catalog();
-        let (topic, own) = (&run.route.topic, &run.versions[0]);
+        let topic = &run.route.topic;
         let route = catalog.topics.get(&topic.name);
         let route = route.filter(|route| route.topic.id == topic.id);
         let route = route.ok_or_else(|| Refusal::TopicNotFound(topic.name.to_string()))?;
+        let Some(own) = &run.present.subscription else {
+            return Ok(());
+        };
         let subscription = route.subscriptions.get(&own.name);
         match subscription.filter(|one| one.id == own.id) {
             Some(_) => Ok(()),
@@ -207,15 +215,27 @@ impl Rollout<'_> {
         let accepted_at = stored[0].0.accepted_at;
         let count = events.len();
         let fewest = if run.scratch.is_some() { 1 } else { count };
-        let request = BacktestRequest {
-            catalog: Arc::clone(&run.catalog),
-            route: Arc::clone(&run.route),
-            versions: run.versions.clone(),
-            events,
-            accepted_at,
-            scratch: run.scratch.as_ref().map(|states| states.lend(stored)),
+        let (catalog, route) = (Arc::clone(&run.catalog), Arc::clone(&run.route));
+        let router = self.context.router();
+        let compared = match &run.versions {
+            Versions::Subscription(versions) => router.backtest(BacktestRequest {
+                catalog,
+                route,
+                versions: versions.clone(),
+                events,
+                accepted_at,
+                scratch: run.scratch.as_ref().map(|states| states.lend(stored)),
+            }),
+            Versions::Admission(versions) => router.backtest_admission(AdmissionBacktest {
+                rules: self.messaging().topic_rules(&catalog, &route.topic),
+                catalog,
+                route,
+                versions: versions.clone(),
+                events,
+                accepted_at,
+            }),
         };
-        let compared = self.context.router().backtest(request).await?;
+        let compared = compared.await?;
         if !(fewest..=count).contains(&compared.len()) {
             return Err(ServiceError::bug("expected one result for each event"));
         }

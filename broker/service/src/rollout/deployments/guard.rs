@@ -1,26 +1,23 @@
 //! Promotes or rolls back deployments automatically, according to their guards.
 //!
 //! This runs on the leader of the catalog, using the scores that all nodes have counted since they
-//! started. The command names the subscription's version, so a deployment ends only once.
+//! started. The command names the version of the subscription or topic, so a deployment ends only
+//! once.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::catalog::Subscription;
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::deployment::{Cause, OldState};
+use millrace_model::deployment::{Cause, Deployment, OldState};
 use millrace_model::score::{Figures, SECONDS_MAX, Score};
-use millrace_model::{Catalog, Name, SubscriptionConfig, Timestamp};
+use millrace_model::subscription::Canary;
+use millrace_model::{Catalog, Timestamp};
 
+use crate::catalog::deployable::Deployable;
 use crate::context::part::OwnedPart;
 use crate::rollout::RolloutState;
-use crate::{Leadership, Principal, Put, Rollout, ServiceError, Supervisor, Task};
+use crate::{Leadership, PluginTarget, Principal, Rollout, ServiceError, Supervisor, Task};
 
 /// How often scores are judged.
 const JUDGE_EVERY: Duration = Duration::from_secs(1);
-
-/// A subscription that tries a version.
-type Open = (Name, Arc<Subscription>);
 
 /// What is to become of a deployment, and why.
 #[derive(Debug, PartialEq)]
@@ -37,44 +34,66 @@ impl Rollout<'_> {
         supervisor.spawn_while("deployments", Leadership::leads_catalog, self.owned(), run);
     }
 
-    async fn judge(self, (topic, subscription): &Open) {
-        let Some(score) = self.catalog().score(subscription).await else {
+    async fn judge(self, open: &Deployable) {
+        let Some(score) = self.catalog().score(open.on_trial()).await else {
             return;
         };
-        let Some(sentence) = sentence(subscription, &score, self.context.clock().now()) else {
+        let now = self.context.clock().now();
+        let Some(sentence) = open
+            .history()
+            .last()
+            .and_then(|it| sentence(it, &score, now))
+        else {
             return;
         };
-        let ended = self.end_deployment((topic, subscription), sentence, Some(score.figures()));
+        let ended = self.end_deployment(open, sentence, Some(score.figures()));
         if let Err(error) = ended.await {
             // Another change came first, or there is no majority and the next round retries.
-            let subscription = &subscription.name;
+            let (topic, subscription) = log_names(open.target());
             tracing::debug!(%topic, %subscription, %error, "cannot end deployment");
         }
     }
 
-    /// Ends the open deployment of a subscription.
+    /// Ends the open deployment of a subscription or admission.
     ///
     /// # Errors
-    /// `precondition_failed` when the subscription has changed, or an availability error.
+    /// `precondition_failed` when its configuration has changed, or an availability error.
     pub(crate) async fn end_deployment(
         self,
-        (topic, subscription): (&Name, &Subscription),
+        open: &Deployable,
         sentence: GuardDecision,
         score: Option<Figures>,
     ) -> Result<(), ServiceError> {
-        let command = carry_out(topic, subscription, &sentence, score);
-        let _: Put<Subscription> = self.auth().put(Principal::BROKER, command).await?;
-        let name = &subscription.name;
-        match sentence {
-            GuardDecision::RollBack(reason) => {
-                tracing::warn!(%topic, subscription = %name, reason, "a deployment was rolled back");
-            }
-            GuardDecision::Promote(reason) => {
-                tracing::info!(%topic, subscription = %name, reason, "a deployment was promoted");
-            }
+        let (promoted, reason) = match &sentence {
+            GuardDecision::Promote(reason) => (open.canary(), reason),
+            GuardDecision::RollBack(reason) => (None, reason),
+        };
+        let stages = promoted.map_or(open.stages(), Canary::stages);
+        let cause = Cause {
+            reason: Some(reason.clone()),
+            score,
+            old_state: match promoted {
+                Some(canary) if canary.migrates => OldState::Migrate,
+                _ => OldState::Keep,
+            },
+        };
+        let next = open.with(stages.into(), None);
+        self.catalog()
+            .store_deployable(Principal::BROKER, &next, cause)
+            .await?;
+        let (topic, subscription) = log_names(open.target());
+        if promoted.is_some() {
+            tracing::info!(%topic, %subscription, reason, "a deployment was promoted");
+        } else {
+            tracing::warn!(%topic, %subscription, reason, "a deployment was rolled back");
         }
         Ok(())
     }
+}
+
+/// The topic and subscription, as the logs and metrics of plugins name them.
+fn log_names(target: PluginTarget<'_>) -> (&str, &str) {
+    (target.topic, target.subscription.unwrap_or("(admission)"))
 }
 
 async fn run(rollout: OwnedPart<RolloutState>, task: Task) {
@@ -90,23 +109,27 @@ async fn run(rollout: OwnedPart<RolloutState>, task: Task) {
     }
 }
 
-fn all_open(catalog: &Catalog) -> Vec<Open> {
+/// The subscriptions and admissions that have a version on trial.
+fn all_open(catalog: &Catalog) -> Vec<Deployable> {
     let mut open = Vec::new();
-    for (topic, route) in &catalog.topics {
-        let tries = |one: &&Arc<Subscription>| one.settings.config.canary.is_some();
-        let found = route.subscriptions.values().filter(tries);
-        open.extend(found.map(|one| (topic.clone(), Arc::clone(one))));
+    for route in catalog.topics.values() {
+        if route.topic.settings.config.admission_canary.is_some() {
+            open.push(Deployable::new(&route.topic, None));
+        }
+        let tried = route.subscriptions.values();
+        let tried = tried.filter(|one| one.settings.config.canary.is_some());
+        open.extend(tried.map(|one| Deployable::new(&route.topic, Some(one))));
     }
     open
 }
 
 /// What the guard says now.
-fn sentence(subscription: &Subscription, score: &Score, now: Timestamp) -> Option<GuardDecision> {
-    let guard = &subscription.settings.config.canary.as_ref()?.guard;
+fn sentence(deployment: &Deployment, score: &Score, now: Timestamp) -> Option<GuardDecision> {
+    let guard = &deployment.canary.as_ref()?.guard;
     if let Some(reason) = guard.broken_by(score) {
         return Some(GuardDecision::RollBack(reason));
     }
-    let seconds = now.0.saturating_sub(subscription.deployments.last()?.at.0) / 1_000;
+    let seconds = now.0.saturating_sub(deployment.at.0) / 1_000;
     if let Some(most) = guard.seconds
         && seconds >= most.into()
         && guard.has_enough(score)
@@ -119,77 +142,18 @@ fn sentence(subscription: &Subscription, score: &Score, now: Timestamp) -> Optio
         .then(|| GuardDecision::RollBack("it was not promoted within a week".to_owned()))
 }
 
-/// The command that ends a deployment.
-fn carry_out(
-    topic: &Name,
-    present: &Subscription,
-    sentence: &GuardDecision,
-    score: Option<Figures>,
-) -> CatalogCommand {
-    let mut config: SubscriptionConfig = present.settings.config.clone();
-    let mut old_state = OldState::Keep;
-    let canary = config.canary.take();
-    let reason = match sentence {
-        GuardDecision::RollBack(reason) => reason,
-        GuardDecision::Promote(reason) => {
-            if canary.as_ref().is_some_and(|canary| canary.migrates) {
-                old_state = OldState::Migrate;
-            }
-            if let Some(canary) = canary {
-                config.set_pipeline(canary.stages().into());
-            }
-            reason
-        }
-    };
-    CatalogCommand::PutSubscription {
-        topic: topic.clone(),
-        name: present.name.clone(),
-        config,
-        cause: Cause {
-            reason: Some(reason.clone()),
-            score,
-            old_state,
-        },
-        expect: Expect::Version(present.settings.version),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use millrace_model::deployment::Deployment;
-    use millrace_model::{Revision, SubscriptionId, Versioned};
     use serde_json::json;
 
     use super::*;
 
-    fn subscription(guard: &serde_json::Value) -> Subscription {
+    fn deployment(guard: &serde_json::Value) -> Deployment {
         let plugin = |version: &str| json!({"name": "r", "version": version});
         let canary = json!({"plugin": plugin("2"), "share_percent": 5, "guard": guard});
-        let config = json!({"to": {"queue": "q"}, "plugin": plugin("1"), "canary": canary});
-        let config: SubscriptionConfig = serde_json::from_value(config).expect("a subscription");
-        let deployment = Deployment {
-            number: 1,
-            revision: Revision(1),
-            at: Timestamp(0),
-            by: None,
-            pipeline: config.stages().into(),
-            canary: config.canary.clone(),
-            reason: None,
-            score: None,
-            old_state: OldState::Keep,
-            follows_no_plugin: false,
-        };
-        Subscription {
-            id: SubscriptionId(1),
-            name: "s".parse().expect("a name"),
-            settings: Versioned {
-                version: Revision(1),
-                created_at: Timestamp(0),
-                updated_at: Timestamp(0),
-                config,
-            },
-            deployments: vec![deployment],
-        }
+        let deployment = json!({"number": 1, "revision": 1, "at": 0, "plugin": plugin("1"),
+            "canary": canary, "old_state": "keep"});
+        serde_json::from_str(&deployment.to_string()).expect("a deployment")
     }
 
     fn judged(guard: &serde_json::Value, events: u64, failed: u64, seconds: u64) -> Option<char> {
@@ -199,7 +163,7 @@ mod tests {
         };
         score.to.failed = failed;
         let now = Timestamp(seconds * 1_000);
-        sentence(&subscription(guard), &score, now).map(|sentence| match sentence {
+        sentence(&deployment(guard), &score, now).map(|sentence| match sentence {
             GuardDecision::Promote(_) => 'p',
             GuardDecision::RollBack(_) => 'r',
         })

@@ -1,10 +1,10 @@
-//! The deployment history of a subscription: the outcome and first event of each deployment.
+//! The deployment history of a subscription or admission: the outcome and first event of each
+//! deployment.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::catalog::{Subscription, Topic};
+use millrace_model::catalog::Topic;
 use millrace_model::deployment::{Deployment, State};
 use millrace_model::query::EventsWanted;
 use millrace_model::score::Figures;
@@ -13,9 +13,8 @@ use millrace_model::{Pipeline, Revision, Timestamp};
 use tokio::time::Instant;
 
 use super::DeploymentRef;
-use crate::auth::access::{Action, Resource};
-use crate::base::lookup;
-use crate::{Principal, Rollout, ServiceError};
+use crate::catalog::deployable::Deployable;
+use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
 /// How often the score of a deployment is looked at for whoever follows it.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -55,34 +54,34 @@ pub struct DeploymentEnd {
 }
 
 impl Rollout<'_> {
-    /// The deployments of a subscription that are remembered, newest first.
+    /// The deployments that are remembered, newest first.
     ///
     /// # Errors
     /// As [`crate::CatalogApi::subscription`].
     pub async fn deployments(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
+        target: PluginTarget<'_>,
     ) -> Result<Vec<DeploymentStatus>, ServiceError> {
-        let (topic, subscription) = self.deployed(principal, (topic, name)).await?;
-        let places = (0..subscription.deployments.len()).rev();
-        let all = places.map(|place| self.tell_deployment(&topic, &subscription, place));
+        let found = self.catalog().deployable(principal, target).await?;
+        let places = (0..found.history().len()).rev();
+        let all = places.map(|place| self.tell_deployment(&found, place));
         Ok(join_all(all).await)
     }
 
-    /// One deployment of a subscription.
+    /// One deployment.
     ///
     /// # Errors
     /// As [`crate::CatalogApi::subscription`], and `deployment_not_found`.
     pub async fn deployment(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
+        target: PluginTarget<'_>,
         which: DeploymentRef,
     ) -> Result<DeploymentStatus, ServiceError> {
-        let (topic, subscription) = self.deployed(principal, (topic, name)).await?;
-        let place = place(&subscription.deployments, which)?;
-        Ok(self.tell_deployment(&topic, &subscription, place).await)
+        let found = self.catalog().deployable(principal, target).await?;
+        let place = place(&found.history(), which)?;
+        Ok(self.tell_deployment(&found, place).await)
     }
 
     /// Waits until a deployment is another than `known`, or 15 seconds are over. `None` when the
@@ -93,7 +92,7 @@ impl Rollout<'_> {
     pub async fn deployment_after(
         self,
         principal: Principal,
-        names: (&str, &str),
+        target: PluginTarget<'_>,
         known: &DeploymentStatus,
     ) -> Result<Option<DeploymentStatus>, ServiceError> {
         let until = Instant::now() + TOLD_EVERY;
@@ -103,46 +102,29 @@ impl Rollout<'_> {
                 () = self.context.stopped() => return Ok(None),
             }
             let which = DeploymentRef::Number(known.deployment.number);
-            let now = self.deployment(principal, names, which).await?;
+            let now = self.deployment(principal, target, which).await?;
             if now != *known || Instant::now() >= until {
                 return Ok(Some(now));
             }
         }
     }
 
-    async fn deployed(
-        self,
-        principal: Principal,
-        (topic, name): (&str, &str),
-    ) -> Result<(Arc<Topic>, Arc<Subscription>), ServiceError> {
-        self.auth()
-            .authorize(principal, Action::Get, Resource::Subscription(topic, name))
-            .await?;
-        let catalog = self.context.fresh().await?;
-        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        Ok((Arc::clone(&route.topic), Arc::clone(subscription)))
-    }
-
-    async fn tell_deployment(
-        self,
-        topic: &Topic,
-        subscription: &Subscription,
-        place: usize,
-    ) -> DeploymentStatus {
-        let all = &subscription.deployments;
+    async fn tell_deployment(self, found: &Deployable, place: usize) -> DeploymentStatus {
+        let (topic, history) = (&*found.topic, found.history());
+        let all = &history[..];
         let deployment = all[place].clone();
         let (state, end) = Deployment::fate(all, place);
         let score = match state {
-            State::Running => self
-                .catalog()
-                .score(subscription)
-                .await
-                .map(|score| score.figures()),
+            State::Running => {
+                let score = self.catalog().score(found.on_trial()).await;
+                score.map(|score| score.figures())
+            }
             _ => deployment.score,
         };
         // A subscription that runs from events changes its plugin at its own position, and can go
         // back.
-        let is_told = !subscription.is_follower();
+        let subscription = found.subscription.as_ref();
+        let is_told = subscription.is_none_or(|it| !it.is_follower());
         let end_sequence = match end.filter(|_| is_told) {
             Some(end) => self.first_event(topic, end.revision).await,
             None => None,
@@ -184,7 +166,7 @@ pub(super) fn place(all: &[Deployment], which: DeploymentRef) -> Result<usize, S
     let (found, detail) = match which {
         DeploymentRef::Latest => (
             all.len().checked_sub(1),
-            "the subscription never had a plugin".to_owned(),
+            "no plugin has been deployed".to_owned(),
         ),
         DeploymentRef::Number(number) => (
             all.iter().position(|one| one.number == number),

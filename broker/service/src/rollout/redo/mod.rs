@@ -201,7 +201,7 @@ impl Rollout<'_> {
         }
         if !order.is_dry {
             self.catalog()
-                .check_consent(config, &version, &order.accept)
+                .check_consent((config.stages(), Some(&config.to)), &version, &order.accept)
                 .await?;
         }
         // An impure plugin would send new messages in every redo. The subscription's own plugin is

@@ -1,0 +1,236 @@
+//! [`Deployable`]: a subscription or the admission of a topic. Both run a version of plugins, and
+//! have the same deployments and backtests.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use millrace_model::catalog::{Subscription, Topic};
+use millrace_model::command::{CatalogCommand, Expect};
+use millrace_model::deployment::{Candidates, Cause, Deployment};
+use millrace_model::score::{DeploymentId, Guard, Score};
+use millrace_model::subscription::{Canary, Destinations, PluginBinding};
+use millrace_model::topic::Admission;
+use millrace_model::{Catalog, Pipeline, Revision, SubscriptionId};
+
+use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
+use crate::catalog::pipeline::Proposed;
+use crate::{CatalogApi, Precondition, Principal, Put, ServiceError};
+
+/// Names a subscription, or the admission of a topic.
+#[derive(Clone, Copy, Debug)]
+pub struct PluginTarget<'a> {
+    /// The name of the topic.
+    pub topic: &'a str,
+    /// The name of the subscription; `None` for the topic's admission.
+    pub subscription: Option<&'a str>,
+}
+
+impl<'a> PluginTarget<'a> {
+    /// The resource whose permissions apply.
+    pub(crate) fn resource(self) -> Resource<'a> {
+        match self.subscription {
+            Some(name) => Resource::Subscription(self.topic, name),
+            None => Resource::Topic(self.topic),
+        }
+    }
+}
+
+/// A [`PluginTarget`] at one revision of the catalog.
+#[derive(Clone, Debug)]
+pub(crate) struct Deployable {
+    pub(crate) topic: Arc<Topic>,
+    /// `None` for the topic's admission.
+    pub(crate) subscription: Option<Arc<Subscription>>,
+}
+
+impl Deployable {
+    pub(crate) fn new(topic: &Arc<Topic>, subscription: Option<&Arc<Subscription>>) -> Self {
+        Self {
+            topic: Arc::clone(topic),
+            subscription: subscription.cloned(),
+        }
+    }
+
+    pub(crate) fn find(catalog: &Catalog, target: PluginTarget<'_>) -> Result<Self, ServiceError> {
+        let Some(name) = target.subscription else {
+            let route = lookup::topic(catalog, target.topic)?;
+            return Ok(Self::new(&route.topic, None));
+        };
+        let (route, subscription) = lookup::subscription(catalog, target.topic, name)?;
+        Ok(Self::new(&route.topic, Some(subscription)))
+    }
+
+    pub(crate) fn target(&self) -> PluginTarget<'_> {
+        PluginTarget {
+            topic: self.topic.name.as_str(),
+            subscription: self.subscription.as_ref().map(|it| it.name.as_str()),
+        }
+    }
+
+    /// Identifies it in scores and backtests.
+    pub(crate) fn id(&self) -> SubscriptionId {
+        let subscription = self.subscription.as_ref();
+        subscription.map_or_else(|| self.topic.admission_id(), |it| it.id)
+    }
+
+    /// The version of the configuration that holds its plugins.
+    pub(crate) fn revision(&self) -> Revision {
+        let subscription = self.subscription.as_ref();
+        subscription.map_or(self.topic.settings.version, |it| it.settings.version)
+    }
+
+    /// The plugins of the current version.
+    pub(crate) fn stages(&self) -> &[PluginBinding] {
+        match &self.subscription {
+            Some(subscription) => subscription.settings.config.stages(),
+            None => self.topic.settings.config.stages(),
+        }
+    }
+
+    pub(crate) fn canary(&self) -> Option<&Canary> {
+        match &self.subscription {
+            Some(subscription) => subscription.settings.config.canary.as_ref(),
+            None => self.topic.settings.config.admission_canary.as_ref(),
+        }
+    }
+
+    /// `None` for an admission.
+    pub(crate) fn destinations(&self) -> Option<&Destinations> {
+        let subscription = self.subscription.as_ref();
+        subscription.map(|it| &it.settings.config.to)
+    }
+
+    /// Its deployments, oldest first.
+    pub(crate) fn history(&self) -> Cow<'_, [Deployment]> {
+        match &self.subscription {
+            Some(subscription) => Cow::Borrowed(&subscription.deployments),
+            None => self.topic.history(),
+        }
+    }
+
+    /// The deployment whose two versions are being compared.
+    pub(crate) fn on_trial(&self) -> Option<DeploymentId> {
+        Deployment::on_trial(self.id(), &self.history())
+    }
+
+    /// Resolves the version that a request asks for.
+    pub(crate) fn propose(&self, wanted: &Candidates<'_>) -> Result<Proposed, ServiceError> {
+        if self.subscription.is_none() {
+            ServiceError::check(Admission::problem(wanted).into_iter().collect())?;
+        }
+        Proposed::new(wanted, self.stages())
+    }
+
+    /// A copy with other versions, which is not stored yet. An admission takes at most one stage.
+    pub(crate) fn with(&self, pipeline: Pipeline, canary: Option<Canary>) -> Self {
+        let mut next = self.clone();
+        if let Some(subscription) = &mut next.subscription {
+            let config = &mut Arc::make_mut(subscription).settings.config;
+            config.set_pipeline(pipeline);
+            config.canary = canary;
+        } else {
+            let config = &mut Arc::make_mut(&mut next.topic).settings.config;
+            config.admission = pipeline.into_fields().0.map(|plugin| Admission { plugin });
+            config.admission_canary = canary;
+        }
+        next
+    }
+}
+
+impl CatalogApi<'_> {
+    /// Looks up a subscription or an admission, for a caller who may read it.
+    pub(crate) async fn deployable(
+        self,
+        principal: Principal,
+        target: PluginTarget<'_>,
+    ) -> Result<Deployable, ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Get, target.resource())
+            .await?;
+        Deployable::find(&*self.context.fresh().await?, target)
+    }
+
+    /// Makes the checks of a `PUT` on the result of [`Deployable::with`], except the purity check:
+    /// the plugin was checked before, or this is a rollback, which nothing may block.
+    pub(crate) async fn check_deployable(
+        self,
+        principal: Principal,
+        next: &Deployable,
+    ) -> Result<(), ServiceError> {
+        let Some(subscription) = &next.subscription else {
+            let config = &next.topic.settings.config;
+            self.validate_topic(principal, config).await?;
+            let catalog = self.context.fresh().await?;
+            return self.check_admission(&catalog, config).await;
+        };
+        let names = (next.topic.name.clone(), subscription.name.clone());
+        let (config, any) = (&subscription.settings.config, Precondition::default());
+        let checked = self.check_subscription(principal, &names, config, &any);
+        checked.await.map(drop)
+    }
+
+    /// Stores the result of [`Deployable::with`], unless the original has changed meanwhile.
+    pub(crate) async fn store_deployable(
+        self,
+        principal: Principal,
+        next: &Deployable,
+        cause: Cause,
+    ) -> Result<Deployable, ServiceError> {
+        let (topic, expect) = (&next.topic, Expect::Version(next.revision()));
+        let Some(subscription) = &next.subscription else {
+            let command = CatalogCommand::PutTopic {
+                name: topic.name.clone(),
+                config: topic.settings.config.clone(),
+                cause,
+                among: Vec::new(),
+                expect,
+            };
+            let stored: Put<Topic> = self.auth().put(principal, command).await?;
+            return Ok(Deployable::new(&stored.thing, None));
+        };
+        let command = CatalogCommand::PutSubscription {
+            topic: topic.name.clone(),
+            name: subscription.name.clone(),
+            config: subscription.settings.config.clone(),
+            cause,
+            expect,
+        };
+        let stored: Put<Subscription> = self.auth().put(principal, command).await?;
+        Ok(Deployable::new(topic, Some(&stored.thing)))
+    }
+
+    /// The score of a deployment on trial, summed over all nodes that respond.
+    pub(crate) async fn score(self, on_trial: Option<DeploymentId>) -> Option<Score> {
+        let scores = self.state.reports.scores(on_trial?).await;
+        let mut all = Score::default();
+        scores.values().flatten().for_each(|score| all.add(score));
+        Some(all)
+    }
+}
+
+/// Refuses the parts of a canary's guard that could never apply. `present` is the version beside
+/// it, and `parent` the JSON Pointer of the object that has the guard.
+pub(crate) fn check_guard(
+    present: &[PluginBinding],
+    canary: &Canary,
+    parent: &str,
+) -> Result<(), ServiceError> {
+    let (field, detail) = if canary.migrates && canary.guard != Guard::default() {
+        ("", "a version that migrates the state is not compared")
+    } else if canary.guard.fuel_p99_ratio.is_some() && present.is_empty() {
+        let detail = "there is no current plugin whose fuel could be compared";
+        ("/fuel_p99_ratio", detail)
+    } else {
+        return Ok(());
+    };
+    let (pointer, detail) = (
+        format!("{parent}/guard{field}"),
+        format!("{detail}: omit this"),
+    );
+    Err(ServiceError::problem(
+        &pointer,
+        "conflicting_settings",
+        detail,
+    ))
+}

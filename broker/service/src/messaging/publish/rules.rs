@@ -1,0 +1,59 @@
+//! The checks of a topic, for the results of admission plugins that are compared.
+
+use std::fmt;
+use std::sync::Arc;
+
+use millrace_model::catalog::{Catalog, Topic};
+use millrace_model::router::TopicRules;
+use millrace_model::topic::SchemaMode;
+use millrace_model::{BoxFuture, Event, Problem};
+
+use crate::context::part::OwnedPart;
+use crate::messaging::MessagingState;
+use crate::{Incoming, Messaging};
+
+struct Rules {
+    messaging: OwnedPart<MessagingState>,
+    catalog: Arc<Catalog>,
+    topic: Arc<Topic>,
+}
+
+impl Messaging<'_> {
+    /// The checks that follow a topic's admission plugin.
+    pub(crate) fn topic_rules(
+        self,
+        catalog: &Arc<Catalog>,
+        topic: &Arc<Topic>,
+    ) -> Arc<dyn TopicRules> {
+        Arc::new(Rules {
+            messaging: self.owned(),
+            catalog: Arc::clone(catalog),
+            topic: Arc::clone(topic),
+        })
+    }
+}
+
+impl TopicRules for Rules {
+    /// An event whose schema cannot be checked now passes: that is not the plugin's fault.
+    fn refusal(&self, event: Event) -> BoxFuture<'_, Option<Problem>> {
+        Box::pin(async move {
+            let (messaging, config) = (self.messaging.part(), &self.topic.settings.config);
+            let mut checked = Incoming::new(event).checked_for_topic(config);
+            if checked.is_ok() && config.schema_mode == SchemaMode::Reject {
+                let schema = messaging.state.schemas.of(&self.catalog, &self.topic);
+                let schema = schema.await.ok()??;
+                let all = messaging.checked(&self.topic, schema, vec![checked]);
+                checked = all.await.ok()?.pop()?;
+            }
+            let refusal = checked.err()?.denied.told();
+            let pointer = refusal.pointer.unwrap_or_default();
+            Some(Problem::new(pointer, &refusal.code, refusal.detail))
+        })
+    }
+}
+
+impl fmt::Debug for Rules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Rules").field(&self.topic.name).finish()
+    }
+}
