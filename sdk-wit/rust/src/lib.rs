@@ -37,12 +37,12 @@
 //! # fn main() {}
 //! ```
 //!
-//! The crate type is `cdylib` (and `rlib`, for tests); compiled for `wasm32-unknown-unknown` and
-//! linked by `wasm-component-ld`, the result is a component that the broker takes. [`testing`] runs
-//! the same plugin natively under `cargo test`.
+//! The crate type is `cdylib` (and `rlib`, for tests); compiled for `wasm32-wasip2`, or for
+//! `wasm32-unknown-unknown` with the linker `wasm-component-ld`, the result is a component that the
+//! broker takes. [`testing`] runs the same plugin natively under `cargo test`.
 //!
-//! What it is not: there is no IO, no clock and no randomness here, since the contract
-//! (`sdk-wit/wit/plugin.wit`) has none. Instances are used again for later batches and may be
+//! What it is not: there are no files and no sockets, and only `wasm32-wasip2` has a clock and
+//! random numbers, derived from the event. Instances are used again for later batches and may be
 //! dropped at any time: only what a [`Stateful`](trait@Stateful) plugin keeps in its [`state`] stays.
 
 mod admission;
