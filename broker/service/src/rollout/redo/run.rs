@@ -1,52 +1,41 @@
-//! Runs the redos of the topics whose group this node leads.
+//! The steps of a redo.
 //!
 //! A step reads the recorded decisions for the next events, runs the plugin on them, and commits
 //! the differences together with the redo's new position. The group rejects a step that was planned
 //! for another position, so a new leader resumes there and overlapping leaders cause no duplicates.
 
-use std::collections::BTreeMap;
+mod schedule;
+
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_lane::StepSize;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::command::{Redo, RedoDetails, Replanned, StopRedo};
 use millrace_model::cursor::Obstacle;
 use millrace_model::decision::{Made, Status};
 use millrace_model::delivered::Message;
-use millrace_model::job::DutyCycle;
 use millrace_model::query::{KeptEvent, MadeEvents, MadeWanted};
 use millrace_model::redo::{Corrected, RedoTask};
 use millrace_model::router::{Rejection, Scope};
 use millrace_model::{
-    Answer, Event, Feature, GroupId, PayloadRef, Proposal, Query, QueueId, Refusal, Revision,
+    Event, Feature, GroupId, PayloadRef, Proposal, Query, QueueId, Refusal, Revision,
     SubscriptionId, config_digest, limit,
 };
 use tokio::time::Instant;
 
 use super::compare::compare;
 use super::remote::Recalled;
-use crate::context::part::OwnedPart;
 use crate::limits::memory::{answer_bytes, cut};
 use crate::messaging::cross_group;
 use crate::messaging::replan::{delay_until, readable, replanned, stays};
-use crate::rollout::RolloutState;
 use crate::rollout::backtest::with_pipeline;
 use crate::rollout::wrong_messages::{Comparison, WrongMessages};
-use crate::{Leadership, Rollout, ServiceError, Supervisor, Task};
-
-/// How often the node looks for redos.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-/// How long a step reads and plans before it is committed.
-const STEP_MAX: Duration = Duration::from_millis(500);
+use crate::{Rollout, ServiceError};
 
 /// Events that are read at once, and wrong ones after which a step ends: batches wait while they
 /// are put right.
 const EVENTS_MAX: u32 = 256;
-
-/// Bytes of events that the redos of a node read at one time.
-const READ_BYTES: usize = 16 << 20;
 
 /// An event that a subscription took, with its text.
 type Taken = ((KeptEvent, Made), Bytes);
@@ -61,9 +50,6 @@ struct Here<'h> {
     task: &'h RedoTask,
     recalled: &'h Recalled,
 }
-
-/// What redos have taken back in other groups, by subscription and number of the redo.
-type AllRecalled = BTreeMap<(SubscriptionId, u64), Recalled>;
 
 /// A step in the making.
 struct Step {
@@ -85,66 +71,13 @@ struct Step {
     obstacle: Option<Obstacle>,
 }
 
-/// One task runs all redos of the node in turn, so that they share one duty cycle.
-async fn run(rollout: OwnedPart<RolloutState>, task: Task) {
-    let (mut recalled, mut pause) = (AllRecalled::new(), Duration::ZERO);
-    while task.pause(pause).await {
-        let began = Instant::now();
-        pause = if rollout.part().step_redos(&mut recalled, &task).await {
-            DutyCycle::BACKGROUND.pause_after(began.elapsed())
-        } else {
-            POLL_INTERVAL
-        };
-    }
-}
-
 impl Rollout<'_> {
-    /// Runs the redos of the topics whose group this node leads.
-    pub fn run_redos(self, supervisor: &Supervisor) {
-        let context = self.context.unscoped().isolated(READ_BYTES);
-        let rollout = self.with(&context).owned();
-        supervisor.spawn_while("redos", Leadership::leads_data, rollout, run);
-    }
-
-    /// Advances each redo by one step. Returns whether any made progress.
-    async fn step_redos(self, recalled: &mut AllRecalled, task: &Task) -> bool {
-        let mut before = std::mem::take(recalled);
-        let groups: Vec<_> = self.context.leadership().data_groups().collect();
-        let mut has_moved = false;
-        for group in groups {
-            let running = self.context.log().look(group, Query::Redos(None)).await;
-            let Ok(Answer::Redos(running)) = running else {
-                continue;
-            };
-            for (subscription, redo) in running {
-                let (key, redo) = ((subscription, redo.id), (subscription, &redo));
-                let own = before.remove(&key).unwrap_or_default();
-                let own = recalled.entry(key).or_insert(own);
-                let stepped = match task.catch_panic(self.step_redo(group, redo, own)).await {
-                    // These would recur at each attempt, and hold up all other redos.
-                    Err(
-                        end @ (ServiceError::Bug | ServiceError::Refused(Refusal::OtherAccount(_))),
-                    ) => {
-                        let failed = self.fail_redo(group, redo, obstacle(&end)).await;
-                        failed.map(|()| false)
-                    }
-                    stepped => stepped,
-                };
-                has_moved |= stepped.unwrap_or_else(|error| {
-                    tracing::debug!(%subscription, code = error.code(), %error, "redo step failed");
-                    false
-                });
-            }
-        }
-        has_moved
-    }
-
     /// Advances a redo by one step. Returns whether it made progress.
     async fn step_redo(
         self,
         group: GroupId,
         (id, task): (SubscriptionId, &RedoTask),
-        recalled: &mut Recalled,
+        (recalled, size): (&mut Recalled, &mut StepSize),
     ) -> Result<bool, ServiceError> {
         recalled.forget(task.next);
         // Another node may have stored the plugin just before it started the redo.
@@ -171,7 +104,7 @@ impl Rollout<'_> {
             task,
             recalled,
         };
-        let mut step = self.plan_redo(here).await?;
+        let mut step = self.plan_redo(here, size).await?;
         if step.next == task.next && step.obstacle == task.obstacle {
             return Ok(false);
         }
@@ -229,7 +162,7 @@ impl Rollout<'_> {
     }
 
     /// Plans the next events of a redo, as many as one step may have.
-    async fn plan_redo(self, here: Here<'_>) -> Result<Step, ServiceError> {
+    async fn plan_redo(self, here: Here<'_>, size: &mut StepSize) -> Result<Step, ServiceError> {
         let task = here.task;
         let mut step = Step {
             next: task.next,
@@ -249,9 +182,15 @@ impl Rollout<'_> {
             step.obstacle = Some(obstacle);
             return Ok(step);
         }
-        let until = Instant::now() + STEP_MAX;
+        let until = Instant::now() + StepSize::TIME_MAX;
         while step.goes_on(task) && Instant::now() < until {
-            match self.plan_page(here, &mut step).await {
+            let (first, began) = (step.next, Instant::now());
+            let planned = self
+                .plan_page(here, size.items(EVENTS_MAX), &mut step)
+                .await;
+            let done = usize::try_from(step.next - first).unwrap_or(usize::MAX);
+            size.record(done.min(EVENTS_MAX as usize), began.elapsed());
+            match planned {
                 Err(denied @ ServiceError::Planning(_)) => {
                     step.obstacle = Some(obstacle(&denied));
                     break;
@@ -262,15 +201,20 @@ impl Rollout<'_> {
         Ok(step)
     }
 
-    /// Plans some of the next events.
-    async fn plan_page(self, here: Here<'_>, step: &mut Step) -> Result<(), ServiceError> {
+    /// Plans up to `most` of the next events. After an error, the step has those that are finished.
+    async fn plan_page(
+        self,
+        here: Here<'_>,
+        most: u32,
+        step: &mut Step,
+    ) -> Result<(), ServiceError> {
         let Here { route, task, .. } = here;
         let left = u32::try_from(task.to + 1 - step.next).unwrap_or(u32::MAX);
         let wanted = MadeWanted {
             topic: task.topic,
             subscription: here.subscription.id,
             from: step.next,
-            limit: left.min(EVENTS_MAX),
+            limit: left.min(most),
         };
         let group = route.topic.group;
         let made = self.context.read(group, Query::Made(wanted));
@@ -288,6 +232,7 @@ impl Rollout<'_> {
         let taken: Vec<Taken> = events.into_iter().zip(texts).collect();
         let at = |((event, _), _): &Taken| event.accepted_at;
         for together in taken.chunk_by(|one, other| at(one) == at(other)) {
+            step.next = together[0].0.0.sequence;
             if let Some(full_at) = self.plan_at_once(here, together, step).await? {
                 step.next = full_at;
                 return Ok(());
