@@ -429,17 +429,16 @@ impl Messaging<'_> {
         let now = self.context.clock().now();
         let due: Vec<_> = events.iter().map(Event::deliver_at).collect();
         let scope = Scope::Redrive(Arc::clone(subscription));
-        let events = (events.into(), now);
         let lent = memory.as_ref().map(StepMemory::lend);
-        let plans = self.replan((catalog, route), scope, events, lent);
+        let plans = self.replan_first((catalog, route), scope, (events, now), lent);
         let plans = plans.await?;
         let since = plans.iter().map(|plan| plan.since).max();
-        let (mut payloads, mut full_at) = (Vec::new(), None);
-        let (mut next, mut is_last) = (found.next, false);
+        let (mut payloads, mut full_at) = (Vec::new(), sequences.get(plans.len()).copied());
+        let (next, mut is_last) = (found.next, false);
         for ((sequence, mut plan), due) in sequences.into_iter().zip(plans).zip(due) {
             if is_last {
                 // The plugin is stateful: its plans for events after a failure are discarded.
-                next = Some(sequence - 1);
+                full_at = Some(sequence);
                 break;
             }
             delay_until((&**catalog, subscription.id), &mut plan, due, now);

@@ -1,18 +1,59 @@
 //! Makes new plans for stored events: parked ones, and those that a cursor or redo processes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, TopicRoute};
 use millrace_model::command::{Park, Replanned};
 use millrace_model::memory::Memory;
 use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
-use millrace_model::{Event, SubscriptionId, Timestamp};
+use millrace_model::{Event, SubscriptionId, Timestamp, limit};
+use tokio::time::Instant;
 
 use crate::messaging::publish::late;
 use crate::{Messaging, ServiceError};
 
+/// Most events that plugins get between two checks of time and fuel: one full call.
+pub(crate) const SLICE_EVENTS: usize = 64;
+
+/// The time after which a request plans no further events.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(20);
+
 impl Messaging<'_> {
+    /// New plans of the first of these events, for one request. It ends early when its time is up,
+    /// its plans are large enough, a stateful plugin fails, or an error follows the first plans.
+    ///
+    /// # Errors
+    /// What keeps the first plans from being made.
+    pub(crate) async fn replan_first(
+        self,
+        place: (&Arc<Catalog>, &Arc<TopicRoute>),
+        scope: Scope,
+        (events, accepted_at): (Vec<Event>, Timestamp),
+        memory: Option<Arc<dyn Memory>>,
+    ) -> Result<Vec<Plan>, ServiceError> {
+        let until = Instant::now() + REQUEST_TIME_MAX;
+        let (mut events, mut all, mut bytes) = (events.into_iter(), Vec::new(), 0);
+        while events.len() > 0 {
+            let slice = (events.by_ref().take(SLICE_EVENTS).collect(), accepted_at);
+            let plans = match self
+                .replan(place, scope.clone(), slice, memory.clone())
+                .await
+            {
+                Err(_) if !all.is_empty() => break,
+                plans => plans?,
+            };
+            bytes += plans.iter().map(command_bytes).sum::<usize>();
+            let has_failed = memory.is_some() && plans.iter().any(failed);
+            all.extend(plans);
+            if has_failed || bytes >= limit::REQUEST_BYTES_MAX || Instant::now() >= until {
+                break;
+            }
+        }
+        Ok(all)
+    }
+
     /// New plans of stored events, one each.
     ///
     /// # Errors
@@ -38,6 +79,14 @@ impl Messaging<'_> {
         };
         self.plan(request).await
     }
+}
+
+/// About how many bytes a plan adds to a command.
+fn command_bytes(plan: &Plan) -> usize {
+    let rows = plan.deliveries.len() + plan.parked.len() + plan.decisions.len() + plan.writes.len();
+    let values = plan.writes.iter().filter_map(|write| write.value.as_ref());
+    let payloads = values.map(|value| &value.bytes).chain(&plan.bodies);
+    rows * limit::ROW_BYTES + payloads.map(Bytes::len).sum::<usize>()
 }
 
 /// The stored events that can be read, with their sequences. The others are parked, each with the

@@ -17,14 +17,11 @@ use tokio::time::Instant;
 use super::pace::{self, Pace};
 use crate::messaging::cross_group;
 use crate::messaging::plugin_state::StepMemory;
-use crate::messaging::replan::{delay_until, failed, readable, replanned, stays};
+use crate::messaging::replan::{SLICE_EVENTS, delay_until, failed, readable, replanned, stays};
 use crate::{Jobs, ServiceError};
 
 /// How often a plugin gets an event with `on_failure: retry`.
 const ATTEMPTS_MAX: u32 = 10;
-
-/// Most events that plugins get between two checks of a step's time and fuel: one full call.
-const SLICE_EVENTS: usize = 64;
 
 /// A subscription at its next event.
 #[derive(Clone, Copy)]
