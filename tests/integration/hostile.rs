@@ -16,10 +16,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A router plugin that does what the first letter of an event's type says: see its text.
 pub(crate) fn moody() -> Vec<u8> {
+    wat::parse_str(moody_text()).expect("right text")
+}
+
+/// Its source.
+pub(crate) fn moody_text() -> String {
     let folder = repository().join("plugins/host/tests/host/fixtures");
     let read = |name: &str| fs::read_to_string(folder.join(name)).expect("a fixture");
-    let text = read("shell.wat").replace("{{core module}}", &read("moody.wat"));
-    wat::parse_str(text).expect("right text")
+    read("shell.wat").replace("{{core module}}", &read("moody.wat"))
 }
 
 /// A topic `stuck` whose subscription `s` has the plugin.

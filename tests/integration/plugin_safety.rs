@@ -6,6 +6,7 @@ mod delivery_time;
 mod expired;
 mod guards;
 mod partial_steps;
+mod slow;
 mod stateful_backtests;
 mod stateful_trials;
 

@@ -31,7 +31,7 @@ pub(crate) async fn moody_with(on_failure: &str, mut world: World) -> World {
 }
 
 /// Limits under which a loop outlasts the test.
-fn endless() -> Limits {
+pub(crate) fn endless() -> Limits {
     Limits {
         run_time_max: Duration::from_secs(60),
         fuel_max: 1 << 50,

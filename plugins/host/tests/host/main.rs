@@ -4,6 +4,7 @@
 mod admission;
 mod backtesting;
 mod batches;
+mod budget;
 mod compiling;
 mod guests;
 mod hostile;
