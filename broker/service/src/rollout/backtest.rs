@@ -105,7 +105,7 @@ impl Rollout<'_> {
         let begins = (self.context.log().status().node, self.context.clock().now());
         let tasks = &*self.state.backtests;
         let task = tasks
-            .begin(begins, present.id(), report)
+            .begin(begins, (self.context.account(), present.id()), report)
             .ok_or(ServiceError::Overloaded(
                 "too many backtests on this node: wait for one to finish, or cancel one",
             ))?;

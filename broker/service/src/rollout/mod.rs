@@ -8,8 +8,8 @@ mod wrong_messages;
 
 use std::sync::Arc;
 
+use millrace_lane::Background;
 use millrace_model::NodeReports;
-use tokio::sync::Semaphore;
 
 use crate::auth::AuthState;
 use crate::catalog::CatalogState;
@@ -26,8 +26,8 @@ pub struct RolloutState {
     catalog: Arc<CatalogState>,
     reports: Arc<dyn NodeReports>,
     backtests: Arc<Backtests>,
-    /// Held by the backtest that is comparing a page of events.
-    backtest_turn: Semaphore,
+    /// Where backtests compare their pages of events, in turn.
+    backtest_turns: Background,
 }
 
 impl RolloutState {
@@ -44,7 +44,7 @@ impl RolloutState {
             catalog: Arc::clone(catalog),
             reports: Arc::clone(reports),
             backtests: Arc::clone(backtests),
-            backtest_turn: Semaphore::new(1),
+            backtest_turns: Background::default(),
         })
     }
 }

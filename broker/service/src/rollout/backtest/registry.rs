@@ -1,16 +1,25 @@
 //! The in-memory registry of this node's running and recent backtests.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use millrace_model::backtest::{BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests};
 use millrace_model::cursor::Obstacle;
 use millrace_model::job::JobState;
-use millrace_model::{SubscriptionId, Timestamp, limit};
+use millrace_model::{Account, SubscriptionId, Timestamp, limit};
+
+/// Most running backtests, with those of accounts that had none when the node was at its limit.
+const RUNNING_MAX: usize = 4 * limit::BACKTESTS_RUNNING_MAX;
 
 /// The backtests of one node: at most [`limit::BACKTESTS_RUNNING_MAX`] that run, and the last
-/// [`limit::BACKTESTS_KEPT_MAX`] that have ended.
+/// [`limit::BACKTESTS_KEPT_MAX`] that have ended. An account without a running one may start one
+/// beyond that limit.
 #[derive(Debug, Default)]
-pub struct Backtests(Mutex<Vec<BacktestTask>>);
+pub struct Backtests {
+    tasks: Mutex<Vec<BacktestTask>>,
+    /// The accounts of the running backtests, by id. It is locked after `tasks`.
+    accounts: Mutex<BTreeMap<u64, Account>>,
+}
 
 impl Backtests {
     /// Starts a backtest over the range of `report`, and returns it. `None` when too many run.
@@ -18,13 +27,20 @@ impl Backtests {
     pub(crate) fn begin(
         &self,
         (node, at): (u64, Timestamp),
-        subscription: SubscriptionId,
+        (account, subscription): (Account, SubscriptionId),
         report: BacktestReport,
     ) -> Option<BacktestTask> {
         /// Nodes that begin one in the same millisecond give it different numbers.
         const NODES: u64 = 1_000;
         let mut tasks = self.lock();
-        if tasks.iter().filter(|task| task.is_running()).count() >= limit::BACKTESTS_RUNNING_MAX {
+        let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
+        accounts.retain(|id, _| tasks.iter().any(|task| task.id == *id && task.is_running()));
+        let most = if accounts.values().any(|it| *it == account) {
+            limit::BACKTESTS_RUNNING_MAX
+        } else {
+            RUNNING_MAX
+        };
+        if accounts.len() >= most {
             return None;
         }
         let next = tasks.last().map_or(0, |last| last.id + NODES);
@@ -39,6 +55,7 @@ impl Backtests {
             obstacle: None,
             report,
         };
+        accounts.insert(task.id, account);
         tasks.push(task.clone());
         Some(task)
     }
@@ -76,7 +93,7 @@ impl Backtests {
 
     fn lock(&self) -> MutexGuard<'_, Vec<BacktestTask>> {
         // The list is consistent between any two statements, so a poisoned lock is harmless.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -133,7 +150,8 @@ mod tests {
     fn some_run_and_the_last_ones_that_ended_are_remembered() {
         let all = Backtests::default();
         let begin = |subscription| {
-            let begun = all.begin((2, Timestamp(5)), SubscriptionId(subscription), report());
+            let owner = (Account::DEFAULT, SubscriptionId(subscription));
+            let begun = all.begin((2, Timestamp(5)), owner, report());
             begun.map(|task| task.id)
         };
         let first = begin(1).expect("there is room");
@@ -142,6 +160,11 @@ mod tests {
             begin(2).expect("there is room");
         }
         assert_eq!(begin(2), None);
+        let other = ("111111111111".parse().expect("a number"), SubscriptionId(3));
+        let begin_other = || all.begin((2, Timestamp(5)), other, report());
+        let beyond = begin_other().expect("another account is not locked out");
+        assert!(begin_other().is_none());
+        all.end(beyond.id, Timestamp(6), None);
         assert!(all.note(first, 3, &report()));
         let cancelled = all.query(&of(1, Some(first), Some(Timestamp(7))));
         assert_eq!(cancelled.len(), 1, "{cancelled:?}");

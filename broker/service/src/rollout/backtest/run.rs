@@ -4,18 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_lane::Tenant;
 use millrace_model::backtest::{
     Backtest, BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests as _,
 };
 use millrace_model::catalog::TopicRoute;
 use millrace_model::cursor::Obstacle;
-use millrace_model::job::DutyCycle;
 use millrace_model::pipeline::NO_PLUGIN;
 use millrace_model::query::{EventsWanted, KeptEvent};
 use millrace_model::router::{AdmissionBacktest, BacktestRequest, Compared, Rejection};
 use millrace_model::{Catalog, Event, Refusal, limit};
 use tokio::sync::Mutex;
-use tokio::time::Instant;
 
 use super::comparison::{self, Spent};
 use super::scratch::{ScratchStates, check_size};
@@ -66,7 +65,7 @@ impl Rollout<'_> {
             // Its place among those that run is free again, whatever happens.
             compared = ServiceError::caught(self.compare_all(&task, &run)) => compared,
             // A page may take long, and others wait for their turn.
-            () = self.cancelled(&task) => return,
+            ended = self.cancelled(&task, &run) => ended,
             () = self.context.stopped() => return,
         };
         let obstacle = compared.err().map(|denied| Obstacle {
@@ -78,8 +77,8 @@ impl Rollout<'_> {
         tasks.end(task.id, self.context.clock().now(), obstacle);
     }
 
-    /// Ready soon after somebody has cancelled a backtest.
-    async fn cancelled(self, task: &BacktestTask) {
+    /// Ready soon after a backtest is cancelled. It fails if what it tests is deleted.
+    async fn cancelled(self, task: &BacktestTask, run: &Run) -> Result<(), ServiceError> {
         let own = BacktestsWanted {
             subscription: task.subscription,
             id: Some(task.id),
@@ -88,7 +87,9 @@ impl Rollout<'_> {
         let tasks = &*self.state.backtests;
         while tasks.query(&own).iter().any(BacktestTask::is_running) {
             tokio::time::sleep(LOOK_EVERY).await;
+            self.check_backtested(run)?;
         }
+        Ok(())
     }
 
     async fn compare_all(self, task: &BacktestTask, run: &Run) -> Result<(), ServiceError> {
@@ -97,14 +98,14 @@ impl Rollout<'_> {
             next: task.report.from_sequence,
             ..Found::default()
         };
-        let mut attempt = 0;
+        let (tenant, mut attempt) = (Tenant::of(&run.route.topic.name, task.id), 0);
         while found.next <= task.report.to_sequence {
-            let turn = self.state.backtest_turn.acquire().await;
-            let began = Instant::now();
-            match self.compare_next(run, found.clone()).await {
+            let page = Box::pin(self.compare_next(run, found.clone()));
+            let (compared, pause) = self.state.backtest_turns.run(tenant, page).await;
+            match compared {
                 Ok(more) => (found, attempt) = (more, 0),
                 Err(denied) if attempt < ATTEMPTS_MAX && may_pass(&denied) => {
-                    drop(turn);
+                    drop(pause);
                     attempt += 1;
                     tokio::time::sleep(PAUSE).await;
                     continue;
@@ -120,7 +121,7 @@ impl Rollout<'_> {
                 if let Some(state) = &found.report.state {
                     check_size(state, found.next - 1)?;
                 }
-                tokio::time::sleep(DutyCycle::BACKGROUND.pause_after(began.elapsed())).await;
+                pause.wait().await;
             }
         }
         Ok(())
