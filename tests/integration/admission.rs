@@ -1,5 +1,7 @@
 //! A plugin that admits events to a topic, whichever way they come.
 
+mod rollout;
+
 use std::thread;
 use std::time::Duration;
 

@@ -44,6 +44,7 @@ mod guards;
 mod history;
 mod hostile;
 mod idempotency;
+mod ignored_parts;
 mod import;
 mod kept;
 mod kinds;

@@ -144,6 +144,17 @@ pub(crate) struct Target {
     pub(crate) on: Subscription,
 }
 
+/// The argument of a command that acts on a subscription or on a topic's admission.
+#[derive(Debug, Args)]
+pub(crate) struct PluginTarget {
+    /// Subscription, such as orders/route, or a topic's admission plugin: orders/@admission
+    #[arg(value_name = "TOPIC/SUBSCRIPTION", value_parser = Subscription::or_admission)]
+    pub(crate) on: Subscription,
+}
+
+/// Stands for a topic's admission in place of a subscription. No name contains `@`.
+const ADMISSION: &str = "@admission";
+
 /// A subscription, written `TOPIC/SUBSCRIPTION`.
 #[derive(Debug, Clone)]
 pub(crate) struct Subscription {
@@ -156,7 +167,26 @@ impl Subscription {
         Self { topic, name }
     }
 
+    /// Parses a subscription, or `TOPIC/@admission`.
+    pub(crate) fn or_admission(text: &str) -> Result<Self, String> {
+        match text.split_once('/') {
+            Some((topic, ADMISSION)) if !topic.is_empty() => {
+                Ok(Self::new(topic.to_owned(), ADMISSION.to_owned()))
+            }
+            _ => text
+                .parse()
+                .map_err(|why| format!("{why}, or TOPIC/{ADMISSION}")),
+        }
+    }
+
+    pub(crate) fn is_admission(&self) -> bool {
+        self.name == ADMISSION
+    }
+
     pub(crate) fn path(&self) -> Endpoint {
+        if self.is_admission() {
+            return Endpoint::of(["v1", "topics", &self.topic, "admission"]);
+        }
         Endpoint::of(["v1", "topics", &self.topic, "subscriptions", &self.name])
     }
 
@@ -171,6 +201,9 @@ impl FromStr for Subscription {
 
     fn from_str(text: &str) -> Result<Self, String> {
         match text.split_once('/') {
+            Some((_, ADMISSION)) => {
+                Err("this command requires a subscription, not an admission plugin".to_owned())
+            }
             Some((topic, name)) if !topic.is_empty() && !name.is_empty() => Ok(Self {
                 topic: topic.to_owned(),
                 name: name.to_owned(),

@@ -23,7 +23,7 @@ use anyhow::Result;
 use clap::Subcommand;
 
 use crate::ClientArgs;
-use crate::choice::{PluginVersion, Target};
+use crate::choice::{PluginTarget, PluginVersion};
 use crate::client_args::Group;
 use crate::parked::DeprecatedVerb;
 use crate::publish::{self, PublishArgs};
@@ -59,23 +59,23 @@ pub(crate) enum PluginVerb {
     },
     /// Run a plugin version on events without delivering them
     Try(trial::TryArgs),
-    /// Compare a version with a subscription's current version on retained events
+    /// Compare a version with the deployed version on retained events
     Backtest(backtest::BacktestArgs),
-    /// List a subscription's running and recent backtests
+    /// List running and recent backtests
     #[command(after_help = backtest::LIST_EXAMPLE)]
-    Backtests(Target),
-    /// Deploy a plugin version to a subscription
+    Backtests(PluginTarget),
+    /// Deploy a plugin version to a subscription, or as a topic's admission plugin
     Deploy(deployment::DeployArgs),
     /// Promote a canary or shadow to handle all events
     Promote(deployment::EndArgs),
-    /// Roll a subscription back to its previous version
+    /// Roll a subscription or admission plugin back to its previous version
     Rollback(deployment::EndArgs),
     /// Reprocess retained events with another plugin version
     Redo(redo::RedoArgs),
     /// Follow a deployment until it ends
     Progress(deployment::ProgressArgs),
-    /// List a subscription's deployments
-    History(Target),
+    /// List the deployments of a subscription or admission plugin
+    History(PluginTarget),
     /// Inspect and edit the key-value state of a subscription's plugin
     #[command(subcommand)]
     State(state::StateVerb),

@@ -137,10 +137,10 @@ pub(crate) fn of(holder: &Value) -> &[Value] {
     }
 }
 
-/// A subscription as the broker stores it: `plugins` only for several stages.
+/// A subscription or topic as the broker stores it: `plugins` only for several stages.
 pub(crate) fn normalized(subscription: &Value) -> Value {
     let mut subscription = subscription.clone();
-    for (pointer, omits_empty) in [("", true), ("/canary", false)] {
+    for (pointer, omits_empty) in [("", true), ("/canary", false), ("/admission_canary", false)] {
         let holder = subscription.pointer_mut(pointer);
         let Some(holder) = holder.and_then(Value::as_object_mut) else {
             continue;

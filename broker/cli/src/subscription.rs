@@ -204,6 +204,7 @@ impl Resource for SubscriptionConfig {
     };
 
     fn fields(&self, present: &Value) -> Result<Fields, Usage> {
+        self.run.check(present)?;
         Ok(self
             .run
             .add_to(Fields(self.plugins.fields(present)?))

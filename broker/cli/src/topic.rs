@@ -92,6 +92,7 @@ impl Resource for TopicConfig {
             "schema",
             "schema_mode",
             "admission",
+            "admission_canary",
             "labels",
         ],
         columns: &[

@@ -3,18 +3,23 @@
 use std::iter;
 use std::sync::Arc;
 
-use millrace_model::Event;
 use millrace_model::decision::Verdict as Word;
-use millrace_model::router::{Admitted, PlanError, PlanRequest, Rejection};
+use millrace_model::router::{
+    AdmissionBacktest, Admitted, Compared, Explained, Plan, PlanError, PlanRequest, Rejection,
+    TopicRules,
+};
+use millrace_model::{Event, Name};
 
-use crate::edit;
-use crate::failure::Failure;
-use crate::instance::Decision;
+use crate::admitted::{AdmissionCheck, follow, is_same_form};
+use crate::backtest::costs;
+use crate::chain::Chain;
+use crate::comparison::{Check, Comparison};
 use crate::planner::decide;
+use crate::ready_admission::bind;
 use crate::ready_route::Routes;
 use crate::shared::Shared;
 
-/// Asks the plugin of the topic about all events.
+/// Has each event decided by the topic's plugin, or by the version on trial.
 ///
 /// # Errors
 /// [`PlanError`] when there is no instance or no component now: no event is admitted then.
@@ -22,48 +27,125 @@ pub(crate) async fn run(
     shared: &Arc<Shared>,
     routes: &Routes,
     request: &PlanRequest,
+    rules: Option<Arc<dyn TopicRules>>,
 ) -> Result<Vec<Admitted>, PlanError> {
     let route = routes.get(shared, &request.route, &request.catalog).await?;
     let events: Vec<&Event> = request.events.iter().collect();
-    let Some(chain) = &route.admission else {
+    let Some(admission) = &route.admission else {
         return Ok(iter::repeat_n(Ok(None), events.len()).collect());
     };
-    let room = shared.room();
-    let verdicts = decide(chain, &events, (request.accepted_at, None), &room).await?;
-    let admitted = events.into_iter().zip(verdicts).map(|(event, verdict)| {
-        let admitted = follow(event, verdict.said);
-        chain.count(
-            0,
-            match admitted {
+    let (room, accepted_at) = (shared.room(), request.accepted_at);
+    let check = rules.map(|rules| AdmissionCheck { rules, accepted_at });
+    let admit = async |chain: &Arc<Chain>, events: &[&Event], compared: Option<&Comparison>| {
+        if events.is_empty() {
+            return Ok(Vec::new());
+        }
+        let verdicts = decide(chain, events, (accepted_at, None), &room).await?;
+        if let Some((comparison, check)) = compared.zip(check.clone()) {
+            comparison.add(chain, events, &verdicts, Check::Admission(check));
+        }
+        let admitted = events.iter().zip(verdicts).map(|(event, verdict)| {
+            let admitted = follow(event, verdict.said);
+            let outcome = match admitted {
                 Ok(_) => Word::Delivered,
                 Err(_) => Word::Rejected,
-            },
-        );
-        admitted
-    });
-    Ok(admitted.collect())
+            };
+            chain.count(0, outcome);
+            admitted
+        });
+        Ok::<Vec<_>, PlanError>(admitted.collect())
+    };
+    let Some((canary, comparison)) = &admission.trial else {
+        return admit(&admission.present, &events, None).await;
+    };
+    if comparison.is_shadow() {
+        return admit(&admission.present, &events, Some(comparison)).await;
+    }
+    let sides = Vec::from_iter(events.iter().map(|event| admission.is_for_canary(event)));
+    let share = |side: bool| {
+        let own = events.iter().zip(&sides).filter(|(_, it)| **it == side);
+        Vec::from_iter(own.map(|(event, _)| *event))
+    };
+    let shares = [share(false), share(true)];
+    let present = admit(&admission.present, &shares[0], None).await?;
+    let new = admit(canary, &shares[1], Some(comparison)).await?;
+    let mut results = [present.into_iter(), new.into_iter()];
+    let merged = sides.iter().map(|side| results[usize::from(*side)].next());
+    Ok(merged.flatten().collect())
 }
 
-/// Applies the plugin's answer to an event. Everything but a clear yes refuses the event.
-fn follow(event: &Event, said: Result<Decision, Failure>) -> Admitted {
-    let changed = match said {
-        Ok(Decision::Keep(true)) => return Ok(None),
-        Ok(Decision::Refuse(why)) => return Err(Rejection::ByAdmission(why)),
-        Ok(Decision::NoRoom) => return Err(Rejection::PlansTooLarge),
-        Ok(Decision::Outputs(outputs)) => match <[_; 1]>::try_from(outputs) {
-            Ok([output]) if edit::is_untouched(&output) => return Ok(None),
-            Ok([output]) => edit::edited(event, output, None),
-            Err(_) => Err(Failure::contract(
-                "an admission plugin must return exactly one event",
-            )),
-        },
-        Ok(Decision::Keep(false) | Decision::To(_) | Decision::Handled(..)) => {
-            Err(Failure::contract("the plugin is not an admission plugin"))
+/// Runs two versions on retained events, in instances of their own.
+///
+/// # Errors
+/// As [`run`].
+pub(crate) async fn backtest(
+    shared: &Arc<Shared>,
+    request: AdmissionBacktest,
+) -> Result<Vec<Compared>, PlanError> {
+    let (topic, accepted_at) = (&request.route.topic, request.accepted_at);
+    let bound = |at: usize| bind(shared, topic, &request.catalog, &request.versions[at], None);
+    let (present, new) = (bound(0)?, bound(1)?);
+    let rules = Arc::clone(&request.rules);
+    let check = AdmissionCheck { rules, accepted_at };
+    let mut all = Vec::with_capacity(request.events.len());
+    for batch in request
+        .events
+        .chunks(shared.sandbox.limits.batch_events_max)
+    {
+        let (events, room) = (Vec::from_iter(batch), shared.room());
+        let before = present.run(&events, accepted_at, &room).await?;
+        let after = new.run(&events, accepted_at, &room).await?;
+        for ((event, one), other) in batch.iter().zip(before).zip(after) {
+            let results = [
+                check.result(event, &one).await,
+                check.result(event, &other).await,
+            ];
+            let plans = differ(event, &results).then(|| results.map(|it| plan(&topic.name, it)));
+            all.push(Compared {
+                plans: plans.map(Box::new),
+                ..costs(&one, &other)
+            });
+            tokio::task::coop::consume_budget().await;
         }
-        Err(failure) => Err(failure),
+    }
+    Ok(all)
+}
+
+/// Whether two results differ. One that did not fit into memory does: it is run again.
+fn differ(event: &Event, results: &[Admitted; 2]) -> bool {
+    match results {
+        [Ok(one), Ok(other)] => !is_same_form(event, one.as_ref(), other.as_ref()),
+        [Err(one), Err(other)] => [one, other].contains(&&Rejection::PlansTooLarge),
+        _ => true,
+    }
+}
+
+/// A result in the form of a subscription's plan, with the topic as the destination.
+fn plan(topic: &Name, admitted: Admitted) -> Plan {
+    let changed = match admitted {
+        Ok(changed) => changed,
+        Err(rejection) => {
+            return Plan {
+                rejection: Some(rejection),
+                ..Plan::default()
+            };
+        }
     };
-    changed.map(Some).map_err(|failure| {
-        let Failure { code, detail, .. } = failure;
-        Rejection::AdmissionFailed { code, detail }
-    })
+    let (_, name) = millrace_model::Account::split(topic.as_str());
+    let explained = Explained {
+        topic: None,
+        name: name.to_owned(),
+        outcome: Word::Delivered,
+        to: vec![name.to_owned()],
+        forms: vec![(u32::from(changed.is_some()), None)],
+        fuel: 0,
+        plugin: None,
+        config_digest: None,
+        reason: None,
+    };
+    Plan {
+        bodies: Vec::from_iter(changed.as_ref().map(Event::stored)),
+        explained: vec![explained],
+        ..Plan::default()
+    }
 }

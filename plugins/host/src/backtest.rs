@@ -226,7 +226,8 @@ fn is_alike(
     }
 }
 
-fn costs(one: &Verdict, other: &Verdict) -> Compared {
+/// An event that both versions ran on, with what it cost them.
+pub(crate) fn costs(one: &Verdict, other: &Verdict) -> Compared {
     let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     Compared {
         is_taken: true,

@@ -7,10 +7,11 @@
 use std::sync::Arc;
 
 use millrace_lane::Tenant;
-use millrace_model::Event;
 use millrace_model::output::{Original, Output};
 use millrace_model::score::{DeploymentId, Guard, Score, Tally};
+use millrace_model::{Event, Timestamp};
 
+use crate::admitted::AdmissionCheck;
 use crate::binding::Verdict;
 use crate::chain::Chain;
 use crate::instance::Decision;
@@ -41,7 +42,22 @@ struct Judge {
 struct Decided {
     events: Vec<Event>,
     verdicts: Vec<Verdict>,
-    check: Arc<OutputCheck>,
+    check: Arc<Check>,
+}
+
+/// Finds out what would become of a decision.
+pub(crate) enum Check {
+    Subscription(OutputCheck),
+    Admission(AdmissionCheck),
+}
+
+impl Check {
+    fn accepted_at(&self) -> Timestamp {
+        match self {
+            Self::Subscription(check) => check.accepted_at,
+            Self::Admission(check) => check.accepted_at,
+        }
+    }
 }
 
 impl Comparison {
@@ -90,7 +106,7 @@ impl Comparison {
         decider: &Arc<Chain>,
         events: &[&Event],
         verdicts: &[Verdict],
-        check: OutputCheck,
+        check: Check,
     ) {
         let (check, score) = (Arc::new(check), &self.judge.score);
         for (events, verdicts) in events.chunks(STEP_EVENTS).zip(verdicts.chunks(STEP_EVENTS)) {
@@ -137,7 +153,7 @@ impl Judge {
     async fn run(self: Arc<Self>, decider: Arc<Chain>, decided: Decided, pending: Pending) {
         let events: Vec<&Event> = decided.events.iter().collect();
         let room = self.other.shared.room();
-        let run = self.other.run(&events, decided.check.accepted_at, &room);
+        let run = self.other.run(&events, decided.check.accepted_at(), &room);
         if let Ok(verdicts) = run.await {
             pending.end(&self.judge(&decider, &decided, &verdicts).await);
         }
@@ -153,7 +169,10 @@ impl Judge {
             };
             // Without a decision the event is refused, or planned again.
             if !matches!(own.said, Ok(Decision::NoRoom)) {
-                self.compare(&mut run, event, both, &decided.check);
+                match &*decided.check {
+                    Check::Subscription(check) => self.compare(&mut run, event, both, check),
+                    Check::Admission(check) => check.compare(&mut run, event, both).await,
+                }
             }
             // Checking may copy megabytes for each event.
             tokio::task::yield_now().await;

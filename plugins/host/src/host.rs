@@ -8,8 +8,8 @@ use millrace_model::catalog::Catalog;
 use millrace_model::cursor::Obstacle;
 use millrace_model::plugin::{PluginVersion, Wishes};
 use millrace_model::router::{
-    Admitted, BacktestRequest, Compared, ConfigureError, Inspection, InvalidComponent,
-    MigrateRequest, Migrated, Plan, PlanError, PlanRequest, TopicRules,
+    AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
+    InvalidComponent, MigrateRequest, Migrated, Plan, PlanError, PlanRequest, TopicRules,
 };
 use millrace_model::subscription::PluginBinding;
 use millrace_model::trial::{TrialRequest, Tried};
@@ -181,9 +181,16 @@ impl Router for Host {
     fn admit(
         &self,
         request: PlanRequest,
-        _: Option<Arc<dyn TopicRules>>,
+        rules: Option<Arc<dyn TopicRules>>,
     ) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
-        Box::pin(async move { admission::run(&self.shared, &self.routes, &request).await })
+        Box::pin(async move { admission::run(&self.shared, &self.routes, &request, rules).await })
+    }
+
+    fn backtest_admission(
+        &self,
+        request: AdmissionBacktest,
+    ) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
+        Box::pin(admission::backtest(&self.shared, request))
     }
 
     fn backtest(

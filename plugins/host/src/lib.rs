@@ -40,6 +40,7 @@
 
 mod account;
 mod admission;
+mod admitted;
 mod artifact;
 mod audit;
 mod backtest;
@@ -85,6 +86,7 @@ mod prepared;
 mod printed;
 mod process;
 mod random;
+mod ready_admission;
 mod ready_route;
 mod remember;
 mod room;

@@ -8,6 +8,7 @@ use std::vec;
 
 use crate::binding::Verdict;
 use crate::chain::{Chain, Run};
+use crate::comparison::Check;
 use crate::draft::{Draft, Traveller};
 use crate::outputs::OutputCheck;
 use crate::pace::Pace;
@@ -327,7 +328,7 @@ impl<'p> Planner<'p> {
                 if let Some(it) = comparison.filter(|it| it.is_shadow() == is_shadowed)
                     && let Some(check) = check()
                 {
-                    it.add(chain, &events, &verdicts, check);
+                    it.add(chain, &events, &verdicts, Check::Subscription(check));
                 }
                 Ok::<Vec<_>, PlanError>(places.into_iter().zip(verdicts).collect())
             };

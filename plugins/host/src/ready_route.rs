@@ -5,23 +5,20 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use millrace_lane::Lane;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
+use millrace_model::deployment::Deployment;
 use millrace_model::filter::{Filter, Index, Places};
 use millrace_model::id::{Revision, TopicId};
 use millrace_model::router::PlanError;
-use millrace_model::score::DeploymentId;
 use millrace_model::{Event, Name, Notification};
 
 use crate::account::Account;
 use crate::chain::{Chain, Site};
 use crate::comparison::Comparison;
 use crate::owner::Owner;
+use crate::ready_admission::ReadyAdmission;
 use crate::shared::Shared;
 use crate::tally::{Arrivals, Seen, Tally};
 use crate::targets::Targets;
-
-/// Stands for the subscription in metrics and logs of a plugin that admits events to a topic. No
-/// subscription can have this name.
-const ADMISSION: &str = "(admission)";
 
 /// A topic with more subscriptions is made ready in [`LANE`]: all of its filters are indexed again.
 const INLINE_SUBSCRIPTIONS_MAX: usize = 16;
@@ -62,7 +59,7 @@ pub(crate) struct ReadyRoute {
     /// Finds the subscriptions whose filters may take an event.
     pub(crate) index: Index,
     /// The plugin that admits events to the topic.
-    pub(crate) admission: Option<Arc<Chain>>,
+    pub(crate) admission: Option<Arc<ReadyAdmission>>,
     /// Whether a plugin decides for any of them.
     pub(crate) has_plugins: bool,
     /// How many events were published.
@@ -199,9 +196,10 @@ impl ReadyRoute {
         let all = subscriptions.collect::<Result<Vec<_>, PlanError>>()?;
         let all = all.into_iter();
         let (followers, subscriptions) = all.partition(|it| it.subscription.is_follower());
+        let admission = before.and_then(|before| before.admission.as_ref());
         Ok(Self {
             followers,
-            admission: admission(shared, route, catalog, before)?,
+            admission: ReadyAdmission::of(shared, &route.topic, catalog, admission)?,
             seen,
             arrivals: tallies.arrivals(route.topic.id),
             ..Self::of(route, catalog.revision, subscriptions)
@@ -422,48 +420,14 @@ fn filter(subscription: &Subscription) -> Result<Option<Arc<Filter>>, PlanError>
         .map_err(bad)
 }
 
-/// The plugin that admits events to a topic: the same as `before`, if it did not change.
-fn admission(
-    shared: &Arc<Shared>,
-    route: &TopicRoute,
-    catalog: &Catalog,
-    before: Option<&ReadyRoute>,
-) -> Result<Option<Arc<Chain>>, PlanError> {
-    let wanted = |route: &TopicRoute| route.topic.settings.config.admission.clone();
-    let Some(config) = wanted(route) else {
-        return Ok(None);
-    };
-    let same = before.filter(|before| wanted(&before.route).as_ref() == Some(&config));
-    if let Some(same) = same.and_then(|before| before.admission.clone()) {
-        return Ok(Some(same));
-    }
-    let owner = Owner {
-        topic: route.topic.name.to_string(),
-        subscription: ADMISSION.to_owned(),
-        account: Arc::new(Account::new(None)),
-    };
-    let site = Site {
-        topic: route.topic.name.clone(),
-        subscription: route.topic.name.clone(),
-        destinations: Vec::new(),
-    };
-    let stages = std::slice::from_ref(&config.plugin);
-    let chain = Chain::new(shared, catalog, stages, site, Some(&owner))?;
-    Ok(Some(Arc::new(chain)))
-}
-
 /// The plugin of a subscription beside its canary, for the deployment that is open.
 fn comparison(
     subscription: &Subscription,
     chain: Option<&Arc<Chain>>,
     canary: Option<&Arc<Chain>>,
 ) -> Option<Arc<Comparison>> {
-    let config = subscription.settings.config.canary.as_ref();
-    let config = config.filter(|canary| !canary.migrates)?;
-    let deployment = DeploymentId {
-        subscription: subscription.id,
-        number: subscription.deployments.last()?.number,
-    };
+    let config = subscription.settings.config.canary.as_ref()?;
+    let deployment = Deployment::on_trial(subscription.id, &subscription.deployments)?;
     let both = (chain?, canary?);
     let comparison = Comparison::new(deployment, both, config.is_shadow(), &config.guard);
     Some(Arc::new(comparison))

@@ -124,7 +124,9 @@ pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Cha
             verb,
         };
         for (name, config) in given {
-            let stored = (kind == SUBSCRIPTIONS).then(|| stages::normalized(config));
+            let stored = [SUBSCRIPTIONS, "topics"]
+                .contains(&kind)
+                .then(|| stages::normalized(config));
             let stored = stored.as_ref().unwrap_or(config);
             match own.get(name) {
                 None => changes.push(change(name, Verb::Create(config.clone()))),

@@ -132,7 +132,12 @@ impl Omissions {
 
 /// The plugin versions that a topic or subscription uses.
 fn plugins(config: &Value) -> impl Iterator<Item = String> {
-    let holders = [config, &config["canary"], &config["admission"]];
+    let holders = [
+        config,
+        &config["canary"],
+        &config["admission"],
+        &config["admission_canary"],
+    ];
     holders
         .into_iter()
         .flat_map(stages::of)

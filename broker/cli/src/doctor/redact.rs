@@ -26,6 +26,7 @@ pub(super) fn mask(config: &mut Value) {
         "/plugin/config",
         "/canary/plugin/config",
         "/admission/plugin/config",
+        "/admission_canary/plugin/config",
     ] {
         if let Some(plugin) = config.pointer_mut(plugin) {
             mask_values(plugin);

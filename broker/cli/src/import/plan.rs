@@ -134,6 +134,15 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
                 "its Slack URL: create the notifier in the target",
             );
         }
+        "topics" => {
+            let fields = config.as_object_mut();
+            if fields
+                .and_then(|it| it.remove("admission_canary"))
+                .is_some()
+            {
+                gap("topics", "its admission canary or shadow: deploy it again");
+            }
+        }
         "subscriptions" => {
             let mut remove = |field: &str| config.as_object_mut().and_then(|it| it.remove(field));
             remove("start");

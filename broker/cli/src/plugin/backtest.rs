@@ -77,8 +77,8 @@ Example:
 pub(super) struct Candidate {
     #[command(flatten)]
     pub(super) version: VersionArgs,
-    /// Subscription, such as orders/route
-    #[arg(long, value_name = "TOPIC/SUBSCRIPTION")]
+    /// Subscription, such as orders/route, or a topic's admission plugin: orders/@admission
+    #[arg(long, value_name = "TOPIC/SUBSCRIPTION", value_parser = Subscription::or_admission)]
     pub(super) on: Subscription,
 }
 
@@ -243,7 +243,7 @@ impl BacktestArgs {
                 break;
             }
             if so_far.state.is_some() {
-                show(out, &report)?;
+                show(out, &self.candidate.on, &report)?;
                 // Each further backtest would start with an empty state.
                 let why = "--follow does not work with a stateful plugin: compare on new events \
                            with `millrace plugin deploy --mode shadow --follow`";
@@ -260,7 +260,7 @@ impl BacktestArgs {
         if report.is_null() {
             return out.done("there were no events", &report);
         }
-        show(out, &report)?;
+        show(out, &self.candidate.on, &report)?;
         self.judgement.judge(&report)
     }
 }
@@ -277,7 +277,7 @@ pub(super) async fn list(client: &mut Client, out: Output, on: &Subscription) ->
         "report/changed",
         "started_at",
     ];
-    let empty = "the subscription has no recent backtests";
+    let empty = "there are no recent backtests";
     out.event_rows(&backtests, "items", &columns, empty)
 }
 
@@ -309,6 +309,15 @@ impl Judgement {
         let report = decode(report)?;
         if let Some(broken) = self.broken(&report) {
             return Err(Judged::new(3, format!("condition {} is met", broken.text)).into());
+        }
+        let is_ratio = |one: &&Condition| one.is_percentage && one.figure.starts_with("fuel");
+        if let (None, Some(ratio)) = (&report.from, self.fail_if.iter().find(is_ratio)) {
+            let sentence = format!(
+                "condition {} cannot be evaluated, because there is no current plugin to compare \
+                 with: give a number of instructions",
+                ratio.text
+            );
+            return Err(failure::Usage::new(sentence).into());
         }
         match report.gone {
             gone @ 1.. => {

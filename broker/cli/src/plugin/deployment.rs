@@ -21,6 +21,7 @@ Examples:
   millrace plugin deploy order-router@1.1.0 --on orders/route --reason 'orders of Chile'
   millrace plugin deploy order-router@1.1.0 --on orders/route --fail-if 'changed>1%'
   millrace plugin deploy order-router@1.1.0 --on orders/route --mode shadow
+  millrace plugin deploy order-check@2.0.0 --on orders/@admission --guard failures=1%
   millrace plugin deploy order-counter@2.0.0 --on orders/count --state migrate --follow
   millrace plugin deploy order-router@1.1.0 --on orders/route --mode canary --share 5 \\
     --guard failures=1%,drift=2% --follow
@@ -108,6 +109,7 @@ impl FromStr for Guard {
         for part in text.split(',') {
             let (name, number) = part.split_once('=').unwrap_or((part, ""));
             let known = GUARD_PARTS.iter().find(|(known, _)| *known == name.trim());
+            let is_percentage = number.trim().ends_with('%');
             let number = number.trim().trim_end_matches('%').parse::<Number>();
             let (Some((_, member)), Ok(number)) = (known, number) else {
                 let names = GUARD_PARTS.map(|(name, _)| name).join(", ");
@@ -115,7 +117,12 @@ impl FromStr for Guard {
                     "expected a guard such as failures=1%,drift=2%, with any of {names}"
                 ));
             };
-            guard.insert((*member).to_owned(), Value::Number(number));
+            if is_percentage && !member.ends_with("_percent") {
+                return Err(format!("{name} is not a percentage: omit the %"));
+            }
+            if guard.insert((*member).to_owned(), number.into()).is_some() {
+                return Err(format!("{name} is given twice"));
+            }
         }
         Ok(Self(Value::Object(guard)))
     }
@@ -144,8 +151,8 @@ pub(crate) struct ProgressArgs {
 /// A deployment.
 #[derive(Debug, Args)]
 struct Which {
-    /// Subscription, such as orders/route
-    #[arg(value_name = "TOPIC/SUBSCRIPTION")]
+    /// Subscription, such as orders/route, or a topic's admission plugin: orders/@admission
+    #[arg(value_name = "TOPIC/SUBSCRIPTION", value_parser = Subscription::or_admission)]
     on: Subscription,
     /// Deployment ID, from `plugin history` [default: the latest]
     #[arg(long, value_name = "ID")]
@@ -174,7 +181,7 @@ impl DeployArgs {
             let report = report.await?;
             let verdict = self.judgement.judge(&report);
             if verdict.is_err() || !out.is_json() {
-                backtest::show(out, &report)?;
+                backtest::show(out, &self.candidate.on, &report)?;
             }
             verdict?;
         }
@@ -234,7 +241,7 @@ pub(super) async fn history(client: &mut Client, out: Output, on: &Subscription)
         "state",
         "reason",
     ];
-    out.items(&history, &columns, "the subscription has no deployments")
+    out.items(&history, &columns, "there are no deployments")
 }
 
 #[derive(Deserialize)]
@@ -247,6 +254,8 @@ struct Deployment {
     to: Option<Binding>,
     #[serde(default)]
     plugins: Vec<Binding>,
+    #[serde(default)]
+    unchanged: bool,
 }
 
 #[derive(Deserialize)]
@@ -272,6 +281,9 @@ fn deployed(out: Output, json: &Value) -> Result<()> {
         said += &format!(" for {} % of the events", deployment.share_percent);
     }
     said += &format!(" (deployment {})", deployment.id);
+    if deployment.unchanged {
+        said += "; nothing changed";
+    }
     sheet::show(out, &said, json)
 }
 #[cfg(test)]
@@ -289,6 +301,9 @@ mod tests {
         assert_eq!(all, Ok(expected));
         for wrong in ["", "drift", "drift=", "drift=x", "colour=1", "drift=1,"] {
             assert!(guard(wrong).is_err(), "{wrong}");
+        }
+        for ambiguous in ["fuel=150%", "events=5%", "drift=1,drift=2"] {
+            assert!(guard(ambiguous).is_err(), "{ambiguous}");
         }
     }
 }

@@ -104,8 +104,10 @@ pub(crate) struct ShowArgs {
     /// Write the component of the version to this file
     #[arg(long, value_name = "FILE")]
     wasm: Option<PathBuf>,
-    /// Compare this version's permissions with those of a subscription's current version
+    /// Compare this version's permissions with those of a subscription's current version, or of
+    /// TOPIC/@admission
     #[arg(long, value_name = "TOPIC/SUBSCRIPTION", conflicts_with = "wasm")]
+    #[arg(value_parser = Subscription::or_admission)]
     on: Option<Subscription>,
 }
 

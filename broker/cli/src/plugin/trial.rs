@@ -38,10 +38,10 @@ pub(crate) struct TryArgs {
     #[arg(long, value_name = "EXPRESSION", requires = "topic", conflicts_with_all = ["plugin", "config"])]
     jq: Option<String>,
     /// File of events and expected results
-    #[arg(required_unless_present = "topic", conflicts_with_all = ["topic", "config", "destination"])]
+    #[arg(required_unless_present = "topic", conflicts_with_all = STORED_FLAGS)]
     file: Option<PathBuf>,
     /// Overwrite the expected results in the file with the actual ones
-    #[arg(long, requires = "file")]
+    #[arg(long, requires = "file", conflicts_with = "topic")]
     update: bool,
     /// Use the retained events of this topic
     #[arg(long, value_name = "NAME")]
@@ -59,6 +59,9 @@ pub(crate) struct TryArgs {
     #[arg(long, value_name = "NAME")]
     destination: Vec<String>,
 }
+
+/// The flags of a trial on retained events. A file has its own settings.
+const STORED_FLAGS: [&str; 5] = ["topic", "from_sequence", "limit", "config", "destination"];
 
 const COLUMNS: [&str; 5] = ["name", "event", "answer", "fuel", "is_expected"];
 

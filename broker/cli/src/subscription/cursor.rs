@@ -3,10 +3,12 @@
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::Name;
 use crate::choice::Start;
 use crate::client::{Client, Endpoint};
+use crate::failure::Usage;
 use crate::output::Output;
 use crate::resource::Fields;
 use crate::response::decode;
@@ -32,6 +34,18 @@ enum Run {
 }
 
 impl RunArgs {
+    /// Refuses a first `--start` for a subscription that already has a cursor. The broker refuses
+    /// only a changed one, so that a configuration file applies to an imported subscription.
+    pub(super) fn check(&self, present: &Value) -> Result<(), Usage> {
+        if present["run"] == "from_events" && present["start"].is_null() && self.start.is_some() {
+            return Err(Usage::new(
+                "--start cannot move a subscription that already runs from events: use `millrace \
+                 subscription replay`",
+            ));
+        }
+        Ok(())
+    }
+
     pub(super) fn add_to(&self, fields: Fields) -> Fields {
         fields
             .with("run", self.run)

@@ -90,6 +90,12 @@ pub(crate) struct PluginStateSize {
 pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
     let text = |name: &str| query.get(name).map(str::to_owned);
+    let range = ["prefix", "after"].into_iter();
+    let mut range = range.filter(|name| query.get(name).is_some_and(|it| !it.is_empty()));
+    if let (Some(_), Some(name)) = (query.get("key"), range.next()) {
+        let detail = format!("`key` selects one key: omit `{name}`");
+        return Err(ServiceError::problem(name, "invalid_value", detail).into());
+    }
     let wanted = match text("key") {
         Some(key) => Wanted::Keys(vec![key]),
         None => Wanted::Prefix {
@@ -152,6 +158,10 @@ fn write(at: usize, item: PluginStateItem<'static>) -> Result<Write, ServiceErro
         (None, Some(text)) => {
             let bytes = STANDARD.decode(text);
             Some(bytes.map_err(|_| wrong("value_base64", "must be a string in base64"))?)
+        }
+        (None, None) if item.expires_at.is_some() => {
+            let detail = "an item without a value deletes its key: set `value`, or omit this";
+            return Err(wrong("expires_at", detail));
         }
         (None, None) => None,
     };

@@ -4,6 +4,7 @@ use anyhow::Result;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::choice::Subscription;
 use crate::output::{self, Output, Verbatim};
 use crate::response::{Versions, decode};
 
@@ -13,7 +14,7 @@ const EXAMPLES_MAX: usize = 10;
 
 #[derive(Default, Deserialize)]
 pub(super) struct Report {
-    from: Option<String>,
+    pub(super) from: Option<String>,
     to: String,
     from_sequence: u64,
     pub(super) to_sequence: u64,
@@ -80,10 +81,15 @@ pub(super) struct Edit {
 }
 
 /// Prints what would change.
-pub(in crate::plugin) fn show(out: Output, view: &Value) -> Result<()> {
+pub(in crate::plugin) fn show(out: Output, on: &Subscription, view: &Value) -> Result<()> {
     let (report, json) = (decode(view)?, Verbatim::from_report(view));
     let columns = ["change", "events", "examples"];
-    out.headed_rows(&summary(&report), &changes(&report), &columns, &json)
+    let mut summary = summary(&report);
+    if on.is_admission() {
+        summary +=
+            "\nretained events have already passed admission; refused events were never stored";
+    }
+    out.headed_rows(&summary, &changes(&report), &columns, &json)
 }
 
 fn summary(report: &Report) -> String {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::command::{Paired, Replay};
 use millrace_model::cursor::{Cursor, Start};
-use millrace_model::{Proposal, Refusal, SubscriptionId, limit};
+use millrace_model::{GroupId, Proposal, Refusal, SubscriptionId, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::backoff::wait;
@@ -60,7 +60,7 @@ impl Jobs<'_> {
     ///
     /// # Errors
     /// As [`Self::cursor`]; `out_of_range` when the part is still to come, or ends before it
-    /// begins; `account_full`.
+    /// begins; `conflicting_settings` for options that a skip cannot follow; `account_full`.
     pub async fn replay(
         self,
         principal: Principal,
@@ -84,6 +84,8 @@ impl Jobs<'_> {
         if let Some(to) = order.to {
             ServiceError::check_range("/to", to, from, last.max(from))?;
         }
+        self.check_replayed((route.topic.group, found.id), from, &order)
+            .await?;
         if from <= last {
             self.messaging().check_storage()?;
         }
@@ -104,6 +106,31 @@ impl Jobs<'_> {
                 .cursor_of(route.topic.group, found.id)
                 .await??),
         }
+    }
+
+    /// Refuses the options of a replay if `from` only skips events.
+    async fn check_replayed(
+        self,
+        (group, id): (GroupId, SubscriptionId),
+        from: u64,
+        order: &ReplayOrder,
+    ) -> Result<(), ServiceError> {
+        let pointer = match order.to {
+            Some(_) => "/to",
+            None if order.has_new_ids => "/ids",
+            None => return Ok(()),
+        };
+        let (cursor, _) = self.messaging().cursor_of(group, id).await??;
+        let next = cursor.replay.map_or(cursor.next, |replay| replay.then);
+        if from <= next {
+            return Ok(());
+        }
+        let detail = format!(
+            "the subscription is at event {next}, so a start at {from} skips events and replays \
+             none: omit `to` and `ids`"
+        );
+        let code = "conflicting_settings";
+        Err(ServiceError::problem(pointer, code, detail))
     }
 
     /// Changes a cursor, as soon as its group has heard of the subscription.

@@ -5,7 +5,7 @@ use millrace_model::backtest::{
     BacktestReport, Costs, Edit, FailureReason, Failures, Reroute, Reroutes,
 };
 use millrace_model::exact::lossless;
-use millrace_model::router::{Compared, Plan};
+use millrace_model::router::{Compared, Plan, Rejection};
 use millrace_model::score::{Both, Spread};
 use millrace_model::{depth, limit};
 use serde_json::value::RawValue;
@@ -126,8 +126,15 @@ fn differ(
 }
 
 fn fate<'p>(plan: &'p Plan, stored: &'p Bytes) -> Fate<'p> {
-    if let Some(rejection) = &plan.rejection {
-        return Fate::Failed(rejection.code(), rejection.to_string());
+    match &plan.rejection {
+        Some(Rejection::ByAdmission(why)) => {
+            return Fate::Failed(&why.code, format!("refused: {}", why.detail));
+        }
+        Some(Rejection::AdmissionFailed { code, detail }) => {
+            return Fate::Failed(code, detail.clone());
+        }
+        Some(rejection) => return Fate::Failed(rejection.code(), rejection.to_string()),
+        None => {}
     }
     if let Some(park) = plan.parked.first() {
         return Fate::Failed(&park.code, park.detail.clone());
