@@ -1,11 +1,10 @@
 //! Checks how an expression uses the event functions, and finds the attributes that it reads.
 
-use jaq_core::load::lex::StrPart;
-use jaq_core::load::parse::{BinaryOp, Def, Pattern, Term};
-use jaq_core::path::Part;
+use jaq_core::load::parse::{BinaryOp, Def, Term};
 use millrace_plugin::Problem;
 
 use crate::data::MEDIA_TYPE;
+use crate::syntax::{Children, children, literal};
 
 /// Most attributes that the host passes to a plugin.
 const ATTRIBUTES_MAX: usize = 64;
@@ -26,7 +25,7 @@ impl<'a> Mistake<'a> {
 
 /// Checks a parsed expression, and returns the names of the attributes that a run needs.
 pub(crate) fn check<'a>(
-    term: &Term<&'a str>,
+    term: &mut Term<&'a str>,
     destinations: &[String],
 ) -> Result<Vec<String>, Mistake<'a>> {
     let mut analysis = Analysis {
@@ -50,69 +49,19 @@ struct Analysis<'a, 'd> {
 
 impl<'a> Analysis<'a, '_> {
     /// Checks a term whose outputs are passed on one at a time, so that directives reach them.
-    fn stream(&mut self, term: &Term<&'a str>) -> Result<Directs<'a>, Mistake<'a>> {
-        let (mut streams, mut values): (Vec<&Term<_>>, Vec<&Term<_>>) = (Vec::new(), Vec::new());
-        match term {
-            Term::Id | Term::Recurse | Term::Num(_) | Term::Var(_) | Term::Break(_) => {}
+    fn stream(&mut self, term: &mut Term<&'a str>) -> Result<Directs<'a>, Mistake<'a>> {
+        let Children { streams, values } = match term {
             Term::Call(name, arguments) => return self.call(name, arguments),
             Term::Def(definitions, rest) => return self.definitions(definitions, rest),
-            Term::Str(_, parts) => values.extend(parts.iter().filter_map(|part| match part {
-                StrPart::Term(term) => Some(term),
-                _ => None,
-            })),
-            Term::Arr(elements) => values.extend(elements.as_deref()),
-            Term::Obj(members) => {
-                values.extend(
-                    members
-                        .iter()
-                        .flat_map(|(key, value)| value.iter().chain([key])),
-                );
-            }
-            Term::Neg(operand) => values.push(operand),
-            Term::BinOp(left, BinaryOp::Pipe(None) | BinaryOp::Comma | BinaryOp::Alt, right) => {
-                streams.extend([&**left, right]);
-            }
-            Term::BinOp(source, BinaryOp::Pipe(Some(pattern)), rest) => {
-                values.push(source);
-                pattern_keys(pattern, &mut values);
-                streams.push(rest);
-            }
-            Term::BinOp(left, _, right) => values.extend([&**left, right]),
-            Term::Label(_, body) => streams.push(body),
-            Term::Fold(_, source, pattern, arguments) => {
-                values.extend(arguments.iter().take(2).chain([&**source]));
-                pattern_keys(pattern, &mut values);
-                streams.extend(arguments.iter().skip(2));
-            }
-            Term::TryCatch(body, handler) => {
-                streams.extend(handler.as_deref().into_iter().chain([&**body]))
-            }
-            Term::IfThenElse(branches, otherwise) => {
-                values.extend(branches.iter().map(|(condition, _)| condition));
-                streams.extend(
-                    branches
-                        .iter()
-                        .map(|(_, then)| then)
-                        .chain(otherwise.as_deref()),
-                );
-            }
-            Term::Path(base, path) => {
-                streams.push(base);
-                for (part, _) in &path.0 {
-                    match part {
-                        Part::Index(index) => values.push(index),
-                        Part::Range(start, end) => values.extend(start.iter().chain(end)),
-                    }
-                }
-            }
-        }
+            other => children(other),
+        };
         values.into_iter().try_for_each(|term| self.value(term))?;
         let mut streams = streams.into_iter();
         streams.try_fold(None, |first, term| Ok(first.or(self.stream(term)?)))
     }
 
     /// Checks a term whose outputs are consumed, where a directive would be lost.
-    fn value(&mut self, term: &Term<&'a str>) -> Result<(), Mistake<'a>> {
+    fn value(&mut self, term: &mut Term<&'a str>) -> Result<(), Mistake<'a>> {
         let Some(name) = self.stream(term)? else {
             return Ok(());
         };
@@ -125,8 +74,8 @@ impl<'a> Analysis<'a, '_> {
 
     fn definitions(
         &mut self,
-        definitions: &[Def<&'a str>],
-        rest: &Term<&'a str>,
+        definitions: &mut [Def<&'a str>],
+        rest: &mut Term<&'a str>,
     ) -> Result<Directs<'a>, Mistake<'a>> {
         let outer = self.scope.len();
         for definition in definitions {
@@ -135,10 +84,10 @@ impl<'a> Analysis<'a, '_> {
                 .push((definition.name, definition.args.len(), false));
             self.scope
                 .extend(definition.args.iter().map(|name| (*name, 0, false)));
-            if self.stream(&definition.body)?.is_some() {
+            if self.stream(&mut definition.body)?.is_some() {
                 // Its recursive calls direct outputs too.
                 self.scope[own].2 = true;
-                self.stream(&definition.body)?;
+                self.stream(&mut definition.body)?;
             }
             self.scope.truncate(own + 1);
         }
@@ -150,14 +99,14 @@ impl<'a> Analysis<'a, '_> {
     fn call(
         &mut self,
         name: &'a str,
-        arguments: &[Term<&'a str>],
+        arguments: &mut [Term<&'a str>],
     ) -> Result<Directs<'a>, Mistake<'a>> {
-        arguments.iter().try_for_each(|term| self.value(term))?;
+        arguments.iter_mut().try_for_each(|term| self.value(term))?;
         let is_called = |own: &&(&str, usize, bool)| own.0 == name && own.1 == arguments.len();
         if let Some((.., directs)) = self.scope.iter().rfind(is_called) {
             return Ok(directs.then_some(name));
         }
-        match (name, arguments) {
+        match (name, &*arguments) {
             ("attr", [attribute]) => return self.read(name, attribute).map(|()| None),
             ("set_attr", [attribute, _]) | ("del_attr", [attribute]) => {
                 literal(attribute).map_or(Ok(()), |attribute| check_edit(name, attribute))?;
@@ -200,31 +149,6 @@ impl<'a> Analysis<'a, '_> {
                     .map_err(|mut problems| Mistake::new(name, problems.remove(0).message))
             }),
         }
-    }
-}
-
-/// Collects the computed keys of a destructuring pattern.
-fn pattern_keys<'t, 'a>(pattern: &'t Pattern<&'a str>, keys: &mut Vec<&'t Term<&'a str>>) {
-    match pattern {
-        Pattern::Var(_) => {}
-        Pattern::Arr(elements) => elements.iter().for_each(|it| pattern_keys(it, keys)),
-        Pattern::Obj(members) => {
-            for (key, value) in members {
-                keys.push(key);
-                pattern_keys(value, keys);
-            }
-        }
-    }
-}
-
-/// The text of a string without escapes or interpolation.
-fn literal<'a>(term: &Term<&'a str>) -> Option<&'a str> {
-    match term {
-        Term::Str(None, parts) => match parts[..] {
-            [StrPart::Str(text)] => Some(text),
-            _ => None,
-        },
-        _ => None,
     }
 }
 

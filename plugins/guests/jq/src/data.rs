@@ -2,7 +2,7 @@
 
 use millrace_plugin::{Event, Failure, Output, Payload};
 
-use crate::value::{LEVELS_MAX, Overflow, Value};
+use crate::value::{LEVELS_MAX, Overflow, Text, Value};
 
 /// The attribute that holds the media type.
 pub(crate) const MEDIA_TYPE: &str = "datacontenttype";
@@ -14,6 +14,8 @@ const DATA_BYTES_MAX: usize = 1 << 20;
 enum Form {
     None,
     Json,
+    /// A JSON object, of which the value has only some members.
+    Partial,
     Text,
     /// Not UTF-8, so the value is only an approximation.
     Binary,
@@ -27,15 +29,21 @@ pub(crate) struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    /// Reads the data. Without a media type, it is JSON if it parses.
-    pub(crate) fn read(event: &Event<'a>) -> Result<Self, Failure> {
+    /// Reads the data. Without a media type, it is JSON if it parses. If `keys` are given, an
+    /// object keeps only those.
+    pub(crate) fn read(event: &Event<'a>, keys: Option<&[Text]>) -> Result<Self, Failure> {
         let media_type = event.attribute(MEDIA_TYPE);
         let declares_json = media_type.map(is_json);
         let body = event.body();
         let text = body.and_then(|body| str::from_utf8(body).ok());
         let json = text.filter(|_| declares_json != Some(false));
-        let (value, form) = match (json.and_then(Value::parse), text, body) {
-            (Some(value), ..) => (value, Form::Json),
+        let parsed = json.and_then(|json| {
+            let members = keys.and_then(|keys| Value::parse_members(json, keys));
+            members.or_else(|| Some((Value::parse(json)?, false)))
+        });
+        let (value, form) = match (parsed, text, body) {
+            (Some((value, true)), ..) => (value, Form::Partial),
+            (Some((value, false)), ..) => (value, Form::Json),
             (.., None) => (Value::Null, Form::None),
             _ if declares_json == Some(true) => {
                 let detail = "the data has a JSON media type, but is not valid JSON";
@@ -65,6 +73,7 @@ impl<'a> Input<'a> {
         };
         let keeps_form = match self.form {
             Form::None => true,
+            Form::Partial => false,
             Form::Json => raw.is_none(),
             Form::Text | Form::Binary => declares_json != Some(true),
         };

@@ -5,10 +5,13 @@
 
 mod analysis;
 mod builtins;
+mod constants;
 mod context;
 mod data;
 mod plugin;
 mod program;
+mod projection;
+mod syntax;
 #[cfg(test)]
 mod tests;
 mod value;

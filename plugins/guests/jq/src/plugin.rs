@@ -2,14 +2,15 @@
 
 use std::cell::RefCell;
 
-use jaq_core::{Ctx, Exn, Vars};
+use jaq_core::{Ctx, Exn};
 use millrace_plugin::{Description, Event, Failure, Output, Payload, Problem, Transform, Wishes};
 use serde::Deserialize;
 
 use crate::context::{Context, Regexes, Types};
 use crate::data::Input;
 use crate::program::Program;
-use crate::value::Value;
+use crate::projection::Projection;
+use crate::value::{Error, Value};
 
 /// Most outputs for one event. This stops an endless generator long before the host's time limit.
 const OUTPUTS_MAX: usize = 10_000;
@@ -55,20 +56,31 @@ impl Transform for Jq {
     }
 
     fn transform(&self, event: &Event<'_>) -> Result<Vec<Output>, Failure> {
-        let input = Input::read(event)?;
-        let filter = &self.program.filter;
+        let projection = self.program.projection.as_ref();
+        let input = Input::read(event, projection.and_then(Projection::keys))?;
+        let value = match projection {
+            Some(projection) => projection.apply(&input.value).map_err(failure)?,
+            None => input.value.clone(),
+        };
+        let Some(filter) = &self.program.filter else {
+            return Ok(vec![input.write(&value, Output::same())?]);
+        };
         let context = Context {
             lut: &filter.lut,
             event: *event,
             regexes: &self.regexes,
             directives: RefCell::default(),
         };
-        let start = Ctx::<Types>::new(&context, Vars::new([]));
+        let start = Ctx::<Types>::new(&context, self.program.constants.clone());
         let (mut outputs, mut bytes) = (Vec::with_capacity(1), 0);
-        for value in filter.id.run((start, input.value.clone())) {
-            let value = match value {
+        for value in filter.id.run((start, value)) {
+            let value = match value.map_err(Exn::get_err) {
                 Ok(value) => value,
-                Err(exception) => return failure(exception).map_or(Ok(outputs), Err),
+                Err(Ok(error)) => return Err(failure(error)),
+                Err(Err(halt)) => match halt.get_halt() {
+                    Ok(0) => break,
+                    _ => return Err(failure(Error::str("the expression halted with an error"))),
+                },
             };
             let output = input.write(&value, context.directed_output())?;
             if let Payload::Replaced(data) = &output.payload {
@@ -87,18 +99,13 @@ impl Transform for Jq {
     }
 }
 
-/// The failure for an uncaught exception; `None` for `halt`, which ends the run normally.
-fn failure(exception: Exn<'_, Value>) -> Option<Failure> {
-    let detail = match exception.get_err().map(jaq_core::Error::into_val) {
-        Ok(Value::String(text)) => {
+fn failure(error: Error) -> Failure {
+    let detail = match error.into_val() {
+        Value::String(text) => {
             let text = text.as_str();
             text[..text.floor_char_boundary(DETAIL_BYTES_MAX)].to_owned()
         }
-        Ok(value) => value.to_json(DETAIL_BYTES_MAX),
-        Err(other) => match other.get_halt() {
-            Ok(0) => return None,
-            _ => "the expression halted with an error".to_owned(),
-        },
+        value => value.to_json(DETAIL_BYTES_MAX),
     };
-    Some(Failure::reject("jq_error", &detail))
+    Failure::reject("jq_error", &detail)
 }

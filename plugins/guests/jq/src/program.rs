@@ -2,20 +2,27 @@
 
 use jaq_core::compile::Undefined;
 use jaq_core::load::lex::Token;
-use jaq_core::load::parse::{Expect, Term};
+use jaq_core::load::parse::{Def, Expect, Term};
 use jaq_core::load::{self, Arena, File, Lexer, Loader, Parser};
-use jaq_core::{Compiler, Filter};
+use jaq_core::{Compiler, Filter, Vars};
 
 use crate::analysis::{self, Mistake};
-use crate::builtins;
 use crate::context::Types;
+use crate::projection::Projection;
+use crate::value::Value;
+use crate::{builtins, constants};
 
 /// Deepest nesting of brackets. The parser recurses, and must not exhaust the stack.
 const BRACKETS_MAX: usize = 128;
 
 /// A compiled expression.
 pub(crate) struct Program {
-    pub(crate) filter: Filter<Types>,
+    /// The first step, if it is a projection.
+    pub(crate) projection: Option<Projection>,
+    /// The other steps, if there are any.
+    pub(crate) filter: Option<Filter<Types>>,
+    /// The values of the filter's global variables.
+    pub(crate) constants: Vars<Value>,
     /// The attributes that a run needs.
     pub(crate) attributes: Vec<String>,
 }
@@ -23,10 +30,17 @@ pub(crate) struct Program {
 impl Program {
     /// Compiles `code`. An error begins with `line L, column C: `, which editors parse.
     pub(crate) fn compile(code: &str, destinations: &[String]) -> Result<Self, String> {
-        let compiled = parse(code).and_then(|term| {
+        let arena = Arena::default();
+        let compiled = parse(code).and_then(|mut term| {
+            let (names, values): (Vec<_>, Vec<_>) =
+                constants::extract(&mut term, &arena).into_iter().unzip();
+            let attributes = analysis::check(&mut term, destinations)?;
+            let (projection, rest) = Projection::split(term);
             Ok(Self {
-                attributes: analysis::check(&term, destinations)?,
-                filter: link(code)?,
+                projection,
+                filter: rest.map(|rest| link(code, rest, names)).transpose()?,
+                constants: Vars::new(values),
+                attributes,
             })
         });
         compiled.map_err(|Mistake { at, message }| {
@@ -88,13 +102,29 @@ fn unexpected<'a>(expected: &str, found: &'a str) -> Mistake<'a> {
     Mistake::new(found, message)
 }
 
-/// Resolves the names in `code`, which is known to parse.
-fn link(code: &str) -> Result<Filter<Types>, Mistake<'_>> {
-    let (definitions, natives) = builtins::library();
-    let arena = Arena::default();
+/// Resolves the names in `body`, which is a part of `code`.
+fn link<'a>(
+    code: &'a str,
+    body: Term<&'a str>,
+    globals: Vec<&'a str>,
+) -> Result<Filter<Types>, Mistake<'a>> {
+    let (library, natives) = builtins::library();
+    // The loader takes a parsed term only as a definition.
+    let (name, args) = ("_expression", Vec::new());
+    let mut definitions: Vec<Def<&str>> = library;
+    definitions.push(Def { name, args, body });
+    let (arena, main) = (
+        Arena::default(),
+        File {
+            code: name,
+            path: (),
+        },
+    );
     let invalid = || Mistake::new(code, "the expression is invalid");
-    let modules = Loader::new(definitions).load(&arena, File { code, path: () });
-    let compiler = Compiler::default().with_funs(natives);
+    let modules = Loader::new(definitions).load(&arena, main);
+    let compiler = Compiler::default()
+        .with_funs(natives)
+        .with_global_vars(globals);
     compiler
         .compile(modules.map_err(|_| invalid())?)
         .map_err(|files| {

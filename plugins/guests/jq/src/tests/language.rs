@@ -189,3 +189,17 @@ fn dates_are_in_utc_and_now_is_the_time_of_acceptance() {
         ),
     ]);
 }
+
+#[test]
+fn lookup_tables_can_be_large() {
+    let members: Vec<_> = (0..2000).map(|at| format!("k{at}: [-{at}]")).collect();
+    let elements: Vec<_> = (0..2000).map(|at| format!("\"e{at}\"")).collect();
+    let (members, elements) = (members.join(","), elements.join(","));
+    let lookups = format!("def table: {{{members}}}; .k as $k | table[$k], [{elements}][.at]");
+    let kinds = r#"[1.50,"a\n",null,true,false,{},[],{"a":[1,2]}]"#;
+    check(&[
+        (&lookups, r#"{"k":"k7","at":1999}"#, r#"[-7] "e1999""#),
+        (kinds, "0", kinds),
+        ("[1, 2, 3, 4, 5, 6, 7, 8, .]", "0", "[1,2,3,4,5,6,7,8,0]"),
+    ]);
+}

@@ -4,6 +4,7 @@ mod data;
 mod directives;
 mod errors;
 mod language;
+mod projection;
 
 use millrace_plugin::testing::{TestEvent, TransformHarness};
 use millrace_plugin::{Failure, Output, Payload, Problem};

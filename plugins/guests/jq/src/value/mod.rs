@@ -14,5 +14,6 @@ mod write;
 
 pub(crate) use access::{bounds, clamp, position};
 pub(crate) use scan::LEVELS_MAX;
+pub(crate) use text::Text;
 pub(crate) use tree::{Error, Map, Value, ValueResult};
 pub(crate) use write::Overflow;

@@ -6,14 +6,23 @@
 /// Deepest nesting that the broker accepts in an event's data.
 pub(crate) const LEVELS_MAX: usize = 120;
 
+/// Skips whitespace, and returns the byte after it with its offset.
+#[inline(always)]
+fn token(json: &[u8], at: usize) -> Option<(u8, usize)> {
+    match *json.get(at)? {
+        ..=b' ' => {
+            let at = space(json, at);
+            Some((*json.get(at)?, at))
+        }
+        byte => Some((byte, at)),
+    }
+}
+
 /// Skips whitespace.
 #[inline(always)]
 pub(super) fn space(json: &[u8], mut at: usize) -> usize {
-    // The test before the loop saves its metering in compact JSON.
-    if json.get(at).is_some_and(|byte| *byte <= b' ') {
-        while matches!(json.get(at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            at += 1;
-        }
+    while matches!(json.get(at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
+        at += 1;
     }
     at
 }
@@ -22,8 +31,8 @@ pub(super) fn space(json: &[u8], mut at: usize) -> usize {
 #[inline(always)]
 pub(super) fn special(json: &[u8], mut at: usize) -> Option<usize> {
     const ONES: u64 = u64::MAX / 0xff;
-    while let Some(chunk) = json.get(at..at + 8) {
-        let word = u64::from_le_bytes(chunk.try_into().ok()?);
+    while let Some(chunk) = json.get(at..)?.first_chunk() {
+        let word = u64::from_le_bytes(*chunk);
         // Flipping bit 1 turns a quote into 0x20, and keeps control characters below that. A
         // subtraction then borrows from the high bit of each byte that matches.
         let quotes = (word ^ (ONES * 0x02)).wrapping_sub(ONES * 0x21);
@@ -96,8 +105,10 @@ pub(super) fn unescape(mut rest: &str) -> String {
 /// Skips the colon after a key, with the whitespace around it.
 #[inline(always)]
 pub(super) fn colon(json: &[u8], at: usize) -> Option<usize> {
-    let at = space(json, at);
-    (*json.get(at)? == b':').then(|| space(json, at + 1))
+    match token(json, at)? {
+        (b':', at) => Some(token(json, at + 1)?.1),
+        _ => None,
+    }
 }
 
 #[inline(always)]
@@ -137,44 +148,55 @@ pub(super) fn scalar(json: &[u8], at: usize) -> Option<usize> {
     }
 }
 
+/// Skips any value.
+#[inline(always)]
+pub(super) fn value(json: &[u8], at: usize) -> Option<usize> {
+    match json.get(at)? {
+        b'"' => Some(string(json, at)?.0),
+        b'[' | b'{' => container(json, at),
+        _ => scalar(json, at),
+    }
+}
+
 /// Skips an array or an object.
 pub(super) fn container(json: &[u8], mut at: usize) -> Option<usize> {
-    // One bit for each open container, set for an object.
-    let (mut objects, mut depth) = (0_u128, 0);
+    // The closing bracket of each open container, and that of the innermost.
+    let mut outer = [0; LEVELS_MAX];
+    let (mut depth, mut close) = (0, 0);
     loop {
-        if objects & 1 == 1 {
-            let is_key = *json.get(at)? == b'"';
-            at = colon(json, string(json, is_key.then_some(at)?)?.0)?;
+        let mut byte;
+        (byte, at) = token(json, at)?;
+        if close == b'}' {
+            let after_key = string(json, (byte == b'"').then_some(at)?)?.0;
+            (byte, at) = token(json, after_key)?;
+            (byte, at) = token(json, (byte == b':').then_some(at + 1)?)?;
         }
-        let first = *json.get(at)?;
-        if first == b'"' {
+        if byte == b'"' {
             at = string(json, at)?.0;
-        } else if first == b'{' || first == b'[' {
-            objects = objects << 1 | u128::from(first == b'{');
-            depth += 1;
-            if depth > LEVELS_MAX {
-                return None;
-            }
-            at = space(json, at + 1);
-            if !matches!(json.get(at)?, b'}' | b']') {
+        } else if byte == b'{' || byte == b'[' {
+            *outer.get_mut(depth)? = close;
+            // In ASCII, a closing bracket is two after its opening one.
+            (depth, close) = (depth + 1, byte + 2);
+            (byte, at) = token(json, at + 1)?;
+            if byte != close {
                 continue;
             }
         } else {
             at = scalar(json, at)?;
         }
-        at = space(json, at);
-        while *json.get(at)? != b',' {
-            if json[at] != if objects & 1 == 1 { b'}' } else { b']' } {
+        (byte, at) = token(json, at)?;
+        while byte != b',' {
+            if byte != close {
                 return None;
             }
-            objects >>= 1;
             depth -= 1;
             if depth == 0 {
                 return Some(at + 1);
             }
-            at = space(json, at + 1);
+            close = outer[depth];
+            (byte, at) = token(json, at + 1)?;
         }
-        at = space(json, at + 1);
+        at += 1;
     }
 }
 
@@ -185,15 +207,14 @@ pub(super) fn items(
     close: u8,
     mut item: impl FnMut(usize) -> Option<usize>,
 ) -> Option<usize> {
-    let mut at = space(json, 1);
-    if *json.get(at)? == close {
+    let (first, mut at) = token(json, 1)?;
+    if first == close {
         return Some(at + 1);
     }
     loop {
-        at = space(json, item(at)?);
-        match *json.get(at)? {
-            b',' => at = space(json, at + 1),
-            other => return (other == close).then_some(at + 1),
+        match token(json, item(at)?)? {
+            (b',', comma) => at = token(json, comma + 1)?.1,
+            (other, at) => return (other == close).then_some(at + 1),
         }
     }
 }

@@ -23,6 +23,12 @@ impl Text {
         &self.owner.as_bytes()[self.range.clone()]
     }
 
+    /// Compares the lengths first, which decides most comparisons of keys.
+    #[inline(always)]
+    pub(super) fn has_bytes(&self, bytes: &[u8]) -> bool {
+        self.range.end - self.range.start == bytes.len() && self.as_bytes() == bytes
+    }
+
     /// The bytes in `range`, which must lie on character boundaries.
     #[inline(always)]
     pub(crate) fn slice(&self, range: Range<usize>) -> Self {
@@ -69,7 +75,7 @@ impl Borrow<[u8]> for Text {
 
 impl PartialEq for Text {
     fn eq(&self, other: &Self) -> bool {
-        self.as_bytes() == other.as_bytes()
+        self.has_bytes(other.as_bytes())
     }
 }
 

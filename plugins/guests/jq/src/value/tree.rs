@@ -142,6 +142,32 @@ impl Value {
         }
     }
 
+    /// Parses a JSON object, but keeps only the members with these keys. Also returns whether there
+    /// were others.
+    pub(crate) fn parse_members(json: &str, keys: &[Text]) -> Option<(Self, bool)> {
+        let json = Text::from(json.trim_ascii());
+        let bytes = Some(json.as_bytes()).filter(|it| it.starts_with(b"{"))?;
+        let mut members = Map::with_capacity_and_hasher(keys.len(), FixedState::default());
+        let mut has_others = false;
+        let end = scan::items(bytes, b'}', |start| {
+            let is_key = *bytes.get(start)? == b'"';
+            let (end, has_escapes) = scan::string(bytes, is_key.then_some(start)?)?;
+            let decoded = has_escapes.then(|| scan::unescape(&json.as_str()[start + 1..end - 1]));
+            let key = decoded
+                .as_ref()
+                .map_or(&bytes[start + 1..end - 1], String::as_bytes);
+            let at = scan::colon(bytes, end)?;
+            let Some(key) = keys.iter().find(|wanted| wanted.has_bytes(key)) else {
+                has_others = true;
+                return scan::value(bytes, at);
+            };
+            let (value, end) = read(&json, at)?;
+            members.insert(key.clone(), value);
+            Some(end)
+        })?;
+        (end == bytes.len()).then(|| (members.into(), has_others))
+    }
+
     /// The result of jq's `type`.
     pub(crate) fn type_name(&self) -> &'static str {
         match self {
