@@ -91,6 +91,9 @@ pub struct BenchArgs {
     /// Size of each event's data, in bytes
     #[arg(long, value_name = "N", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(64..=1_048_576))]
     bytes: u32,
+    /// Make the data an order with many small fields, instead of one long string
+    #[arg(long)]
+    structured: bool,
     /// Use FIFO queues, and spread the events over this many keys
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub(crate) keys: Option<u64>,
@@ -179,6 +182,7 @@ impl BenchArgs {
         Events {
             batch,
             bytes: self.bytes(),
+            is_structured: self.structured,
             keys: self.keys,
             attributes: self.attributes,
         }

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use crate::args::Door;
 use crate::report::{Report, mean};
-use crate::request::{Events, Request, data};
+use crate::request::{Events, Request};
 use crate::stage::Stage;
 use crate::token;
 
@@ -38,7 +38,7 @@ impl Door {
 
 /// `SendMessage`, or `SendMessageBatch`.
 fn send_to_queue(authority: &str, queue: &str, events: Events) -> Request {
-    let text = data(events.bytes).replace('"', "\\\"");
+    let text = events.data().replace('"', "\\\"");
     let url = queue_url(authority, queue);
     let (action, body) = if events.batch == 1 {
         let body = format!("{{\"QueueUrl\":\"{url}\",\"MessageBody\":\"{text}\"}}");
@@ -55,7 +55,7 @@ fn send_to_queue(authority: &str, queue: &str, events: Events) -> Request {
 
 /// `Publish`, or `PublishBatch`.
 fn publish_to_topic(authority: &str, topic: &str, events: Events) -> Request {
-    let text = encoded(&data(events.bytes));
+    let text = encoded(&events.data());
     let arn = encoded(&format!("arn:aws:sns:us-east-1:{ACCOUNT}:{topic}"));
     let mut body = format!("Version=2010-03-31&TopicArn={arn}");
     if events.batch == 1 {
@@ -72,7 +72,7 @@ fn publish_to_topic(authority: &str, topic: &str, events: Events) -> Request {
 
 /// `SendMessage` of CMQ, or `BatchSendMessage`.
 fn send_by_cmq(authority: &str, queue: &str, events: Events) -> Request {
-    let text = encoded(&data(events.bytes));
+    let text = encoded(&events.data());
     let body = if events.batch == 1 {
         let form = cmq_form(authority, "SendMessage", queue);
         format!("{form}&delaySeconds=0&msgBody={text}")
@@ -152,13 +152,14 @@ mod tests {
         let events = |batch| Events {
             batch,
             bytes: 64,
+            is_structured: false,
             keys: None,
             attributes: 0,
         };
         let many = body(&mut send_to_queue("h:1", "q", events(3)));
         let many: Value = serde_json::from_str(&many).expect("JSON");
         assert_eq!(many["QueueUrl"], "http://h:1/000000000000/q");
-        assert_eq!(many["Entries"][2]["MessageBody"], data(64));
+        assert_eq!(many["Entries"][2]["MessageBody"], events(3).data());
         let one = body(&mut publish_to_topic("h:1", "t", events(1)));
         assert!(
             one.contains("%3A000000000000%3At&Action=Publish&Message=%7B%22at"),

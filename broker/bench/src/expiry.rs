@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use crate::args::BenchArgs;
 use crate::measure::Meter;
 use crate::report::{Report, per};
-use crate::request::{Request, data};
+use crate::request::Request;
 use crate::stage::Stage;
 use crate::tally::Tally;
 use crate::target::Target;
@@ -145,7 +145,7 @@ impl UniqueEvents<'_> {
         for _ in 0..self.args.connections() {
             let mut wire = Wire::connect(authority).await?;
             let (authority, path) = (authority.to_owned(), self.path.clone());
-            let (next, data) = (Arc::clone(&next), data(self.args.bytes()));
+            let (next, data) = (Arc::clone(&next), self.args.events(1).data());
             tasks.spawn(async move {
                 let mut tally = Tally::new()?;
                 while let Some(first) = Some(next.fetch_add(batch, Relaxed)).filter(|it| *it < end)

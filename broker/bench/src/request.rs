@@ -23,6 +23,8 @@ pub(crate) struct Events {
     pub(crate) batch: usize,
     /// Bytes of data of each.
     pub(crate) bytes: usize,
+    /// Whether the data has many small fields.
+    pub(crate) is_structured: bool,
     /// How many keys there are, if events have one.
     pub(crate) keys: Option<u64>,
     /// How many more attributes they have: `a1`, `a2` and so on.
@@ -66,14 +68,14 @@ impl Request {
     pub(crate) fn publish(authority: &str, path: &str, events: Events) -> Self {
         let Events {
             batch,
-            bytes,
             keys,
             attributes,
+            ..
         } = events;
+        let data = events.data();
         if batch == 1 && keys.is_none() && attributes == 0 {
-            return Self::post(authority, path, "application/json", data(bytes).as_bytes());
+            return Self::post(authority, path, "application/json", data.as_bytes());
         }
-        let data = data(bytes);
         let mut more = keys.map_or_else(String::new, |_| {
             format!("\"partitionkey\":\"{:0KEY_DIGITS$}\",", 0)
         });
@@ -139,12 +141,38 @@ pub(crate) fn write_post(
     bytes.extend_from_slice(body);
 }
 
-/// The data of an event: a JSON object of exactly so many bytes (at least 64), with a stamp of
-/// zeros.
-pub(crate) fn data(bytes: usize) -> String {
-    let empty = format!("{{\"at\":\"{:0STAMP_DIGITS$}\",\"pad\":\"\"}}", 0);
-    let pad = "x".repeat(bytes.saturating_sub(empty.len()));
-    format!("{{\"at\":\"{:0STAMP_DIGITS$}\",\"pad\":\"{pad}\"}}", 0)
+/// The members of a structured event, as far as they fit.
+const ORDER_MEMBERS: [&str; 5] = [
+    r#""id":10482,"total":249.9,"#,
+    r#""status":"paid","currency":"EUR","gift":false,"tags":["web","returning"],"#,
+    r#""customer":{"id":90211,"name":"Test Customer","email":"test@example.com"},"#,
+    r#""shipping":{"method":"express","street":"1 Example Street","zip":"10115"},"#,
+    r#""created":"2026-01-01T12:00:00Z","#,
+];
+
+/// Line items fill the rest of a structured event.
+const ORDER_ITEM: &str =
+    r#"{"sku":"SKU-0042","name":"Example product","quantity":2,"price":19.99}"#;
+
+impl Events {
+    /// The data of an event: a JSON object of exactly `bytes` (at least 64), with a stamp of zeros.
+    pub(crate) fn data(self) -> String {
+        let mut data = format!("{{\"at\":\"{:0STAMP_DIGITS$}\",", 0);
+        let free = |data: &str| self.bytes.saturating_sub(data.len() + r#""pad":""}"#.len());
+        if self.is_structured {
+            for members in ORDER_MEMBERS {
+                if members.len() <= free(&data) {
+                    data.push_str(members);
+                }
+            }
+            let count = free(&data).saturating_sub(r#""items":[],"#.len()) / (ORDER_ITEM.len() + 1);
+            if count > 0 {
+                let _ = write!(data, "\"items\":[{}],", vec![ORDER_ITEM; count].join(","));
+            }
+        }
+        let pad = "x".repeat(free(&data));
+        format!("{data}\"pad\":\"{pad}\"}}")
+    }
 }
 
 #[cfg(test)]
@@ -155,10 +183,20 @@ mod tests {
 
     #[test]
     fn data_is_json_of_the_asked_size() {
-        for bytes in [64, 1024, 100_000] {
-            let data = data(bytes);
-            assert_eq!(data.len(), bytes);
-            serde_json::from_str::<Value>(&data).expect("JSON");
+        for bytes in [64, 200, 1024, 100_000] {
+            for is_structured in [false, true] {
+                let events = Events {
+                    batch: 1,
+                    bytes,
+                    is_structured,
+                    keys: None,
+                    attributes: 0,
+                };
+                let data = events.data();
+                assert_eq!(data.len(), bytes);
+                let data: Value = serde_json::from_str(&data).expect("JSON");
+                assert_eq!(data["total"].is_number(), is_structured, "{data}");
+            }
         }
     }
 
@@ -167,6 +205,7 @@ mod tests {
         let events = Events {
             batch: 3,
             bytes: 64,
+            is_structured: false,
             keys: Some(2),
             attributes: 2,
         };
