@@ -10,6 +10,13 @@ export async function api(method, path, body, contentType = "application/json") 
   return JSON.parse(text);
 }
 
+// Downloads the component of a plugin version.
+export async function component({ name, version }) {
+  const response = await fetch(`${SERVER}/v1/plugins/${name}/versions/${version}?format=wasm`);
+  if (!response.ok) throw new Error(`${name}@${version}: ${response.status} ${await response.text()}`);
+  return new Uint8Array(await response.arrayBuffer());
+}
+
 // Publishes in batches; `explain` makes the broker say what each subscription did with each event.
 export async function publish(topic, events) {
   const results = [];

@@ -1,21 +1,12 @@
 // Publishes every payload, consumes every queue, and compares the two.
 import { api, consume, publish } from "./broker.js";
 import { payloads } from "./payloads.js";
-import { component } from "./plugins.js";
 import { queues, subscriptions } from "./routing.js";
 import { printTable } from "./table.js";
 import { upgrade } from "./upgrade.js";
 
 const TOPIC = "github";
 
-async function deploy(name) {
-  const bytes = await component(name);
-  const version = await api("PUT", `/v1/plugins/${name}/versions/1.0.0`, bytes, "application/wasm");
-  console.log(`deployed ${name} 1.0.0 (a ${version.world}, ${bytes.length} bytes)`);
-}
-
-await deploy("content-router");
-await deploy("field-redactor");
 await api("PUT", `/v1/topics/${TOPIC}`, {});
 for (const queue of Object.keys(queues)) await api("PUT", `/v1/queues/${queue}`, {});
 for (const [name, subscription] of Object.entries(subscriptions)) {

@@ -6,6 +6,12 @@ const router = (config, queues) => ({
   to: { destinations: Object.fromEntries(queues.map((queue) => [queue, { queue }])) },
 });
 const prefix = (text) => ({ attributes: { type: { prefix: text } } });
+const jq = (expression) => ({ name: "jq", version: "1.0.0", config: { expression } });
+const hideEmails = {
+  name: "field-redactor",
+  version: "1.0.0",
+  config: { rules: [{ action: "mask", paths: ["/**/email"], with: "hidden" }] },
+};
 
 export const subscriptions = {
   // By event type: the first rule that matches decides; what no rule matches is dropped.
@@ -45,13 +51,16 @@ export const subscriptions = {
     ["hello-world", "octo-org", "forks", "accounts"],
   ),
   // A transform: every event, with nobody's e-mail address in it.
-  "without-emails": {
-    plugin: {
-      name: "field-redactor",
-      version: "1.0.0",
-      config: { rules: [{ action: "mask", paths: ["/**/email"], with: "hidden" }] },
-    },
-    to: { queue: "analytics" },
+  "without-emails": { plugin: hideEmails, to: { queue: "analytics" } },
+  // A pipeline: select pushes, hide the addresses, then summarize each and route it by its size.
+  pushes: {
+    plugins: [
+      jq('select(attr("type") == "com.github.push")'),
+      hideEmails,
+      jq(`{repository: attr("subject"), ref, pusher, commits: [.commits[].id]}
+          | to(if .commits == [] then "empty-pushes" else "pushes" end)`),
+    ],
+    to: { destinations: { pushes: { queue: "pushes" }, "empty-pushes": { queue: "empty-pushes" } } },
   },
   // A filter alone, no plugin.
   bots: { filter: { tags: ["bot"] }, to: { queue: "bots" } },
@@ -59,6 +68,7 @@ export const subscriptions = {
 
 const eventIs = (test) => (_, { id }) => test(id.split("/")[1]);
 const actionIn = (...actions) => (data) => actions.includes(data.action);
+const pushWhere = (test) => (data, { id }) => id.split("/")[1] === "push" && test(data.commits.length);
 
 export const queues = {
   "pull-requests": { belongs: eventIs((name) => name.startsWith("pull_request")) },
@@ -73,9 +83,15 @@ export const queues = {
   forks: { belongs: (data) => data.repository?.fork === true },
   accounts: { belongs: (data) => !data.repository },
   analytics: { belongs: () => true, sees: withoutEmails },
+  pushes: { belongs: pushWhere((commits) => commits > 0), sees: pushSummary },
+  "empty-pushes": { belongs: pushWhere((commits) => commits === 0), sees: pushSummary },
   bots: { belongs: (data) => data.sender?.type === "Bot" },
 };
 
 function withoutEmails(data) {
   return JSON.parse(JSON.stringify(data), (key, value) => (key === "email" ? "hidden" : value));
+}
+
+function pushSummary({ repository, ref, pusher, commits }) {
+  return withoutEmails({ repository: repository.full_name, ref, pusher, commits: commits.map(({ id }) => id) });
 }

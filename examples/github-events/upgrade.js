@@ -1,8 +1,7 @@
 // Changes the rules of a router while its topic is used. Version 2 has a mistake: a backtest on the events that the
 // topic keeps shows it, and a canary takes itself back. Version 3 is right, is promoted, and puts right what version 2
 // did.
-import { api, consume, publish } from "./broker.js";
-import { component } from "./plugins.js";
+import { api, component, consume, publish } from "./broker.js";
 
 const QUEUES = ["pull-requests", "issues", "builds", "code"];
 
@@ -25,7 +24,7 @@ export async function upgrade(topic, events) {
 
   const push = async (version) => {
     const path = `/v1/plugins/${present.name}/versions/${version}`;
-    await api("PUT", path, await component(present.name), "application/wasm");
+    await api("PUT", path, await component(present), "application/wasm");
     const rule = { attributes: { type: { prefix: PREFIXES[version] } }, to: ["code"] };
     return { ...present, version, config: { rules: [rule, ...present.config.rules] } };
   };
