@@ -35,6 +35,7 @@ mod door;
 mod effects;
 mod events;
 mod explained;
+mod expressions;
 mod fidelity;
 mod filters;
 mod first_minute;
