@@ -28,6 +28,13 @@ pub(crate) fn piece_id(
     format!("{}#{topic}/{subscription}/{place}", event.id)
 }
 
+/// The id of the event that this subscription has split, if `id` is a [`piece_id`] of it.
+pub(crate) fn origin_id<'i>(id: &'i str, (topic, subscription): (&str, &str)) -> Option<&'i str> {
+    let (origin, piece) = id.rsplit_once('#')?;
+    let mut parts = piece.split('/');
+    (parts.next() == Some(topic) && parts.next() == Some(subscription)).then_some(origin)
+}
+
 /// The event that `output` makes of `event`, under another id if there is one.
 ///
 /// # Errors
@@ -226,6 +233,8 @@ mod tests {
         };
         let first = piece(&event(), &a, 1);
         assert_eq!(first.id, "7#a/split/1");
+        assert_eq!(origin_id(&first.id, ("a", "split")), Some("7"));
+        assert_eq!(origin_id(&first.id, ("b", "split")), None);
         let ids = [
             piece(&event(), &a, 2).id,
             piece(&event(), &b, 1).id,

@@ -10,6 +10,8 @@ use std::time::SystemTime;
 use millrace_model::Event;
 use millrace_model::plugin_log::{Level, LogLine, LogQuery, NodeLog, PluginLog};
 
+use crate::edit;
+
 /// Bytes of all lines that are kept. What was written longest ago goes first.
 const BYTES_MAX: usize = 16 << 20;
 
@@ -56,19 +58,30 @@ impl Source {
 pub(crate) struct Called {
     /// A hash of each event's id.
     ids: Vec<u32>,
+    /// A hash of the id of each event that an earlier stage has split into these.
+    origins: Vec<u32>,
     /// The id, if there was one event.
     only: Option<String>,
 }
 
 impl Called {
-    pub(crate) fn with(events: &[&Event]) -> Self {
+    pub(crate) fn with(events: &[&Event], source: &Source) -> Self {
+        let origins = events.iter().filter_map(|event| {
+            let (topic, subscription) = source.subscription.as_ref()?;
+            edit::origin_id(&event.id, (topic, subscription)).map(hash)
+        });
         Self {
+            origins: origins.collect(),
             ids: events.iter().map(|event| hash(&event.id)).collect(),
             only: match events {
                 [event] => Some(event.id.clone()),
                 _ => None,
             },
         }
+    }
+
+    fn has(&self, id: u32) -> bool {
+        self.ids.contains(&id) || self.origins.contains(&id)
     }
 }
 
@@ -91,7 +104,8 @@ impl Line {
     /// About how many bytes it takes. What lines share counts for each of them.
     fn bytes(&self) -> usize {
         let only = self.called.only.as_ref().map_or(0, String::len);
-        size_of::<Self>() + 64 + self.text.len() + size_of_val(&*self.called.ids) + only
+        let ids = size_of_val(&*self.called.ids) + size_of_val(&*self.called.origins);
+        size_of::<Self>() + 64 + self.text.len() + ids + only
     }
 }
 
@@ -196,7 +210,7 @@ impl Ring {
     fn show(&self, at: u64, query: &LogQuery, event: Option<u32>) -> Option<LogLine> {
         let line = &self.lines[&at];
         let is_wanted =
-            line.level >= query.level && event.is_none_or(|event| line.called.ids.contains(&event));
+            line.level >= query.level && event.is_none_or(|event| line.called.has(event));
         is_wanted.then(|| LogLine {
             at_us: at,
             level: line.level,

@@ -58,7 +58,7 @@ impl LogWriter {
     /// line of its own.
     pub(crate) fn write(&self, lines: Vec<(Level, String)>, lost: u32, events: &[&Event]) {
         let Some(ring) = &self.ring else { return };
-        let called = Arc::new(Called::with(events));
+        let called = Arc::new(Called::with(events, &self.source));
         let wanted = lines.len();
         let (taken, lost_before, loses) = {
             let allowance = self.allowance.lock();

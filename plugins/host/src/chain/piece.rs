@@ -71,12 +71,18 @@ impl<'e> Piece<'e> {
         Ok(Self {
             is_replaced: self.is_replaced || matches!(output.payload, Payload::Replaced(_)),
             to,
-            delay_ms: output.delay_ms.or(self.delay_ms),
+            delay_ms: self.delay_after(&output),
             event: match edit::is_untouched(&output) {
                 true => self.event.clone(),
                 false => Cow::Owned(edit::edited(&self.event, output, None)?),
             },
         })
+    }
+
+    /// The delay of an output. One that edits `deliverat` has chosen its own time.
+    fn delay_after(&self, output: &Output) -> Option<u64> {
+        let has_time = || output.attributes.iter().any(|it| it.name == "deliverat");
+        output.delay_ms.or(self.delay_ms.filter(|_| !has_time()))
     }
 
     /// Gives the piece the id that it would have as the output at `place`, from 1 on, of `count`.
@@ -95,6 +101,7 @@ impl<'e> Piece<'e> {
 
     /// Turns an output of the last stage into an output for the original event.
     pub(super) fn compose(&self, original: &Event, mut output: Output) -> Output {
+        output.delay_ms = self.delay_after(&output);
         if let Cow::Owned(event) = &self.event {
             output.attributes.splice(..0, changes(original, event));
         }
@@ -104,7 +111,6 @@ impl<'e> Piece<'e> {
         if output.to.is_empty() {
             output.to.clone_from(&self.to);
         }
-        output.delay_ms = output.delay_ms.or(self.delay_ms);
         output
     }
 
