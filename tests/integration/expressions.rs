@@ -35,7 +35,9 @@ fn set_up(client: &Client, name: &str, expression: &str) -> String {
     queue(client, &format!("{name}-small"));
     queue(client, &format!("{name}-large"));
     let path = format!("/v1/topics/{name}/subscriptions/jq");
-    client.put(&path, &subscription(name, expression)).expect(201);
+    client
+        .put(&path, &subscription(name, expression))
+        .expect(201);
     path
 }
 
@@ -47,7 +49,9 @@ fn publish_batch(client: &Client, topic: &str, data: &[&str]) {
     let batch = format!("[{}]", events.collect::<Vec<_>>().join(","));
     let headers = [("content-type", "application/cloudevents-batch+json")];
     let path = format!("/v1/topics/{topic}/messages");
-    client.send("POST", &path, &headers, batch.as_bytes()).expect(200);
+    client
+        .send("POST", &path, &headers, batch.as_bytes())
+        .expect(200);
 }
 
 /// Polls a task or a deployment until it has ended.
@@ -84,8 +88,14 @@ fn reshapes_splits_drops_and_routes(client: &Client) {
 
 fn mistakes_are_refused(client: &Client) {
     for (expression, expected) in [
-        (".id |\n  {total", "line 2, column 9: expected closing brace"),
-        (r#"to("huge")"#, "line 1, column 5: the subscription declares no destination"),
+        (
+            ".id |\n  {total",
+            "line 2, column 9: expected closing brace",
+        ),
+        (
+            r#"to("huge")"#,
+            "line 1, column 5: the subscription declares no destination",
+        ),
     ] {
         let config = subscription("carts", expression);
         let response = client.put("/v1/topics/carts/subscriptions/wrong", &config);
@@ -119,7 +129,10 @@ fn bad_events_are_parked_alone(client: &Client) {
         assert_eq!(delivered, [json!({"id": 1}), json!({"id": 2})], "{data}");
     }
     publish_batch(client, "mixed", &["7"; 16]);
-    let parked = client.get(&format!("{path}/parked?limit=100")).with(200).json();
+    let parked = client
+        .get(&format!("{path}/parked?limit=100"))
+        .with(200)
+        .json();
     let parked = parked["items"].as_array().expect("a list");
     assert_eq!(parked.len(), cases.len() + 16);
     for (event, (_, codes)) in parked.iter().zip(cases) {
@@ -127,21 +140,34 @@ fn bad_events_are_parked_alone(client: &Client) {
     }
     for event in &parked[cases.len()..] {
         let reason = event["reason"].as_str().expect("a reason");
-        assert!(reason.contains(r#"cannot index number (7) with "id""#), "{event}");
+        assert!(
+            reason.contains(r#"cannot index number (7) with "id""#),
+            "{event}"
+        );
     }
 }
 
 fn a_change_is_backtested_guarded_and_redone(client: &Client) {
     let path = set_up(client, "orders", BY_TOTAL);
     for total in [10, 70, 500] {
-        publish(client, "orders", &json!({"id": 1, "total": total, "card": "4111"}));
+        publish(
+            client,
+            "orders",
+            &json!({"id": 1, "total": total, "card": "4111"}),
+        );
     }
     // Reading another attribute is a change of configuration, which needs no consent.
-    let lowered = jq(&format!(r#"select(attr("type")) | {}"#, BY_TOTAL.replace("100", "50")));
+    let lowered = jq(&format!(
+        r#"select(attr("type")) | {}"#,
+        BY_TOTAL.replace("100", "50")
+    ));
     let backtests = format!("{path}/backtests");
     let inherited = json!({"name": "jq", "version": "1.0.0"});
     for (plugin, changed) in [(&inherited, 0), (&lowered, 1)] {
-        let task = client.post(&backtests, &json!({"plugin": plugin})).with(202).json();
+        let task = client
+            .post(&backtests, &json!({"plugin": plugin}))
+            .with(202)
+            .json();
         let task = finished(client, &format!("{backtests}/{}", task["id"]));
         assert_eq!(task["report"]["changed"], changed, "{task}");
     }
@@ -157,7 +183,9 @@ fn a_change_is_backtested_guarded_and_redone(client: &Client) {
     let broken = finished(client, &broken);
     assert_eq!(broken["state"], "rolled_back", "{broken}");
     assert_eq!(client.get(&path).with(200).json()["plugin"], jq(BY_TOTAL));
-    client.post(&format!("{}/promote", canary(&lowered)), &json!({})).expect(200);
+    client
+        .post(&format!("{}/promote", canary(&lowered)), &json!({}))
+        .expect(200);
     assert_eq!(client.get(&path).with(200).json()["plugin"], lowered);
 
     let redo = format!("{path}/redo");

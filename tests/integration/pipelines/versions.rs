@@ -17,10 +17,12 @@ pub(super) fn invalid_pipelines_are_refused_at_their_stage(client: &Client) {
     let gate = stage("gate", "1.0.0", json!({}));
     let count = stage("event-counter", "1.0.0", json!({"by": "id"}));
     let lost = router(json!([{"to": ["nowhere"]}]));
+    let large = stage("splits", "1", json!("x".repeat(150_000)));
     let conflict = "conflicting_settings";
     for (mut version, code, pointer) in [
         (json!({"plugins": vec![splits(); 9]}), "out_of_range", ""),
         (json!({"plugin": splits(), "plugins": []}), conflict, ""),
+        (json!({"plugins": [large, large]}), "out_of_range", ""),
         (json!({"plugins": [gate]}), "wrong_world", "/0"),
         (json!({"plugins": [count, splits(), count]}), conflict, "/2"),
         (

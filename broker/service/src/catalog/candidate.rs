@@ -84,7 +84,8 @@ impl CatalogApi<'_> {
             plugins: None,
         });
         let to = subscription.map(|own| &own.settings.config.to);
-        let stages = std::slice::from_ref(present);
+        let stages = subscription.map(|own| own.settings.config.stages());
+        let stages = stages.unwrap_or(std::slice::from_ref(present));
         let permissions = self.compare_permissions((stages, to), &wanted);
         Some(PermissionReport {
             permissions: permissions.await.ok()??,

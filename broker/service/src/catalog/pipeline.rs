@@ -4,7 +4,7 @@ use millrace_model::deployment::{Candidates, Permissions};
 use millrace_model::pipeline::{Fields, PluginBinding};
 use millrace_model::plugin::World;
 use millrace_model::subscription::Destinations;
-use millrace_model::{Catalog, Feature, Pipeline, SubscriptionConfig};
+use millrace_model::{Catalog, Feature, Pipeline, SubscriptionConfig, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::{CatalogApi, Principal, ServiceError};
@@ -67,6 +67,7 @@ impl CatalogApi<'_> {
         version: &Proposed,
         to: Option<&Destinations>,
     ) -> Result<Vec<Permissions>, ServiceError> {
+        check_config_bytes(&version.pipeline)?;
         let mut all: Vec<Permissions> = Vec::new();
         for (pointer, stage) in version.located() {
             let own = self.check_plugin(catalog, stage, to).await;
@@ -85,6 +86,18 @@ impl CatalogApi<'_> {
         }
         Ok(all)
     }
+}
+
+/// Limits the configurations of all stages to the size of one. The size of a request does not
+/// bound them, since each stage may inherit the same configuration.
+fn check_config_bytes(stages: &[PluginBinding]) -> Result<(), ServiceError> {
+    let most = limit::PLUGIN_CONFIG_BYTES_MAX;
+    let sizes = stages.iter().map(|it| it.config.0.to_string().len());
+    if stages.len() < 2 || sizes.sum::<usize>() <= most {
+        return Ok(());
+    }
+    let detail = format!("the configurations of all stages must be at most {most} bytes in total");
+    Err(ServiceError::problem("/plugins", "out_of_range", detail))
 }
 
 /// Refuses versions that the format of the cluster cannot store.
