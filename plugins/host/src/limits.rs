@@ -135,7 +135,8 @@ impl Default for Limits {
             compile_waiting_max: 8,
             compile_time_max: Duration::from_secs(600),
             small_component_bytes_max: 1 << 20,
-            small_compile_time_max: Duration::from_secs(10),
+            // Enough for the shipped `jq` on a slow core.
+            small_compile_time_max: Duration::from_secs(30),
             compile_memory_bytes_max: 1 << 30,
             function_flow_max: 8_000_000,
             artifact_bytes_max: 256 << 20,
