@@ -144,6 +144,7 @@ fn pipelines_run_and_change_as_one_version() {
     execution::state_is_kept_only_if_all_stages_succeed(&client);
     versions::invalid_pipelines_are_refused_at_their_stage(&client);
     versions::a_pipeline_is_compared_deployed_redone_and_rolled_back(&client);
+    no_plugin::a_first_stateful_pipeline_is_guarded(&client);
     versions::an_account_sees_its_own_names(&broker);
     commands::commands_take_stages_in_order(&broker);
     broker.kill();

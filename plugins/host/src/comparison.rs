@@ -215,6 +215,9 @@ fn tally(
     let decision = verdict.said.as_ref().ok();
     let outputs = decision.and_then(|decision| check.outputs(event, decision));
     tally.failed += u64::from(outputs.is_none());
-    tally.fuel.count(verdict.fuel);
+    // No plugin uses no fuel, which the smallest bucket would overstate.
+    if verdict.fuel > 0 {
+        tally.fuel.count(verdict.fuel);
+    }
     outputs
 }

@@ -1,9 +1,9 @@
 //! No plugin is a version: the first deployment and the removal of a plugin are guarded.
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, Scene, splits, upload_splits, with_data};
+use super::{PATIENCE, Scene, rename, splits, stage, upload_splits, with_data};
 use crate::scene::eventually;
 
 const ROLLBACK: &str = "/deployments/latest/rollback";
@@ -75,6 +75,29 @@ fn the_first_plugin_and_its_removal_have_a_guard_and_a_rollback() {
     born.put(json!({"plugin": splits()})).expect(201);
     born.post(ROLLBACK, &json!({}))
         .refused(404, "deployment_not_found");
+}
+
+pub(super) fn a_first_stateful_pipeline_is_guarded(client: &Client) {
+    let scene = Scene::new(client, "first-stateful");
+    scene.put(json!({"run": "from_events"})).expect(201);
+    let once = stage("event-counter", "1.0.0", json!({"by": "/y", "at_most": 1}));
+    let plugins = json!([rename("x", "y"), once]);
+    let delivered_of_two = || {
+        scene.publish(&[("1", json!({"x": 1})), ("2", json!({"x": 1}))]);
+        eventually("the cursor", PATIENCE, || scene.get("/cursor")["lag"] == 0);
+        scene.take("a").len()
+    };
+    let shadow = deploy(&scene, &json!({"plugins": plugins, "mode": "shadow"}));
+    assert_eq!(delivered_of_two(), 2);
+    assert_eq!(scene.get(&shadow)["score"]["drifted"], 2);
+    assert_eq!(scene.get("/state")["keys"], 0);
+    deploy(&scene, &json!({"plugins": plugins, "guard": {}}));
+    assert_eq!(delivered_of_two(), 1);
+    let promoted = scene.post("/deployments/latest/promote", &json!({}));
+    promoted.expect(200);
+    assert_eq!(delivered_of_two(), 0);
+    scene.post(ROLLBACK, &json!({})).expect(200);
+    assert_eq!(delivered_of_two(), 2);
 }
 
 #[test]
