@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker};
+use millrace_tests::{Answer, Broker, repository};
 use serde_json::{Value, json};
 
 use crate::first_minute::refused;
-use crate::hostile::moody;
 use crate::scene::{eventually, publish, queue, subscribe, topic, upload};
 
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
@@ -23,8 +22,10 @@ fn parts_that_cannot_take_effect_are_refused() {
     let client = broker.client();
     topic(&client, "t");
     queue(&client, "q");
-    upload(&client, "moody", &moody()).expect(201);
-    let mut config = json!({"to": {"destinations": {"good": {"queue": "q"}}},
+    let fixture = repository().join("plugins/host/tests/host/fixtures/splits.wat");
+    let component = wat::parse_file(fixture).expect("a component");
+    upload(&client, "splits", &component).expect(201);
+    let mut config = json!({"to": {"queue": "q"},
         "run": "from_events", "start": {"sequence": 1}, "paused": true});
     subscribe(&client, "t", "s", &config);
     (0..3).for_each(|number| drop(publish(&client, "t", &json!(number))));
@@ -34,7 +35,7 @@ fn parts_that_cannot_take_effect_are_refused() {
     });
     let post = |path: &str, body: Value| client.post(&at(path), &body);
     let (conflict, invalid) = ((422, "conflicting_settings"), (400, "invalid_value"));
-    let plugin = json!({"name": "moody", "version": "1.0.0"});
+    let plugin = json!({"name": "splits", "version": "1.0.0"});
 
     let fuel = json!({"plugin": plugin, "guard": {"fuel_p99_ratio": 2}});
     names(post("deployments", fuel), conflict, "/guard/fuel_p99_ratio");
@@ -69,14 +70,14 @@ fn parts_that_cannot_take_effect_are_refused() {
 
     for (line, part) in [
         ("subscription update t s --start 2", "subscription replay"),
-        ("plugin try moody@1.0.0 --topic t --update", "--update"),
-        ("plugin try moody@1.0.0 cases.json --limit 5", "--limit"),
+        ("plugin try splits@1.0.0 --topic t --update", "--update"),
+        ("plugin try splits@1.0.0 cases.json --limit 5", "--limit"),
         (
-            "plugin deploy moody@1.0.0 --on t/s --guard fuel=150%",
+            "plugin deploy splits@1.0.0 --on t/s --guard fuel=150%",
             "omit the %",
         ),
         (
-            "plugin deploy moody@1.0.0 --on t/s --fail-if fuel>150%",
+            "plugin deploy splits@1.0.0 --on t/s --fail-if fuel>150%",
             "fuel>150%",
         ),
     ] {

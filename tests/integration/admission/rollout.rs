@@ -104,7 +104,9 @@ fn every_change_is_in_the_history_and_can_be_rolled_back() {
     assert_eq!(deployed["from_sequence"], 2, "{deployed}");
     assert_eq!(deployed["permissions"]["world"], "admission");
     assert!(deployed.get("unchanged").is_none(), "{deployed}");
-    assert_eq!(deploy(&client, &second).with(201).json()["unchanged"], true);
+    assert_eq!(deploy(&client, &second).with(201).json(), deployed);
+    let again = json!({"plugin": gate("2"), "reason": "another reason"});
+    assert_eq!(deploy(&client, &again).with(201).json()["unchanged"], true);
     assert_eq!(publish(&client, "order", 2), 422);
 
     broker.stop();

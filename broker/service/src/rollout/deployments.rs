@@ -40,7 +40,8 @@ pub struct Deployed {
     pub deployment: DeploymentRef,
     /// The version of the subscription or topic.
     pub version: Revision,
-    /// Whether the request changed nothing, and so made no deployment.
+    /// Whether the request changed nothing, so that its reason is not in the history. A repeated
+    /// request has the reason of the latest deployment, and gets the same result as the first.
     pub is_unchanged: bool,
     /// What the deployed plugins may do; only from [`Rollout::deploy`].
     pub permissions: Option<Permissions>,
@@ -191,12 +192,15 @@ impl Rollout<'_> {
         // The history of `next` is still that of the original.
         let score = catalog.score(next.on_trial()).await;
         cause.score = score.map(|score| score.figures());
+        let reason = cause.reason.clone();
         let stored = catalog.store_deployable(principal, next, cause).await?;
-        let number = stored.history().last().map(|last| last.number);
+        let history = stored.history();
+        let number = history.last().map(|last| last.number);
+        let is_recorded = history.last().is_some_and(|last| last.reason == reason);
         Ok(Deployed {
             deployment: number.map_or(DeploymentRef::Latest, DeploymentRef::Number),
             version: stored.revision(),
-            is_unchanged: stored.revision() == next.revision(),
+            is_unchanged: reason.is_some() && !is_recorded,
             permissions: None,
         })
     }
