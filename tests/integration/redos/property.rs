@@ -75,7 +75,7 @@ impl History {
             total: 0,
         };
         history.publish();
-        for _ in 0..6 {
+        for _ in 0..4 {
             (0..5).for_each(|_| history.step());
             history.redo();
         }

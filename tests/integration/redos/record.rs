@@ -144,11 +144,18 @@ fn explanations_show_skipped_events_and_configurations() {
     assert_eq!(explained(), [deployed[1].clone(), deployed[1].clone()]);
     assert_eq!(scene.explain(1)["plugin"], "scripted@1.0.0");
 
-    scene.subscribe("aS", json!({"run": "from_events", "paused": true}));
-    scene.publish(&[(3, 0), (4, 0)]);
-    let skip = json!({"from": {"sequence": 4}});
+    let canary = json!({"plugin": plugin("aS"), "mode": "canary", "share_percent": 100});
+    client
+        .post(&scene.path("/deployments"), &canary)
+        .expect(201);
+    scene.publish(&[(3, 0)]);
+    scene.subscribe("bS", json!({"run": "from_events", "paused": true}));
+    assert_eq!(scene.explain(3)["config_digest"], deployed[0]);
+
+    scene.publish(&[(4, 0), (5, 0)]);
+    let skip = json!({"from": {"sequence": 5}});
     assert!(client.post(&scene.path("/replay"), &skip).status < 300);
-    let outcomes = [3, 4].map(|event| scene.explain(event)["outcome"].take());
+    let outcomes = [4, 5].map(|event| scene.explain(event)["outcome"].take());
     assert_eq!(outcomes, ["skipped", "waiting"]);
 }
 
@@ -168,9 +175,9 @@ fn a_redo_recognises_the_deliveries_of_format_1() {
     broker.restart();
     let scene = scene.reconnect(broker.client());
     assert_eq!(scene.redo("aC,a1,aRa2,aD,c1", false)["changed"], 0);
-    let predicted = scene.backtest("aS,a1,aR,aD,")["redo"].take();
-    let redo = scene.redo("aS,a1,aR,aD,", false);
+    let predicted = scene.backtest("aS,a1,aRa3,aD,")["redo"].take();
+    let redo = scene.redo("aS,a1,aRa3,aD,", false);
     assert_eq!(redo, predicted);
-    assert_eq!(scene.counts(&redo, "a"), [1, 0, 0], "{redo}");
+    assert_eq!(scene.counts(&redo, "a"), [1, 0, 1], "{redo}");
     assert_eq!(scene.counts(&redo, "c"), [1, 0, 0], "{redo}");
 }

@@ -348,7 +348,7 @@ impl Explainer<'_> {
             plugin: plugin.filter(|label| label != NO_PLUGIN),
             config_digest: match self.redone_by {
                 Some(_) => self.redo_digest.clone(),
-                None => stages.and_then(config_digest::of),
+                None => subscription.and_then(|one| self.config_digest(stop, one)),
             },
             fuel: u64::from(made.fuel) * Decision::FUEL_UNIT,
             edited_bytes: made.edited.map_or(0, |edited| edited.bytes),
@@ -357,6 +357,20 @@ impl Explainer<'_> {
             log: Vec::new(),
         });
         Ok(())
+    }
+
+    /// The digest of the configuration that handled the event. A former subscription lacks the
+    /// configurations of its plugins, so it comes from the deployment history.
+    fn config_digest(&self, stop: &VisitedTopic, then: &Subscription) -> Option<String> {
+        let route = self.catalog.topics.get(stop.name.as_ref()?)?;
+        let now = route.subscriptions.get(&then.name);
+        let mut history = now.filter(|now| now.id == then.id)?.deployments.iter();
+        let deployment = history.rfind(|it| it.revision <= then.settings.version)?;
+        let (config, event) = (&then.settings.config, self.event.as_ref()?);
+        if std::ptr::eq(config.stages_for(event), config.stages()) {
+            return config_digest::of(deployment.pipeline.iter());
+        }
+        config_digest::of(deployment.deployed())
     }
 
     /// The name of the stop, where that is not the topic of the publish.
