@@ -137,7 +137,6 @@ export function destinations(
   return [to as { queue?: string; topic?: string }]
 }
 
-/** Whether a subscription runs a version of a plugin, for all events or for some. */
-export function uses({ plugin, canary }: Subscription, name: string): boolean {
-  return plugin?.name === name || canary?.plugin.name === name
-}
+/** The names by which a plugin knows the destinations of a subscription. */
+export const aliases = (to: Subscription['to']) =>
+  destinations(to).map((one) => one.as ?? 'default')

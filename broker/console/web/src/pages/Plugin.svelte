@@ -1,8 +1,8 @@
 <script lang="ts">
   import { call } from '../api/client'
-  import { subscriptions, uses } from '../figures'
   import { bytes, language, time } from '../language.svelte'
   import { live, SELDOM } from '../live.svelte'
+  import { uses } from '../pipeline'
   import { open, router } from '../route.svelte'
   import Confirm from '../ui/Confirm.svelte'
   import Facts from '../ui/Facts.svelte'
@@ -11,6 +11,7 @@
   import State from '../ui/State.svelte'
   import Tabs from '../ui/Tabs.svelte'
   import Title from '../ui/Title.svelte'
+  import { targets } from './plugin/catalog'
   import Deployments from './plugin/Deployments.svelte'
   import Log from './plugin/Log.svelte'
   import Sheet from './plugin/Sheet.svelte'
@@ -24,8 +25,8 @@
     (signal) => call('get', '/v1/plugins/{plugin}', { path: { plugin: name }, signal }),
     SELDOM,
   )
-  const feeds = live(subscriptions, SELDOM)
-  const own = $derived(feeds.data?.items.filter((one) => uses(one, name)))
+  const feeds = live(targets, SELDOM)
+  const own = $derived(feeds.data?.filter((one) => uses(one, name)))
 
   const tab = $derived(router.now.query.get('tab') ?? 'deployments')
   const wanted = $derived(router.now.query.get('version'))
@@ -83,16 +84,16 @@
             <Facts
               facts={[
                 [text.version, version.version],
-                [text.stored, time(version.uploaded_at)],
+                [text.stored, version.is_stored ? time(version.uploaded_at) : text.notStored],
                 [language.text.queues.bytes, bytes(version.bytes)],
                 [text.digest, version.digest],
               ]}
             />
-            <div>
-              <button class="button small danger" onclick={() => (asked = 'delete')}>
-                {text.delete}
-              </button>
-            </div>
+            {#if version.is_stored}<div>
+                <button class="button small danger" onclick={() => (asked = 'delete')}>
+                  {text.delete}
+                </button>
+              </div>{/if}
           </section>
           <section class="panel sheet">
             <h2>{text.schema}</h2>
@@ -104,17 +105,12 @@
           </section>
         </div>
       {:else if tab === 'try' && own}
-        {@const user = own.find((one) => one.plugin?.name === name)}
+        {@const user = own.find((one) => one.stages.some((stage) => stage.name === name))}
         <Try plugin={name} {version} {user} />
       {:else if tab === 'log'}
         <Log plugin={name} version={version.version} />
       {:else if own}
-        <Deployments
-          plugin={name}
-          version={version.version}
-          versions={plugin.versions.map((one) => one.version)}
-          subscriptions={own}
-        />
+        <Deployments targets={own} chosen={{ name, version: version.version }} />
       {/if}
     {/key}
     {#if asked === 'delete'}

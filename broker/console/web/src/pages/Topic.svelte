@@ -4,6 +4,7 @@
   import { language, pace, short, whole } from '../language.svelte'
   import { live, OFTEN } from '../live.svelte'
   import { speed } from '../past.svelte'
+  import { ofAdmission, ofSubscription } from '../pipeline'
   import { open, router } from '../route.svelte'
   import { TOPIC, type Config } from '../settings'
   import Confirm from '../ui/Confirm.svelte'
@@ -15,6 +16,7 @@
   import Tabs from '../ui/Tabs.svelte'
   import Title from '../ui/Title.svelte'
   import OwnPolicy from './access/OwnPolicy.svelte'
+  import Deployments from './plugin/Deployments.svelte'
   import Events from './topic/Events.svelte'
   import Publish from './topic/Publish.svelte'
   import Subscriptions from './topic/Subscriptions.svelte'
@@ -63,12 +65,24 @@
       tabs={[
         ['subscriptions', text.subscriptions],
         ['events', text.events],
+        ['plugins', language.text.nav.plugins],
         ['settings', language.text.queues.settings],
         ['access', language.text.nav.access],
       ]}
     />
     {#if tab === 'events'}
       <Events {topic} />
+    {:else if tab === 'plugins'}
+      <State of={subscriptions} height={200}>
+        {#snippet children(items)}
+          <Deployments
+            targets={[
+              ...items.map((one) => ofSubscription({ ...one, topic: name })),
+              ofAdmission(topic),
+            ]}
+          />
+        {/snippet}
+      </State>
     {:else if tab === 'access'}
       <OwnPolicy kind="topic" {name} isThere={topic.has_policy === true} />
     {:else if tab === 'settings'}

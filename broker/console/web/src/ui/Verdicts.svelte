@@ -21,6 +21,7 @@
     parked: ['pause', 'warn'],
     rejected: ['alert', 'bad'],
     waiting: ['pause', 'muted'],
+    skipped: ['close', 'muted'],
   }
 </script>
 
@@ -39,6 +40,7 @@
             {text.outcomes[one.outcome as 'delivered'] ?? one.outcome}
           </span>
           {#if one.plugin}<span class="tag">{one.plugin}</span>{/if}
+          {#if one.config_digest}<code class="small muted">{one.config_digest}</code>{/if}
           {#if one.fuel}<span class="small muted number">{text.fuel(whole(one.fuel))}</span>{/if}
         </div>
         {#each one.to as place, index (index)}

@@ -1,59 +1,49 @@
 <script lang="ts">
-  // Which subscriptions run the plugin, in which version, and the way to another one.
+  // The versions that subscriptions and admissions run, with the actions that change them.
   import { call } from '../../api/client'
   import { Deed } from '../../deed.svelte'
-  import type { Subscription } from '../../figures'
   import { language } from '../../language.svelte'
+  import { draftOf, label, routes, stages, type Target } from '../../pipeline'
   import { link } from '../../route.svelte'
   import { told } from '../../told.svelte'
   import Refusal from '../../ui/Refusal.svelte'
+  import { COMPILING } from './catalog'
   import Deploy from './Deploy.svelte'
   import History from './History.svelte'
   import Redo from './Redo.svelte'
   import Score from './Score.svelte'
 
   interface Props {
-    plugin: string
-    /** The version that is looked at: the first choice for a deployment. */
-    version: string
-    versions: string[]
-    subscriptions: Subscription[]
+    targets: Target[]
+    /** The plugin version that is looked at: the first choice for a deployment. */
+    chosen?: { name: string; version: string }
   }
 
-  let { plugin, version, versions, subscriptions }: Props = $props()
+  let { targets, chosen }: Props = $props()
 
   const text = $derived(language.text.plugins)
   const deed = new Deed()
-  let target = $state.raw<Subscription>()
-  let wronged = $state.raw<Subscription>()
+  let deployed = $state.raw<Target>()
+  let redone = $state.raw<Target>()
 
-  const path = (one: Subscription) => ({
-    topic: one.topic!,
-    subscription: one.name,
-    deployment: 'latest',
-  })
-  const tag = (one: Subscription) => ({ 'if-match': `"${one.version}"` })
+  const proposed = (target: Target) =>
+    target.stages.map((one) => draftOf(one.name === chosen?.name ? { ...one, ...chosen } : one))
 
-  async function promote(one: Subscription) {
-    const address =
-      '/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}/promote'
+  async function end(target: Target, action: 'promote' | 'rollback') {
+    const { base, path } = routes(target)
     const isDone = await deed.run(() =>
-      call('post', address, { path: path(one), headers: tag(one), body: {} }),
+      call('post', `${base}/deployments/{deployment}/${action}`, {
+        path: { ...path, deployment: 'latest' },
+        headers: { 'if-match': `"${target.version}"` },
+        body: {},
+        patience: COMPILING,
+      }),
     )
-    if (isDone) told.say(text.promoted)
-  }
-
-  async function rollBack(one: Subscription) {
-    const address =
-      '/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}/rollback'
-    const isDone = await deed.run(() =>
-      call('post', address, { path: path(one), headers: tag(one), body: {} }),
-    )
-    if (isDone) told.say(text.rolledBack)
+    if (isDone) told.say(action === 'promote' ? text.promoted : text.rolledBack)
   }
 </script>
 
-{#if subscriptions.length === 0}
+{#if targets.length === 0}
   <div class="panel none">
     <h2>{text.unusedTitle}</h2>
     <p class="muted">{text.unusedWhy}</p>
@@ -61,23 +51,30 @@
 {/if}
 {#if deed.problem}<Refusal problem={deed.problem} />{/if}
 <div class="all">
-  {#each subscriptions as one (`${one.topic}/${one.name}`)}
+  {#each targets as one (one.title)}
     <section class="panel">
       <div class="row spread wrap">
         <h2>
-          <a href={link(['topics', one.topic!], { subscription: one.name })}>
-            {one.topic} / {one.name}
+          <a
+            href={link(
+              ['topics', one.topic],
+              one.subscription && { subscription: one.subscription.name },
+            )}
+          >
+            {one.title}
           </a>
         </h2>
         <div class="row wrap">
           {#if one.canary?.migrates}
-            <button class="button" onclick={() => rollBack(one)}>{text.endMigration}</button>
+            <button class="button" onclick={() => end(one, 'rollback')}>{text.endMigration}</button>
           {:else if one.canary}
-            <button class="button" onclick={() => rollBack(one)}>{text.endCanary}</button>
-            <button class="button main" onclick={() => promote(one)}>{text.promote}</button>
+            <button class="button" onclick={() => end(one, 'rollback')}>{text.endCanary}</button>
+            <button class="button main" onclick={() => end(one, 'promote')}>{text.promote}</button>
           {:else}
-            <button class="button" onclick={() => (wronged = one)}>{text.redo}</button>
-            <button class="button" onclick={() => (target = one)}>{text.deploy}</button>
+            {#if one.subscription}<button class="button" onclick={() => (redone = one)}>
+                {text.redo}
+              </button>{/if}
+            <button class="button" onclick={() => (deployed = one)}>{text.deploy}</button>
           {/if}
         </div>
       </div>
@@ -86,10 +83,8 @@
         {#if one.canary}<i class="canary" style:flex-grow={one.canary.share_percent}></i>{/if}
       </div>
       <div class="row wrap small">
-        {#if one.plugin}
-          <span class="row"><i class="dot present"></i>{one.plugin.name}@{one.plugin.version}</span>
-          <span class="muted number">{100 - (one.canary?.share_percent ?? 0)} %</span>
-        {/if}
+        <span class="row"><i class="dot present"></i>{label(one.stages) || text.noPlugin}</span>
+        <span class="muted number">{100 - (one.canary?.share_percent ?? 0)} %</span>
         {#if one.canary}
           <span class="row">
             <i class="dot canary"></i>{one.canary.migrates
@@ -97,34 +92,21 @@
               : one.canary.share_percent
                 ? text.canary
                 : text.shadow}
-            {one.canary.plugin.name}@{one.canary.plugin.version}
+            {label(stages(one.canary)) || text.noPlugin}
           </span>
           <span class="muted number">{one.canary.share_percent} %</span>
         {/if}
       </div>
-      {#if one.canary && !one.canary.migrates}<Score subscription={one} />{/if}
-      <History subscription={one} />
+      {#if one.canary && !one.canary.migrates}<Score target={one} />{/if}
+      <History target={one} />
     </section>
   {/each}
 </div>
 
-{#if target}
-  <Deploy
-    {plugin}
-    {version}
-    {versions}
-    subscription={target}
-    onclose={() => (target = undefined)}
-  />
-{/if}
-{#if wronged}
-  <Redo
-    {plugin}
-    {version}
-    {versions}
-    subscription={wronged}
-    onclose={() => (wronged = undefined)}
-  />
+{#if deployed}
+  <Deploy target={deployed} proposed={proposed(deployed)} onclose={() => (deployed = undefined)} />
+{:else if redone}
+  <Redo target={redone} proposed={proposed(redone)} onclose={() => (redone = undefined)} />
 {/if}
 
 <style>

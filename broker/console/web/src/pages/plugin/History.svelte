@@ -1,52 +1,64 @@
 <script lang="ts">
-  // The last plugins of a subscription, with the way back to each.
+  // The last plugins of a subscription or admission, with the way back to each.
   import { call, type Schemas } from '../../api/client'
   import { Deed } from '../../deed.svelte'
-  import type { Subscription } from '../../figures'
   import { language, time } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
+  import { draftOf, label, routes, stages, type Target } from '../../pipeline'
   import { told } from '../../told.svelte'
   import Refusal from '../../ui/Refusal.svelte'
   import State from '../../ui/State.svelte'
+  import { COMPILING } from './catalog'
 
-  let { subscription }: { subscription: Subscription } = $props()
+  let { target }: { target: Target } = $props()
 
   const text = $derived(language.text.plugins)
-  const path = $derived({ topic: subscription.topic!, subscription: subscription.name })
+  const { base, path } = $derived(routes(target))
+  let isOpen = $state(false)
   const deed = new Deed()
-  const all = live((signal) => {
-    // A new version of the subscription has a longer history.
-    void subscription.version
-    return call('get', '/v1/topics/{topic}/subscriptions/{subscription}/deployments', {
-      path,
-      signal,
-    })
+  const all = live(async (signal) => {
+    if (!isOpen) return undefined
+    // A new version of the target has a longer history.
+    void target.version
+    return await call('get', `${base}/deployments`, { path, signal })
   }, ONCE)
 
-  const name = (binding?: Schemas['PluginBinding']) =>
-    binding ? `${binding.name}@${binding.version}` : text.noPlugin
+  type Deployment = Schemas['Deployment']
+  const deployed = (one: Deployment) => stages({ plugin: one.to, plugins: one.plugins })
+
+  /** The configurations, which tell deployments of the same versions apart. */
+  const configs = (one: Deployment) =>
+    deployed(one)
+      .map((stage) => draftOf(stage).text.replace(/\s+/g, ' '))
+      .filter((config) => config !== '{}')
+      .join(' | ')
+
+  /** The oldest deployment can be undone only if it replaced "no plugin". */
+  const hasPredecessor = (one: Deployment, isOldest: boolean) => !isOldest || one.id === 1
 
   /** Undoes a deployment: the plugin from before it comes back. */
   async function undo(deployment: number) {
-    const address =
-      '/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}/rollback'
+    const address = `${base}/deployments/{deployment}/rollback` as const
     const one = { ...path, deployment: String(deployment) }
-    if (await deed.run(() => call('post', address, { path: one, body: {} }))) {
+    if (await deed.run(() => call('post', address, { path: one, body: {}, patience: COMPILING }))) {
       told.say(text.rolledBack)
     }
   }
 </script>
 
-<details>
+<details bind:open={isOpen}>
   <summary class="small muted">{text.history}</summary>
   <State of={all} height={60}>
-    {#snippet children({ items })}
+    {#snippet children(history)}
+      {@const items = history?.items ?? []}
       <ul>
         {#each items as one, at (one.id)}
           <li class="row spread wrap small">
             <span class="row wrap">
               <span class="muted number">{time(one.at)}</span>
-              <span>{name(one.to)}</span>
+              <span>{label(deployed(one)) || text.noPlugin}</span>
+              <span class="mono muted cut config" title={configs(one)}>{configs(one)}</span>
+              {#if one.config_digest}<code class="muted">{one.config_digest}</code>{/if}
               {#if one.mode === 'shadow'}<span class="tag">{text.shadow}</span>{/if}
               {#if one.mode === 'canary'}<span class="tag">
                   {text.canary}
@@ -57,10 +69,11 @@
               {#if one.by}<span>{one.by}</span>{/if}
               {#if one.reason}<span class="muted">{one.reason}</span>{/if}
             </span>
-            {#if at < items.length - 1}
+            {#if hasPredecessor(one, at === items.length - 1)}
               <button class="link" onclick={() => undo(one.id)}>{text.undo}</button>
             {/if}
           </li>
+        {:else}<li class="small muted">{text.noHistory}</li>
         {/each}
       </ul>
     {/snippet}
@@ -80,5 +93,9 @@
   li {
     padding: 6px 0;
     border-top: 1px solid var(--line);
+  }
+
+  .config {
+    max-width: min(320px, 60vw);
   }
 </style>

@@ -4,40 +4,48 @@
 
   import { call, type Schemas } from '../../api/client'
   import { Deed } from '../../deed.svelte'
-  import type { Subscription } from '../../figures'
+  import { aliases } from '../../figures'
   import { language, whole } from '../../language.svelte'
+  import { live, ONCE } from '../../live.svelte'
+  import { routes, stageOf, type Draft, type Target } from '../../pipeline'
   import Dialog from '../../ui/Dialog.svelte'
   import Field from '../../ui/Field.svelte'
   import Refusal from '../../ui/Refusal.svelte'
+  import { COMPILING, permissions } from './catalog'
+  import Consent from './Consent.svelte'
+  import Stages, { isValid } from './Stages.svelte'
 
   interface Props {
-    plugin: string
-    version: string
-    versions: string[]
-    subscription: Subscription
+    /** A subscription. */
+    target: Target
+    proposed: Draft[]
     onclose: () => void
   }
 
-  let { plugin, version, versions, subscription, onclose }: Props = $props()
+  let { target, proposed, onclose }: Props = $props()
 
   /** How often a redo is looked at, in milliseconds. */
   const LOOK_EVERY = 500
 
   const address = '/v1/topics/{topic}/subscriptions/{subscription}/redo'
   const text = $derived(language.text.plugins)
-  const path = $derived({ topic: subscription.topic!, subscription: subscription.name })
+  const { path } = $derived(routes(target))
   const deed = new Deed()
   const test = new Deed()
   const end = new Deed()
 
   // svelte-ignore state_referenced_locally
-  let chosen = $state(version)
+  let drafts = $state(proposed)
+  let accepted = $state<string[]>([])
   let from = $state<number>()
   let to = $state<number>()
   let task = $state.raw<Schemas['RedoTask']>()
   let isOpen = true
 
   const isRunning = $derived(task?.state === 'running')
+  const rights = live((signal) => permissions(target, drafts, signal), ONCE)
+  const added = $derived(rights.data?.added ?? [])
+  const isReady = $derived(!!from && !isRunning && drafts.every(isValid))
 
   onDestroy(() => {
     isOpen = false
@@ -45,9 +53,9 @@
 
   /** Begins a redo and looks at it until its end. The broker goes on when the page is closed. */
   async function redo(dry_run: boolean) {
-    const own = { name: plugin, version: chosen }
-    const body = { from: { sequence: from }, to: to ?? undefined, with: own, dry_run }
-    task = await call('post', address, { path, body, isQuestion: dry_run })
+    const version = { plugins: drafts.map(stageOf), accept: added }
+    const body = { from: { sequence: from }, to: to ?? undefined, ...version, dry_run }
+    task = await call('post', address, { path, body, isQuestion: dry_run, patience: COMPILING })
     while (isOpen && task.state === 'running') {
       await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY))
       task = await call('get', address, { path })
@@ -56,21 +64,18 @@
 </script>
 
 <Dialog
-  title={text.redoTitle(`${subscription.topic} / ${subscription.name}`)}
+  title={text.redoTitle(target.title)}
   submit={text.redo}
   {deed}
-  isReady={!!from && !isRunning}
+  isReady={isReady && added.every((one) => accepted.includes(one))}
   isWide
   {onclose}
   onsubmit={() => deed.run(() => redo(false))}
 >
   <p class="muted small">{text.redoWhat}</p>
-  <div class="three">
-    <Field label={text.version}>
-      <select bind:value={chosen}>
-        {#each versions as one (one)}<option>{one}</option>{/each}
-      </select>
-    </Field>
+  <Stages bind:drafts topic={target.topic} destinations={aliases(target.subscription!.to)} />
+  <Consent {added} bind:accepted />
+  <div class="range">
     <Field label={text.firstEvent}>
       <input type="number" min="1" bind:value={from} required />
     </Field>
@@ -82,7 +87,7 @@
     <button
       type="button"
       class="button small"
-      disabled={!from || isRunning}
+      disabled={!isReady}
       onclick={() => test.run(() => redo(true))}
     >
       {text.backtest}
@@ -135,7 +140,7 @@
 </Dialog>
 
 <style>
-  .three {
+  .range {
     display: grid;
     grid-template-columns: repeat(auto-fit, minmax(min(160px, 100%), 1fr));
     gap: 16px;

@@ -44,6 +44,9 @@
   {#if fuel}<li class="muted">{text.fuel(percent(fuel))}</li>{/if}
 </ul>
 
+{#if report.redo}<p class="small muted">{text.redoWould(whole(report.redo.changed))}</p>{/if}
+{#if report.state}<p class="small muted">{text.emptyState}</p>{/if}
+
 {#if report.rerouted.count > 0 || report.newly_failing.count > 0}
   <table class="list">
     <tbody>

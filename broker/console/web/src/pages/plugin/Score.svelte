@@ -1,21 +1,17 @@
 <script lang="ts">
   // How the version that is tried does beside the present one.
   import { call } from '../../api/client'
-  import type { Subscription } from '../../figures'
   import { language, percent, whole } from '../../language.svelte'
   import { live } from '../../live.svelte'
+  import { routes, type Target } from '../../pipeline'
 
-  let { subscription }: { subscription: Subscription } = $props()
+  let { target }: { target: Target } = $props()
 
   const text = $derived(language.text.plugins)
   const latest = live((signal) => {
-    const path = {
-      topic: subscription.topic!,
-      subscription: subscription.name,
-      deployment: 'latest',
-    }
-    const address = '/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}'
-    return call('get', address, { path, signal })
+    const { base, path } = routes(target)
+    const latest = { ...path, deployment: 'latest' }
+    return call('get', `${base}/deployments/{deployment}`, { path: latest, signal })
   })
   const score = $derived(latest.data?.score)
   const more = $derived(score?.fuel_p99.from ? score.fuel_p99.to / score.fuel_p99.from : undefined)

@@ -2,18 +2,20 @@
   // Runs a version on an event by hand. Nothing is delivered.
   import { call, RawJson, type Schemas } from '../../api/client'
   import { Deed } from '../../deed.svelte'
-  import { destinations as placesOf, type Subscription } from '../../figures'
+  import { destinations as placesOf } from '../../figures'
   import { language, whole } from '../../language.svelte'
+  import type { Target } from '../../pipeline'
   import Compose, { event, isJson, newDraft } from '../../ui/Compose.svelte'
   import Field from '../../ui/Field.svelte'
   import Json from '../../ui/Json.svelte'
   import Refusal from '../../ui/Refusal.svelte'
+  import { COMPILING } from './catalog'
 
   interface Props {
     plugin: string
     version: Schemas['PluginVersion']
     /** A subscription that uses the plugin: its configuration is a good beginning. */
-    user?: Subscription
+    user?: Target
   }
 
   let { plugin, version, user }: Props = $props()
@@ -22,9 +24,13 @@
   const deed = new Deed()
   let draft = $state(newDraft())
   // svelte-ignore state_referenced_locally
-  let config = $state(JSON.stringify(user?.plugin?.config ?? {}, null, 2))
+  let config = $state(
+    JSON.stringify(user?.stages.find((one) => one.name === plugin)?.config ?? {}, null, 2),
+  )
   // svelte-ignore state_referenced_locally
-  const named = user ? placesOf(user.to).map((one) => one.as ?? one.queue ?? one.topic) : []
+  const named = user?.subscription
+    ? placesOf(user.subscription.to).map((one) => one.as ?? one.queue ?? one.topic)
+    : []
   // svelte-ignore state_referenced_locally
   const known = version.destinations.map((one) => one.name)
   let destinations = $state([...new Set([...known, ...named])].join(', '))
@@ -45,6 +51,7 @@
         body,
         isQuestion: true,
         isExact: true,
+        patience: COMPILING,
       })
       result = told.results[0]
     })

@@ -7,12 +7,11 @@
   import Dialog from '../../ui/Dialog.svelte'
   import Field from '../../ui/Field.svelte'
   import Refusal from '../../ui/Refusal.svelte'
+  import { COMPILING } from './catalog'
   import Sheet from './Sheet.svelte'
 
   let { plugin = '', onclose }: { plugin?: string; onclose: () => void } = $props()
 
-  /** The broker compiles the component before it answers. */
-  const PATIENCE = 120_000
   const headers = { 'content-type': 'application/wasm' }
 
   const text = $derived(language.text.plugins)
@@ -34,7 +33,7 @@
       component = await call('post', '/v1/plugins/check', {
         body: chosen,
         headers,
-        patience: PATIENCE,
+        patience: COMPILING,
         isQuestion: true,
       })
     })
@@ -47,7 +46,7 @@
         path,
         body: file,
         headers,
-        patience: PATIENCE,
+        patience: COMPILING,
       }),
     )
     if (!isDone) return

@@ -3,6 +3,7 @@
   import { destinations, type Queue, type Found, type Subscription } from '../../figures'
   import { language } from '../../language.svelte'
   import type { Live } from '../../live.svelte'
+  import { label, stages } from '../../pipeline'
   import { link } from '../../route.svelte'
   import State from '../../ui/State.svelte'
 
@@ -30,7 +31,7 @@
           {#each own as one (`${one.topic}/${one.name}`)}
             <li class="row spread">
               <a class="link" href={link(['topics', one.topic!])}>{one.topic} / {one.name}</a>
-              {#if one.plugin}<span class="tag">{one.plugin.name}@{one.plugin.version}</span>{/if}
+              {#each stages(one) as stage, at (at)}<span class="tag">{label([stage])}</span>{/each}
             </li>
           {/each}
           {#each sources as source (source)}

@@ -1,11 +1,12 @@
 <script lang="ts">
-  // Makes or changes a subscription: which events, through which plugin, to where.
+  // Makes or changes a subscription: which events, through which plugins, to where.
   import { call, precondition } from '../../api/client'
   import { Deed } from '../../deed.svelte'
-  import { destinations, type Subscription } from '../../figures'
+  import { aliases, destinations, type Subscription } from '../../figures'
   import { filterOf, isScope, wayOf, WAYS } from '../../filter'
   import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
+  import { draftOf, stageOf, stages } from '../../pipeline'
   import { configOf } from '../../settings'
   import { told } from '../../told.svelte'
   import { isJson } from '../../ui/Compose.svelte'
@@ -13,6 +14,8 @@
   import Dialog from '../../ui/Dialog.svelte'
   import Field from '../../ui/Field.svelte'
   import Icon from '../../ui/Icon.svelte'
+  import { COMPILING } from '../plugin/catalog'
+  import Stages, { isValid } from '../plugin/Stages.svelte'
 
   interface Props {
     topic: string
@@ -26,17 +29,13 @@
   const deed = new Deed()
   const lists = live(async (signal) => {
     const query = { limit: 1_000 }
-    const [queues, topics, plugins] = await Promise.all([
+    const [queues, topics] = await Promise.all([
       call('get', '/v1/queues', { query, signal }),
       call('get', '/v1/topics', { query, signal }),
-      call('get', '/v1/plugins', { query, signal }),
     ])
     return {
       queue: queues.items.map((one) => one.name),
       topic: topics.items.map((one) => one.name),
-      plugins: plugins.items.flatMap((one) =>
-        one.versions.map((version) => `${one.name}@${version}`),
-      ),
     }
   }, ONCE)
 
@@ -44,7 +43,6 @@
   // svelte-ignore state_referenced_locally
   const before = subscription
   const chosen = before && wayOf(before)
-  const plugin = before?.plugin
 
   let name = $state(before?.name ?? '')
   let way = $state(chosen?.way ?? 'all')
@@ -56,15 +54,13 @@
       name: place.queue ?? place.topic ?? '',
     })),
   )
-  let version = $state(plugin ? `${plugin.name}@${plugin.version}` : '')
-  let config = $state(plugin?.config ? JSON.stringify(plugin.config, null, 2) : '')
+  let drafts = $state(stages(before).map(draftOf))
   let onFailure = $state(before?.on_failure ?? 'park')
   let isPaused = $state(before?.paused ?? false)
   const isFollower = before?.run === 'from_events'
   let runs = $state<'at_publish' | 'next' | 'past'>(isFollower ? 'next' : 'at_publish')
   let isLeaving = $state(false)
 
-  const versions = $derived(lists.data?.plugins ?? [version].filter(Boolean))
   const policies = $derived(
     runs === 'at_publish'
       ? (['park', 'skip', 'reject'] as const)
@@ -76,7 +72,7 @@
     name !== '' &&
       places.every((place) => place.name) &&
       (!isPolicy || isJson(value)) &&
-      (!config || isJson(config)),
+      drafts.every(isValid),
   )
   const examples = {
     attributes: '{"type": ["order.placed"]}',
@@ -96,14 +92,12 @@
   }
 
   async function save() {
-    const [pluginName, pluginVersion] = version.split('@')
     const body = {
       ...(before ? configOf(before) : {}),
       filter: filterOf(way, value),
       unmatched: way === 'unmatched',
-      plugin: version
-        ? { name: pluginName, version: pluginVersion, config: config ? JSON.parse(config) : {} }
-        : undefined,
+      plugin: undefined,
+      plugins: drafts.map(stageOf),
       to: to(),
       run: runs === 'at_publish' ? ('at_publish' as const) : ('from_events' as const),
       start: isFollower ? before.start : runs === 'past' ? { sequence: 0 } : undefined,
@@ -113,7 +107,12 @@
     const headers = precondition(before)
     const path = { topic, subscription: name }
     const isDone = await deed.run(() =>
-      call('put', '/v1/topics/{topic}/subscriptions/{subscription}', { path, body, headers }),
+      call('put', '/v1/topics/{topic}/subscriptions/{subscription}', {
+        path,
+        body,
+        headers,
+        patience: COMPILING,
+      }),
     )
     if (!isDone) return
     told.say(language.text.settings.saved)
@@ -172,36 +171,23 @@
       </select>
     </Field>
   {/if}
-  <div class="pair">
-    <Field label={text.plugin}>
-      <select bind:value={version}>
-        <option value="">{text.noPlugin}</option>
-        {#each versions as one (one)}<option>{one}</option>{/each}
+  <Stages
+    bind:drafts
+    {topic}
+    destinations={places.every((place) => place.name) ? aliases(to() as Subscription['to']) : []}
+  />
+  {#if drafts.length > 0}
+    <Field label={text.onFailure}>
+      <select bind:value={onFailure}>
+        {#each policies as one (one)}<option value={one}>{text.failures[one]}</option>{/each}
       </select>
-    </Field>
-    {#if version}
-      <Field label={text.onFailure}>
-        <select bind:value={onFailure}>
-          {#each policies as one (one)}<option value={one}>
-              {text.failures[one]}
-            </option>{/each}
-        </select>
-      </Field>
-    {/if}
-  </div>
-  {#if version}
-    <Field
-      label={text.pluginConfig}
-      help={config && !isJson(config) ? language.text.settings.broken : ''}
-    >
-      <textarea bind:value={config} rows="6" spellcheck="false" placeholder={'{}'}></textarea>
     </Field>
   {/if}
   <fieldset>
     <legend class="small">{text.bringsTo}</legend>
     {#each places as place, at (at)}
       <div class="row">
-        {#if places.length > 1 || version || place.as}
+        {#if places.length > 1 || drafts.length > 0 || place.as}
           <input
             class="as"
             bind:value={place.as}

@@ -6,6 +6,7 @@
   import type { Subscription } from '../../figures'
   import { language, whole } from '../../language.svelte'
   import { live, SELDOM } from '../../live.svelte'
+  import { stages } from '../../pipeline'
   import { told } from '../../told.svelte'
   import Dialog from '../../ui/Dialog.svelte'
   import Facts from '../../ui/Facts.svelte'
@@ -19,6 +20,9 @@
   }
 
   let { topic, subscription, onclose }: Props = $props()
+
+  /** Obstacles under which a subscription still makes progress. */
+  const SLOWING = ['plugin_overloaded', 'plugin_slow', 'overloaded']
 
   const text = $derived(language.text.topics)
   const path = $derived({ topic, subscription: subscription.name })
@@ -64,12 +68,15 @@
           [text.nextEvent, whole(found.next)],
           [text.lag, whole(found.lag)],
           [text.missed, found.missed ? whole(found.missed) : undefined],
-          [text.obstacle, found.obstacle?.detail],
+          [
+            SLOWING.includes(found.obstacle?.code ?? '') ? text.slowed : text.obstacle,
+            found.obstacle?.detail,
+          ],
         ]}
       />
     {/snippet}
   </State>
-  {#if subscription.plugin}
+  {#if stages(subscription).length > 0}
     <State of={memory} height={20}>
       {#snippet children(found)}
         {#if found.keys > 0}

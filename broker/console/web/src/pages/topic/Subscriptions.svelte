@@ -2,6 +2,7 @@
   import { destinations, type Subscription } from '../../figures'
   import { brief, wayOf } from '../../filter'
   import { language, short } from '../../language.svelte'
+  import { label, stages } from '../../pipeline'
   import { link, router } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import EditSubscription from './EditSubscription.svelte'
@@ -55,11 +56,15 @@
           {#if taken.value}<code>{brief(taken)}</code>{/if}
         </span>
         <span class="row wrap plugin">
-          {#if one.plugin}<a class="tag accent" href={link(['plugins', one.plugin.name])}>
-              {one.plugin.name}@{one.plugin.version}
-            </a>{/if}
+          {#each stages(one) as stage, at (at)}<a
+              class="tag accent"
+              href={link(['plugins', stage.name])}
+            >
+              {label([stage])}
+            </a>{/each}
           {#if one.canary}<span class="tag">
-              {one.canary.share_percent} % {one.canary.plugin.version}
+              {one.canary.share_percent} % {label(stages(one.canary)) ||
+                language.text.plugins.noPlugin}
             </span>{/if}
         </span>
         <span class="row wrap to">

@@ -4,6 +4,7 @@
   import { diagnose } from '../../diagnosis'
   import { language, pace, short } from '../../language.svelte'
   import { speed } from '../../past.svelte'
+  import { label, stages } from '../../pipeline'
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import { brief, wayOf } from '../../filter'
@@ -149,9 +150,9 @@
                   {short(one.counters.parked)}
                   {language.text.topics.parkedShort}
                 </span>
-              {:else if one.plugin}
+              {:else if stages(one).length > 0}
                 <span class="sign"><Icon name="plugins" size={12} /></span><span class="cut">
-                  {one.plugin.name}@{one.plugin.version}
+                  {label(stages(one))}
                 </span>
               {:else}
                 <span class="cut" title={taken.value}>

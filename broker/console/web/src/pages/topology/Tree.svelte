@@ -5,6 +5,7 @@
   import { brief, wayOf } from '../../filter'
   import { language, pace, short } from '../../language.svelte'
   import { speed } from '../../past.svelte'
+  import { label, stages } from '../../pipeline'
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import type { Things } from './graph'
@@ -37,8 +38,8 @@
               {one.name}
             </a>
             <span class="small muted cut">
-              {brief(taken) || language.text.topics.ways[taken.way]}{one.plugin
-                ? ` · ${one.plugin.name}@${one.plugin.version}`
+              {brief(taken) || language.text.topics.ways[taken.way]}{stages(one).length > 0
+                ? ` · ${label(stages(one))}`
                 : ''}
             </span>
             <ul>

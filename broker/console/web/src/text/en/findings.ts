@@ -57,6 +57,10 @@ export const findings: Record<Cause, Words> = {
     title: 'Incoming traffic has spiked',
     why: `From ${names(it)}.`,
   }),
+  feed_stalled: (it) => ({
+    title: 'A subscription is behind',
+    why: `Events wait in the topic for ${names(it)}. Its progress view shows the cause.`,
+  }),
   nearly_full: (it) => ({
     title: `${percent(it.ratio ?? 0)} full`,
     why: 'At its limit, the queue rejects new events or drops the oldest ones.',

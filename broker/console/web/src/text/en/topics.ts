@@ -52,8 +52,6 @@ export const topics = {
   takes: 'Match on',
   words: 'Any of',
   policy: 'Filter policy',
-  plugin: 'Plugin',
-  noPlugin: 'none',
   pluginConfig: 'Plugin configuration',
   onFailure: 'If the plugin fails',
   failures: {
@@ -75,6 +73,7 @@ export const topics = {
   lag: 'Lag',
   missed: 'Missed events',
   obstacle: 'Blocked by',
+  slowed: 'Slowed by',
   remembers: (keys: number) => `Plugin state: ${some(keys, 'key')}`,
   replay: 'Seek',
   replayFrom: 'Continue from event',
@@ -111,6 +110,7 @@ export const verdicts = {
     parked: 'parked',
     rejected: 'rejected',
     waiting: 'pending',
+    skipped: 'skipped',
   },
   places: {
     ready: 'ready',

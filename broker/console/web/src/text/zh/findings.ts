@@ -53,6 +53,10 @@ export const findings: Record<Cause, Words> = {
     why: `虽然有人消费，队列仍以每秒 ${pace(it.per_second ?? 0)} 条的速度增长。`,
   }),
   feed_jumped: (it) => ({ title: '流入突然增多', why: `来自 ${names(it)}。` }),
+  feed_stalled: (it) => ({
+    title: '订阅处理滞后',
+    why: `事件在主题中等待 ${names(it)} 处理。原因见该订阅的进度。`,
+  }),
   nearly_full: (it) => ({
     title: `已用 ${percent(it.ratio ?? 0)}`,
     why: '达到上限后，队列会拒绝新事件，或丢弃最旧的消息。',

@@ -51,8 +51,6 @@ export const topics = {
   takes: '接收',
   words: '任意一个',
   policy: '过滤策略',
-  plugin: '插件',
-  noPlugin: '无',
   pluginConfig: '插件配置',
   onFailure: '插件失败时',
   failures: {
@@ -74,6 +72,7 @@ export const topics = {
   lag: '尚未处理',
   missed: '处理前已被丢弃',
   obstacle: '受阻原因',
+  slowed: '变慢原因',
   remembers: (keys: number) => `插件记住了 ${whole(keys)} 个键`,
   replay: '跳转',
   replayFrom: '从这个事件继续',
@@ -109,6 +108,7 @@ export const verdicts = {
     dropped: '被插件丢弃',
     parked: '已搁置',
     waiting: '尚未处理',
+    skipped: '已跳过',
     rejected: '被拒绝',
   },
   places: {

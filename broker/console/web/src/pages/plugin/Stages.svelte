@@ -1,0 +1,117 @@
+<script lang="ts" module>
+  import { JQ, type Draft } from '../../pipeline'
+  import { isJson } from '../../ui/Compose.svelte'
+
+  export const isValid = ({ version, text }: Draft) =>
+    version === JQ ? text.trim() !== '' : !text || isJson(text)
+</script>
+
+<script lang="ts">
+  // Edits the plugins of a version, in the order in which they run.
+  import { language } from '../../language.svelte'
+  import { live, ONCE } from '../../live.svelte'
+  import Field from '../../ui/Field.svelte'
+  import Icon from '../../ui/Icon.svelte'
+  import { plugins } from './catalog'
+  import Expression from './Expression.svelte'
+
+  interface Props {
+    drafts: Draft[]
+    topic: string
+    /** The names by which the plugins know their destinations. */
+    destinations: string[]
+    most?: number
+  }
+
+  let { drafts = $bindable(), topic, destinations, most = 8 }: Props = $props()
+
+  const text = $derived(language.text.plugins)
+  const listed = live(plugins, ONCE)
+  const versions = $derived.by(() => {
+    const all = listed.data?.flatMap((one) => one.versions.map((it) => `${one.name}@${it}`)) ?? []
+    return [...new Set([...all, ...drafts.map((one) => one.version)])]
+  })
+
+  /** Another version of the same plugin keeps the configuration. */
+  function choose(at: number, version: string) {
+    const before = drafts[at]
+    const isSame = before?.version.split('@')[0] === version.split('@')[0]
+    const keeps = before && isSame && before.version !== JQ && version !== JQ
+    drafts[at] = { version, text: keeps ? before.text : version === JQ ? '.' : '' }
+  }
+
+  function add(select: HTMLSelectElement) {
+    choose(drafts.length, select.value)
+    select.value = ''
+  }
+</script>
+
+{#each drafts as draft, at (at)}
+  <div class="stage">
+    <div class="row">
+      <span class="small muted number">{at + 1}</span>
+      <select
+        aria-label={text.stage(at + 1)}
+        value={draft.version}
+        onchange={(event) => choose(at, event.currentTarget.value)}
+      >
+        {#each versions as one (one)}<option>{one}</option>{/each}
+      </select>
+      {#if at < drafts.length - 1}
+        <button
+          type="button"
+          class="icon-button"
+          aria-label={text.moveDown}
+          onclick={() => drafts.splice(at, 2, drafts[at + 1]!, draft)}
+        >
+          <Icon name="down" />
+        </button>
+      {/if}
+      <button
+        type="button"
+        class="icon-button"
+        aria-label={text.removeStage}
+        onclick={() => drafts.splice(at, 1)}
+      >
+        <Icon name="close" />
+      </button>
+    </div>
+    {#if draft.version === JQ}
+      <Expression
+        bind:expression={draft.text}
+        before={drafts.slice(0, at)}
+        {topic}
+        {destinations}
+      />
+    {:else}
+      <Field
+        label={language.text.topics.pluginConfig}
+        help={isValid(draft) ? '' : language.text.settings.broken}
+      >
+        <textarea bind:value={draft.text} rows="5" spellcheck="false" placeholder={'{}'}></textarea>
+      </Field>
+    {/if}
+  </div>
+{/each}
+{#if drafts.length < most}
+  <select class="add" aria-label={text.addStage} onchange={(event) => add(event.currentTarget)}>
+    <option value="">{text.addStage}…</option>
+    {#each versions as one (one)}<option>{one}</option>{/each}
+  </select>
+{/if}
+
+<style>
+  .stage {
+    display: grid;
+    gap: 12px;
+    padding: 12px 14px 14px;
+    border: 1px solid var(--line);
+    border-radius: 10px;
+  }
+
+  .add {
+    justify-self: start;
+    width: auto;
+    max-width: 100%;
+  }
+</style>

@@ -1,0 +1,61 @@
+// The plugins that can be used, and where they are used.
+import { call } from '../../api/client'
+import { SHOWN_MAX, subscriptions } from '../../figures'
+import {
+  ofAdmission,
+  ofSubscription,
+  routes,
+  stageOf,
+  type Draft,
+  type Target,
+} from '../../pipeline'
+
+/** How long a request may take that can compile a plugin, in milliseconds. */
+export const COMPILING = 15 * 60_000
+
+export interface Listed {
+  name: string
+  versions: string[]
+  /** The description of the version that comes with the broker, if there is one. */
+  shipped?: string
+}
+
+/** Stored and shipped plugins, by name. */
+export async function plugins(signal: AbortSignal): Promise<Listed[]> {
+  const page = await call('get', '/v1/plugins', { query: { limit: SHOWN_MAX }, signal })
+  const all = new Map<string, Listed>(page.items.map((one) => [one.name, one]))
+  for (const { name, version, description } of page.shipped ?? []) {
+    const versions = [...new Set([version, ...(all.get(name)?.versions ?? [])])]
+    all.set(name, { name, versions, shipped: description })
+  }
+  return [...all.values()].sort((one, other) => one.name.localeCompare(other.name))
+}
+
+/** All subscriptions and admissions. A user who may not list topics sees the subscriptions. */
+export async function targets(signal: AbortSignal): Promise<Target[]> {
+  const topics = call('get', '/v1/topics', { query: { limit: SHOWN_MAX }, signal })
+  const [feeds, admissions] = await Promise.all([
+    subscriptions(signal),
+    topics.then(
+      ({ items }) => items.map(ofAdmission),
+      () => [],
+    ),
+  ])
+  return [...feeds.items.map(ofSubscription), ...admissions]
+}
+
+/** The permissions that a version would have in a target. */
+export async function permissions(target: Target, drafts: Draft[], signal: AbortSignal) {
+  const { base, path } = routes(target)
+  const body = { plugins: drafts.map(stageOf) }
+  if (drafts.length === 0) return undefined
+  await pause(signal)
+  const options = { path, body, signal, isQuestion: true, patience: COMPILING }
+  return await call('post', `${base}/permissions`, options)
+}
+
+/** Waits for a pause in typing: the next keystroke aborts `signal`. */
+export async function pause(signal: AbortSignal) {
+  await new Promise((resolve) => setTimeout(resolve, 250))
+  signal.throwIfAborted()
+}

@@ -1,0 +1,73 @@
+// A version of a subscription's processing is a list of plugins. The API shows one stage as
+// `plugin`, and any other number as `plugins`.
+import { RawJson, type Schemas } from './api/client'
+import type { Subscription, Topic } from './figures'
+
+export type Stage = Schemas['PluginBinding']
+
+/** The shipped plugin whose configuration is an expression. */
+export const JQ = 'jq@1.0.0'
+
+export const stages = (of?: { plugin?: Stage | null; plugins?: Stage[] | null } | null): Stage[] =>
+  of?.plugin ? [of.plugin] : (of?.plugins ?? [])
+
+export const label = (all: Stage[]) => all.map((one) => `${one.name}@${one.version}`).join(' | ')
+
+/** A stage in a form. `text` is the expression of `jq`, or else the configuration as JSON. */
+export interface Draft {
+  version: string
+  text: string
+}
+
+export function draftOf(stage: Stage): Draft {
+  const version = label([stage])
+  const { expression } = (stage.config ?? {}) as { expression?: string }
+  return { version, text: (version === JQ && expression) || JSON.stringify(stage.config, null, 2) }
+}
+
+/** The stage for a request. The configuration is sent as typed, so that large numbers stay exact. */
+export function stageOf(draft: Draft) {
+  const [name = '', version = ''] = draft.version.split('@')
+  const config = draft.version === JQ ? { expression: draft.text } : new RawJson(draft.text || '{}')
+  return { name, version, config }
+}
+
+/** Where a version is deployed: a subscription, or the admission of a topic. */
+export interface Target {
+  topic: string
+  subscription?: Subscription
+  title: string
+  /** The version of the resource, for preconditions. */
+  version: number
+  stages: Stage[]
+  canary?: Schemas['Canary']
+}
+
+export const ofSubscription = (subscription: Subscription): Target => ({
+  topic: subscription.topic!,
+  subscription,
+  title: `${subscription.topic} / ${subscription.name}`,
+  version: subscription.version,
+  stages: stages(subscription),
+  canary: subscription.canary,
+})
+
+export const ofAdmission = (topic: Topic): Target => ({
+  topic: topic.name,
+  title: `${topic.name} (admission)`,
+  version: topic.version,
+  stages: stages(topic.admission),
+  canary: topic.admission_canary,
+})
+
+/** Whether a target runs a version of a plugin, for all events or for some. */
+export const uses = (target: Target, name: string) =>
+  [...target.stages, ...stages(target.canary)].some((one) => one.name === name)
+
+const SUBSCRIPTION = '/v1/topics/{topic}/subscriptions/{subscription}'
+
+/** The start of a target's routes. An admission has the same routes and bodies below it. */
+export function routes({ topic, subscription }: Target) {
+  const base = (subscription ? SUBSCRIPTION : '/v1/topics/{topic}/admission') as typeof SUBSCRIPTION
+  return { base, path: { topic, subscription: subscription?.name ?? '' } }
+}
