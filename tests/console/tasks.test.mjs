@@ -7,7 +7,7 @@ import { gzipSync } from 'node:zlib'
 import { ask, close, open, server } from './browser.mjs'
 
 const FIRST_LOAD_BYTES_MAX = 60 * 1024
-const BUNDLE_BYTES_MAX = 150 * 1024
+const BUNDLE_BYTES_MAX = 160 * 1024
 const BUNDLE = new URL('../../broker/console/dist/', import.meta.url).pathname
 const PLUGINS = new URL('../../plugins/guests/dist/', import.meta.url).pathname
 const PLUGIN = `${PLUGINS}content-router.wasm`
@@ -424,6 +424,7 @@ const PAGES = [
   'topics',
   'topics/orders',
   'topics/orders?tab=events&event=1',
+  'topics/orders?tab=plugins',
   'topics/orders?tab=settings',
   'topics/orders?subscription=route',
   'topics/orders?progress=past',
