@@ -83,8 +83,11 @@ impl AdmissionCheck {
         score.drifted += u64::from(drifts);
         score.from.failed += u64::from(has_failed(&from));
         score.to.failed += u64::from(has_failed(&to) || (from.is_ok() && is_refused(&to)));
-        score.from.fuel.count(present.fuel);
-        score.to.fuel.count(new.fuel);
+        for (tally, fuel) in [(&mut score.from, present.fuel), (&mut score.to, new.fuel)] {
+            if fuel > 0 {
+                tally.fuel.count(fuel);
+            }
+        }
     }
 }
 

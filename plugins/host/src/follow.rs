@@ -18,6 +18,7 @@ use crate::edit;
 use crate::failure::{Failure, QUEUE_GONE};
 use crate::instance::Decision;
 use crate::outputs::{Hashes, Prepared};
+use crate::piece_id::piece_id;
 use crate::planner::{Here, Planner};
 use crate::sight::Sight;
 use crate::targets::Target;
@@ -178,7 +179,7 @@ impl Planner<'_> {
         let is_split = outputs.len() > 1;
         let mut all = Vec::new();
         for (place, output) in (1..).zip(outputs) {
-            let id = is_split.then(|| edit::piece_id(event, here.names(), place));
+            let id = is_split.then(|| piece_id(event, here.names(), place));
             let prepared = Prepared::new(&here.ready.targets, event, output, (place, id));
             let notified = |it: Prepared<'h>| {
                 it.notified(here.ready.notification(), event, request.accepted_at)

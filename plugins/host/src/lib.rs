@@ -81,6 +81,7 @@ mod order;
 mod outputs;
 mod owner;
 mod pace;
+mod piece_id;
 mod planner;
 mod prepared;
 mod printed;

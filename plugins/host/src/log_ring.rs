@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use millrace_model::Event;
 use millrace_model::plugin_log::{Level, LogLine, LogQuery, NodeLog, PluginLog};
 
-use crate::edit;
+use crate::piece_id::origin_id;
 
 /// Bytes of all lines that are kept. What was written longest ago goes first.
 const BYTES_MAX: usize = 16 << 20;
@@ -68,7 +68,7 @@ impl Called {
     pub(crate) fn with(events: &[&Event], source: &Source) -> Self {
         let origins = events.iter().filter_map(|event| {
             let (topic, subscription) = source.subscription.as_ref()?;
-            edit::origin_id(&event.id, (topic, subscription)).map(hash)
+            origin_id(&event.id, (topic, subscription)).map(hash)
         });
         Self {
             origins: origins.collect(),

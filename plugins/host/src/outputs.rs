@@ -13,6 +13,7 @@ use crate::draft::Due;
 use crate::edit;
 use crate::failure::Failure;
 use crate::instance::Decision;
+use crate::piece_id::piece_id;
 use crate::targets::{Target, Targets};
 
 /// An output that is known to be good.
@@ -170,7 +171,7 @@ impl OutputCheck {
         let notification = self.subscription.settings.config.notification.as_deref();
         let (mut bytes, mut all) = (0, Vec::new());
         let passes = (1..).zip(outputs).all(|(place, output)| {
-            let id = (outputs.len() > 1).then(|| edit::piece_id(event, names, place));
+            let id = (outputs.len() > 1).then(|| piece_id(event, names, place));
             let prepared = Prepared::new(&self.targets, event, output.clone(), (place, id));
             let prepared = prepared.and_then(|it| {
                 it.hashed(hashes)

@@ -9,6 +9,7 @@ use crate::contract::{AttributeEdit, Output, Payload};
 use crate::edit;
 use crate::failure::Failure;
 use crate::outputs::check_delay;
+use crate::piece_id::piece_id;
 use crate::targets;
 
 /// The context attributes that a plugin can change.
@@ -89,7 +90,7 @@ impl<'e> Piece<'e> {
     pub(super) fn number(&mut self, original: &Event, site: &Site, place: usize, count: usize) {
         let is_original = matches!(self.event, Cow::Borrowed(_));
         let id = if count > 1 && !(place == 1 && is_original) {
-            edit::piece_id(original, (&site.topic, &site.subscription), place)
+            piece_id(original, (&site.topic, &site.subscription), place)
         } else if self.event.id != original.id {
             original.id.clone()
         } else {

@@ -1,0 +1,58 @@
+//! The ids of the outputs into which a plugin splits an event.
+
+use millrace_model::{Event, Name};
+
+/// The id of one of several outputs of an event. It follows from the event, the subscription and
+/// the place of the output alone, so it is the same whenever the event is planned again; and since
+/// no name has a slash, no other subscription, of this topic or of one that follows, makes the
+/// same. A consumer that deduplicates by `source` and `id` would drop an event with a repeated id.
+pub(crate) fn piece_id(
+    event: &Event,
+    (topic, subscription): (&Name, &Name),
+    place: usize,
+) -> String {
+    format!("{}#{topic}/{subscription}/{place}", event.id)
+}
+
+/// The id of the event that this subscription has split, if `id` is a [`piece_id`] of it.
+pub(crate) fn origin_id<'i>(id: &'i str, (topic, subscription): (&str, &str)) -> Option<&'i str> {
+    let (origin, piece) = id.rsplit_once('#')?;
+    let mut parts = piece.split('/');
+    (parts.next() == Some(topic) && parts.next() == Some(subscription)).then_some(origin)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event() -> Event {
+        let id = "7".to_owned();
+        Event {
+            id,
+            ..Event::default()
+        }
+    }
+
+    #[test]
+    fn pieces_of_an_event_have_ids_that_no_other_subscription_or_hop_makes() {
+        let name = |text| Name::new(text).expect("a name");
+        let (a, b, split) = (name("a"), name("b"), name("split"));
+        let piece = |event: &Event, topic, place| Event {
+            id: piece_id(event, (topic, &split), place),
+            ..event.clone()
+        };
+        let first = piece(&event(), &a, 1);
+        assert_eq!(first.id, "7#a/split/1");
+        assert_eq!(origin_id(&first.id, ("a", "split")), Some("7"));
+        assert_eq!(origin_id(&first.id, ("b", "split")), None);
+        let ids = [
+            piece(&event(), &a, 2).id,
+            piece(&event(), &b, 1).id,
+            piece(&first, &b, 1).id,
+            piece_id(&event(), (&a, &b), 1),
+            first.id,
+        ];
+        let all: std::collections::BTreeSet<_> = ids.iter().collect();
+        assert_eq!(all.len(), ids.len(), "{ids:?}");
+    }
+}
