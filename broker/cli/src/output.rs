@@ -140,8 +140,10 @@ pub(crate) fn write_json(json: &impl Serialize) -> Result<()> {
 pub(crate) fn count(number: u64, thing: &str) -> String {
     match (number, thing.strip_suffix('y')) {
         (1, _) => format!("1 {thing}"),
-        (_, Some(start)) => format!("{number} {start}ies"),
-        (_, None) => format!("{number} {thing}s"),
+        (_, Some(start)) if !start.ends_with(['a', 'e', 'o', 'u']) => {
+            format!("{number} {start}ies")
+        }
+        _ => format!("{number} {thing}s"),
     }
 }
 
@@ -442,6 +444,7 @@ mod tests {
     fn one_thing_has_no_plural() {
         assert_eq!(count(1, "delivery"), "1 delivery");
         assert_eq!(count(0, "delivery"), "0 deliveries");
+        assert_eq!(count(2, "key"), "2 keys");
         assert_eq!(count(2, "event"), "2 events");
     }
 
