@@ -83,7 +83,7 @@ test('a first pipeline is compared, deployed as a canary, promoted and rolled ba
 
   await go('topics/orders?tab=plugins')
   await panel('orders / slim').getByText('History').click()
-  await button('Roll back').first().click()
+  await button('Roll back').nth(1).click()
   await shows('Rolled back to the previous version')
   const back = await ask('GET', SUBSCRIPTION)
   assert.ok(!back.plugin && !back.plugins, JSON.stringify(back))

@@ -57,6 +57,10 @@ pub(crate) struct DeploymentView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     from_plugins: Option<&'a [PluginBinding]>,
+    /// Set on a first deployment that replaced no plugin, and can be rolled back to that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    follows_no_plugin: bool,
     /// The plugin that is deployed; absent for no plugin, or a pipeline.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -139,6 +143,7 @@ impl<'a> From<&'a DeploymentStatus> for DeploymentView<'a> {
             reason: deployment.reason.as_deref(),
             from,
             from_plugins,
+            follows_no_plugin: deployment.follows_no_plugin,
             to,
             plugins,
             config_digest: millrace_model::config_digest::of(deployment.deployed()),

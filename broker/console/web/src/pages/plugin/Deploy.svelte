@@ -44,7 +44,7 @@
 
   const rights = live((signal) => permissions(target, drafts, signal), ONCE)
   const added = $derived(rights.data?.added ?? [])
-  const remembers = $derived(rights.data?.world === 'stateful')
+  const remembers = $derived(!!rights.data?.stateful)
   const rollout = $derived(remembers && oldState !== 'keep' ? 100 : share)
   const part = $derived(rollout === 'guarded' ? 100 : rollout)
   const isGood = $derived(drafts.every(isValid))
@@ -117,7 +117,9 @@
       <select bind:value={oldState}>
         <option value="keep">{text.keepState}</option>
         <option value="reset">{text.resetState}</option>
-        <option value="migrate" disabled={!rights.data?.migrates}>{text.migrateState}</option>
+        <option value="migrate" disabled={!rights.data?.stateful?.migrates}>
+          {text.migrateState}
+        </option>
       </select>
     </Field>
   {/if}

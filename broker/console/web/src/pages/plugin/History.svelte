@@ -33,9 +33,6 @@
       .filter((config) => config !== '{}')
       .join(' | ')
 
-  /** The oldest deployment can be undone only if it replaced "no plugin". */
-  const hasPredecessor = (one: Deployment, isOldest: boolean) => !isOldest || one.id === 1
-
   /** Undoes a deployment: the plugin from before it comes back. */
   async function undo(deployment: number) {
     const address = `${base}/deployments/{deployment}/rollback` as const
@@ -48,36 +45,36 @@
 
 <details bind:open={isOpen}>
   <summary class="small muted">{text.history}</summary>
-  <State of={all} height={60}>
-    {#snippet children(history)}
-      {@const items = history?.items ?? []}
-      <ul>
-        {#each items as one, at (one.id)}
-          <li class="row spread wrap small">
-            <span class="row wrap">
-              <span class="muted number">{time(one.at)}</span>
-              <span>{label(deployed(one)) || text.noPlugin}</span>
-              <span class="mono muted cut config" title={configs(one)}>{configs(one)}</span>
-              {#if one.config_digest}<code class="muted">{one.config_digest}</code>{/if}
-              {#if one.mode === 'shadow'}<span class="tag">{text.shadow}</span>{/if}
-              {#if one.mode === 'canary'}<span class="tag">
-                  {text.canary}
-                  {one.share_percent} %
-                </span>{/if}
-              {#if one.old_state === 'reset'}<span class="tag">{text.wasReset}</span>{/if}
-              {#if one.old_state === 'migrate'}<span class="tag">{text.wasMigrated}</span>{/if}
-              {#if one.by}<span>{one.by}</span>{/if}
-              {#if one.reason}<span class="muted">{one.reason}</span>{/if}
-            </span>
-            {#if hasPredecessor(one, at === items.length - 1)}
-              <button class="link" onclick={() => undo(one.id)}>{text.undo}</button>
-            {/if}
-          </li>
-        {:else}<li class="small muted">{text.noHistory}</li>
-        {/each}
-      </ul>
-    {/snippet}
-  </State>
+  {#if isOpen}<State of={all} height={60}>
+      {#snippet children(history)}
+        {@const items = history?.items ?? []}
+        <ul>
+          {#each items as one, at (one.id)}
+            <li class="row spread wrap small">
+              <span class="row wrap">
+                <span class="muted number">{time(one.at)}</span>
+                <span>{label(deployed(one)) || text.noPlugin}</span>
+                <span class="mono muted cut config" title={configs(one)}>{configs(one)}</span>
+                {#if one.config_digest}<code class="muted">{one.config_digest}</code>{/if}
+                {#if one.mode === 'shadow'}<span class="tag">{text.shadow}</span>{/if}
+                {#if one.mode === 'canary'}<span class="tag">
+                    {text.canary}
+                    {one.share_percent} %
+                  </span>{/if}
+                {#if one.old_state === 'reset'}<span class="tag">{text.wasReset}</span>{/if}
+                {#if one.old_state === 'migrate'}<span class="tag">{text.wasMigrated}</span>{/if}
+                {#if one.by}<span>{one.by}</span>{/if}
+                {#if one.reason}<span class="muted">{one.reason}</span>{/if}
+              </span>
+              {#if at < items.length - 1 || one.follows_no_plugin}
+                <button class="link" onclick={() => undo(one.id)}>{text.undo}</button>
+              {/if}
+            </li>
+          {:else}<li class="small muted">{text.noHistory}</li>
+          {/each}
+        </ul>
+      {/snippet}
+    </State>{/if}
   {#if deed.problem}<Refusal problem={deed.problem} />{/if}
 </details>
 

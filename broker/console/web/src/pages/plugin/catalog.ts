@@ -44,14 +44,17 @@ export async function targets(signal: AbortSignal): Promise<Target[]> {
   return [...feeds.items.map(ofSubscription), ...admissions]
 }
 
-/** The permissions that a version would have in a target. */
+/** What the stages of a version may do in a target, and which of that needs consent. */
 export async function permissions(target: Target, drafts: Draft[], signal: AbortSignal) {
   const { base, path } = routes(target)
-  const body = { plugins: drafts.map(stageOf) }
-  if (drafts.length === 0) return undefined
+  const bodies = drafts.map(stageOf)
   await pause(signal)
-  const options = { path, body, signal, isQuestion: true, patience: COMPILING }
-  return await call('post', `${base}/permissions`, options)
+  const options = { path, signal, isQuestion: true, patience: COMPILING }
+  const each = await Promise.all(
+    bodies.map((body) => call('post', `${base}/permissions`, { ...options, body })),
+  )
+  const added = [...new Set(each.flatMap((one) => one.added))]
+  return { added, stateful: each.find((one) => one.world === 'stateful') }
 }
 
 /** Waits for a pause in typing: the next keystroke aborts `signal`. */

@@ -50,7 +50,7 @@ export const plugins = {
   moveDown: 'Run after the next stage',
   expression: 'jq expression',
   expressionHelp:
-    '“.” is the event data. Route with to("name"); read and set attributes with attr("type") and set_attr("type"; value).',
+    '“.” is the event data. Functions: to("name"), attr("type"), set_attr("type"; value), delay(seconds).',
   preview: 'Preview',
   sample: 'Sample data',
   sampleHelp: 'The topic has no retained events to preview.',

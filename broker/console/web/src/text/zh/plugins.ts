@@ -48,7 +48,7 @@ export const plugins = {
   moveDown: '移到下一阶段之后',
   expression: 'jq 表达式',
   expressionHelp:
-    '“.” 是事件数据。用 to("name") 路由；用 attr("type") 和 set_attr("type"; value) 读取和设置属性。',
+    '“.” 是事件数据。函数：to("name")、attr("type")、set_attr("type"; value)、delay(seconds)。',
   preview: '预览',
   sample: '示例数据',
   sampleHelp: '该主题没有可供预览的保留事件。',
