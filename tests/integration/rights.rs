@@ -141,6 +141,17 @@ fn a_redo_takes_nothing_out_of_a_queue_of_another_account() {
         });
         assert_eq!(task["obstacle"]["code"], "other_account", "{task}");
     }
+    // A backtest predicts no figures for a redo that would fail.
+    let path = format!("{ROUTE}/backtests");
+    let started = ask(&shop, "POST", &path, &json!({"plugin": plugin}));
+    let mut task = started.with(202).json();
+    let path = format!("{path}/{}", task["id"]);
+    eventually("the end of the backtest", Duration::from_secs(30), || {
+        task = ask(&shop, "GET", &path, &Value::Null).with(200).json();
+        task["state"] != "running"
+    });
+    assert_eq!(task["report"]["events"], 1, "{task}");
+    assert_eq!(task["report"]["redo"], Value::Null, "{task}");
     let pay = operator(&broker).shown("queue show 222222222222:pay");
     assert_eq!(pay["counters"]["ready"], 1);
 }

@@ -74,8 +74,13 @@ impl Comparison<'_> {
     /// Whether a wrong message is in a queue of another account. That account has let the topic
     /// send, and no more: nobody here may delete the message, or learn what became of it.
     pub(super) fn reaches_other_account(&self, catalog: &Catalog, topic: &Name) -> bool {
+        // An account's view of the catalog lacks the queues of others.
+        let (catalog, own) = match &catalog.whole {
+            Some(whole) => (&*whole.catalog, whole.account),
+            None => (catalog, topic.account().unwrap_or_default()),
+        };
         let mut queues = self.wrong().filter_map(|it| catalog.queue(it.queue));
-        queues.any(|queue| queue.name.account() != topic.account())
+        queues.any(|queue| queue.name.account().unwrap_or_default() != own)
     }
 }
 
