@@ -39,8 +39,8 @@ struct Audit {
 }
 
 impl Binding {
-    /// Repeats a run of this binding in the background, if an audit is due and no other one is at
-    /// work for its account.
+    /// Repeats a run of this binding in the background, if an audit is due. While another one is at
+    /// work for its account, it stays due.
     pub(crate) fn audit(
         self: &Arc<Self>,
         events: &[&Event],
@@ -51,6 +51,8 @@ impl Binding {
             return;
         }
         let Some(turn) = self.shared.audits.try_take(self.tenant) else {
+            // The stages of a pipeline are due in the same runs, and the first would always win.
+            self.repeat_run();
             return;
         };
         let said = verdicts

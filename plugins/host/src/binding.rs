@@ -377,6 +377,11 @@ impl Binding {
         self.runs.fetch_add(1, Ordering::Relaxed)
     }
 
+    /// Undoes [`Self::next_run`].
+    pub(crate) fn repeat_run(&self) {
+        self.runs.fetch_sub(1, Ordering::Relaxed);
+    }
+
     /// The same version with the same configuration, which counts in no metric, writes no log, and
     /// has instances of its own.
     pub(crate) fn for_audit(&self) -> Self {

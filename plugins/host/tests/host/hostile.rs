@@ -141,6 +141,18 @@ async fn a_plugin_that_answers_for_another_event_is_found_out_and_gets_each_alon
     assert_eq!(delivered(&world, &kinds).await, 2);
 }
 
+#[tokio::test]
+async fn a_later_stage_is_audited_too() {
+    let mut world = moody("park").await;
+    world.push("splits", fixture("splits")).await;
+    let stages = ["splits", "moody"].map(|name| json!({"name": name, "version": "1"}));
+    let to = json!({"destinations": {"good": {"queue": "q"}}});
+    world.subscribe("orders", "moody", json!({"plugins": stages, "to": to}));
+    assert_eq!(delivered(&world, &["neighbour"]).await, 1);
+    is_found_out(&world, &["neighbour"]).await;
+    assert_eq!(delivered(&world, &["neighbour"]).await, 2);
+}
+
 /// How many deliveries come of events of these kinds.
 async fn delivered(world: &World, kinds: &[&str]) -> usize {
     let plans = world.plan("orders", events(kinds)).await;
