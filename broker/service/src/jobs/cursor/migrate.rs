@@ -96,7 +96,8 @@ impl Jobs<'_> {
             wanted: Wanted::Prefix {
                 prefix: String::new(),
                 after: migration.upto.clone(),
-                limit: pace.keys(),
+                // The plugin host ends the step in time.
+                limit: limit::PAGE_ITEMS_MAX,
             },
         };
         let Answer::State(old) = self.context.log().look(group, question).await? else {

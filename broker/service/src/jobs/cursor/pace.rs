@@ -58,11 +58,6 @@ impl CursorTurns {
 }
 
 impl Pace {
-    /// How many keys the next step of a migration takes.
-    pub(super) fn keys(&self) -> u32 {
-        self.size.items(limit::PAGE_ITEMS_MAX)
-    }
-
     /// How many events the next step takes. An event that is blocked is tried alone.
     pub(super) fn items(&self, cursor: &Cursor) -> u32 {
         match cursor.obstacle.as_ref().map(|it| it.code.as_str()) {
