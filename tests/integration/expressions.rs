@@ -17,6 +17,7 @@ fn an_expression_reshapes_routes_and_changes_safely() {
     mistakes_are_refused(&client);
     bad_events_are_parked_alone(&client);
     a_change_is_backtested_guarded_and_redone(&client);
+    a_backtest_uses_the_time_of_each_event(&client);
 }
 
 fn jq(expression: &str) -> Value {
@@ -197,4 +198,33 @@ fn a_change_is_backtested_guarded_and_redone(client: &Client) {
     assert_eq!(drain(client, "orders-large"), [order(1, 500), order(1, 70)]);
     let small = [vec![order(1, 10)], vec![order(2, 1); 30]].concat();
     assert_eq!(drain(client, "orders-small"), small);
+}
+
+fn a_backtest_uses_the_time_of_each_event(client: &Client) {
+    let stamped = r#"{at: now} | to("small")"#;
+    let path = set_up(client, "stamped", stamped);
+    let mut times = std::collections::BTreeSet::new();
+    eventually(
+        "two events have different times",
+        Duration::from_secs(60),
+        || {
+            publish(client, "stamped", &json!({}));
+            times.extend(drain(client, "stamped-small").iter().map(Value::to_string));
+            times.len() > 1
+        },
+    );
+    let (backtests, redo) = (format!("{path}/backtests"), format!("{path}/redo"));
+    let predicted_and_changed = || {
+        let task = client.post(&backtests, &json!({"plugin": jq(stamped)}));
+        let id = task.with(202).json()["id"].take();
+        let mut task = finished(client, &format!("{backtests}/{id}"));
+        let all = json!({"from": {"sequence": 1}});
+        client.post(&redo, &all).expect(202);
+        let changed = finished(client, &redo)["changed"].take();
+        (task["report"]["redo"]["changed"].take(), changed)
+    };
+    // A publish runs its plugins just before the time that is stored, so this redo may change events.
+    let (predicted, changed) = predicted_and_changed();
+    assert_eq!(predicted, changed);
+    assert_eq!(predicted_and_changed(), (json!(0), json!(0)));
 }

@@ -7,10 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_model::memory::Memory;
 use millrace_model::output::{Original, Output};
-use millrace_model::router::{
-    BacktestRequest, Compared, PlanError, PlanRequest, Rejection, Scope, Scratch,
-};
+use millrace_model::router::{BacktestRequest, Compared, PlanError, PlanRequest, Rejection, Scope};
 use millrace_model::score::Both;
 use millrace_model::{Event, Timestamp};
 
@@ -31,6 +30,8 @@ const WRITTEN_BYTES_MAX: usize = 4 << 20;
 struct Versions<'v> {
     shared: &'v Shared,
     routes: [&'v ReadyRoute; 2],
+    /// The acceptance time of each event.
+    times: &'v [Timestamp],
     check: OutputCheck,
     planner: Planner<'v>,
 }
@@ -53,6 +54,7 @@ pub(crate) async fn run(
     let mut versions = Versions {
         shared,
         routes: [&own, &other],
+        times: &asked.accepted_at,
         check: output_check(&request, &own, &own.subscriptions[0]),
         planner,
     };
@@ -61,11 +63,15 @@ pub(crate) async fn run(
         return versions.run_in_order(&taken, scratch).await;
     }
     let mut all = vec![Compared::default(); asked.events.len()];
-    for places in taken.chunks(shared.sandbox.limits.batch_events_max) {
+    // The events of one call share a clock.
+    let simultaneous =
+        taken.chunk_by(|one, next| asked.accepted_at[*one] == asked.accepted_at[*next]);
+    for places in simultaneous.flat_map(|all| all.chunks(shared.sandbox.limits.batch_events_max)) {
+        let accepted_at = asked.accepted_at[places[0]];
         let events: Vec<&Event> = places.iter().map(|at| &asked.events[*at]).collect();
         let answers = shared.room();
-        let said = said(&own, &events, asked.accepted_at, &answers).await?;
-        let others = self::said(&other, &events, asked.accepted_at, &answers).await?;
+        let said = said(&own, &events, accepted_at, &answers).await?;
+        let others = self::said(&other, &events, accepted_at, &answers).await?;
         for ((at, one), two) in places.iter().zip(said).zip(others) {
             all[*at] = versions.compare(*at, [one, two])?;
         }
@@ -80,6 +86,7 @@ impl Versions<'_> {
     fn compare(&mut self, at: usize, [one, two]: [Verdict; 2]) -> Result<Compared, PlanError> {
         let mut compared = costs(&one, &two);
         let event = &self.planner.request.events[at];
+        self.check.accepted_at = self.times[at];
         compared.outputs = outputs(&self.check, event, &two);
         if !is_alike(
             (&self.check, event),
@@ -98,21 +105,21 @@ impl Versions<'_> {
     async fn run_in_order(
         &mut self,
         taken: &[usize],
-        scratch: &Scratch,
+        scratch: &[Arc<dyn Memory>; 2],
     ) -> Result<Vec<Compared>, PlanError> {
-        let mut all = vec![Compared::default(); scratch.accepted_at.len()];
+        let mut all = vec![Compared::default(); self.times.len()];
         let mut written = 0;
         for &at in taken {
             if written >= WRITTEN_BYTES_MAX {
                 all.truncate(at);
                 break;
             }
-            scratch.states.iter().for_each(|state| state.save());
+            scratch.iter().for_each(|state| state.save());
             match self.compare_with_state(at, scratch, &mut written).await {
                 // The next call has more memory for plans, unless this event is the first.
                 Ok(compared) if at == 0 || !is_too_large(&compared) => all[at] = compared,
                 unfinished => {
-                    scratch.states.iter().for_each(|state| state.undo());
+                    scratch.iter().for_each(|state| state.undo());
                     if at == 0 {
                         unfinished?;
                     }
@@ -128,14 +135,14 @@ impl Versions<'_> {
     async fn compare_with_state(
         &mut self,
         at: usize,
-        scratch: &Scratch,
+        scratch: &[Arc<dyn Memory>; 2],
         written: &mut usize,
     ) -> Result<Compared, PlanError> {
         let (request, room) = (self.planner.request, self.shared.room());
-        let (event, accepted_at) = (&request.events[at], scratch.accepted_at[at]);
+        let (event, accepted_at) = (&request.events[at], self.times[at]);
         let mut verdicts = [(); 2].map(|()| Verdict::of(Ok(Decision::Keep(true))));
         for (side, verdict) in verdicts.iter_mut().enumerate() {
-            let (route, state) = (self.routes[side], &scratch.states[side]);
+            let (route, state) = (self.routes[side], &scratch[side]);
             let ready = &route.subscriptions[0];
             let Some(chain) = &ready.chain else { continue };
             let handled = chain.handle(&[event], accepted_at, state, &room).await?;
@@ -167,7 +174,7 @@ fn rehearsal(asked: &BacktestRequest) -> PlanRequest {
         route: Arc::clone(&asked.route),
         scope: Scope::Redrive(Arc::clone(&asked.versions[0])),
         events: Arc::clone(&asked.events),
-        accepted_at: asked.accepted_at,
+        accepted_at: asked.accepted_at.first().copied().unwrap_or_default(),
         explain: true,
         memory: None,
     }

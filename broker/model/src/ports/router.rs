@@ -217,19 +217,10 @@ pub struct BacktestRequest {
     pub versions: [Arc<Subscription>; 2],
     /// The events.
     pub events: Arc<[Event]>,
-    /// When the broker accepted them.
-    pub accepted_at: Timestamp,
-    /// Set if either version is stateful.
-    pub scratch: Option<Scratch>,
-}
-
-/// The inputs that a backtest of stateful versions needs besides its events.
-#[derive(Clone, Debug)]
-pub struct Scratch {
-    /// A temporary state for each of [`BacktestRequest::versions`].
-    pub states: [Arc<dyn Memory>; 2],
-    /// The acceptance time of each event. Values expire by it.
+    /// When the broker accepted each of them. A redo uses the same times.
     pub accepted_at: Vec<Timestamp>,
+    /// A temporary state for each of `versions`, if either is stateful.
+    pub scratch: Option<[Arc<dyn Memory>; 2]>,
 }
 
 /// What a subscription makes of one event with its own plugin, and with another one.

@@ -20,8 +20,8 @@ async fn compared(world: &World, plugin: Value, events: Vec<Event>) -> Vec<Compa
         catalog: asked.catalog,
         route: asked.route,
         versions: [own, Arc::new(other)],
+        accepted_at: vec![asked.accepted_at; asked.events.len()],
         events: asked.events,
-        accepted_at: asked.accepted_at,
         scratch: None,
     };
     world.host.backtest(request).await.unwrap()

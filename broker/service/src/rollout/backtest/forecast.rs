@@ -140,7 +140,7 @@ impl Rollout<'_> {
             route: Arc::clone(forecast.route),
             versions: [Arc::clone(&unfiltered), unfiltered],
             events: Arc::new([event.clone()]),
-            accepted_at: kept.accepted_at,
+            accepted_at: vec![kept.accepted_at],
             scratch: None,
         };
         let compared = self.context.router().backtest(request).await?.pop();

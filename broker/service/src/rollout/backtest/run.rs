@@ -213,7 +213,6 @@ impl Rollout<'_> {
         stored: &[(KeptEvent, Bytes)],
         events: Arc<[Event]>,
     ) -> Result<Vec<Compared>, ServiceError> {
-        let accepted_at = stored[0].0.accepted_at;
         let count = events.len();
         let fewest = if run.scratch.is_some() { 1 } else { count };
         let (catalog, route) = (Arc::clone(&run.catalog), Arc::clone(&run.route));
@@ -224,8 +223,8 @@ impl Rollout<'_> {
                 route,
                 versions: versions.clone(),
                 events,
-                accepted_at,
-                scratch: run.scratch.as_ref().map(|states| states.lend(stored)),
+                accepted_at: stored.iter().map(|(kept, _)| kept.accepted_at).collect(),
+                scratch: run.scratch.as_ref().map(ScratchStates::lend),
             }),
             Versions::Admission(versions) => router.backtest_admission(AdmissionBacktest {
                 rules: self.messaging().topic_rules(&catalog, &route.topic),
@@ -233,7 +232,7 @@ impl Rollout<'_> {
                 route,
                 versions: versions.clone(),
                 events,
-                accepted_at,
+                accepted_at: stored[0].0.accepted_at,
             }),
         };
         let compared = compared.await?;

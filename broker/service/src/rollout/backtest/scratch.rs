@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use millrace_model::backtest::{BacktestState, InitialState};
-use millrace_model::query::KeptEvent;
-use millrace_model::router::Scratch;
+use millrace_model::memory::Memory;
 use millrace_model::score::Both;
 
 use crate::ServiceError;
@@ -25,12 +23,9 @@ impl ScratchStates {
         Self([(); 2].map(|()| Arc::new(StepMemory::empty())))
     }
 
-    /// The inputs of the host for these events.
-    pub(super) fn lend(&self, events: &[(KeptEvent, Bytes)]) -> Scratch {
-        Scratch {
-            states: self.0.each_ref().map(StepMemory::lend),
-            accepted_at: events.iter().map(|(event, _)| event.accepted_at).collect(),
-        }
+    /// The states, for the host.
+    pub(super) fn lend(&self) -> [Arc<dyn Memory>; 2] {
+        self.0.each_ref().map(StepMemory::lend)
     }
 
     /// Frees expired and deleted values, and returns the size of the rest.
@@ -68,6 +63,7 @@ pub(super) fn check_size(state: &BacktestState, sequence: u64) -> Result<(), Ser
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use millrace_model::Timestamp;
     use millrace_model::state::{Value, Write};
 
@@ -76,7 +72,7 @@ mod tests {
     #[tokio::test]
     async fn only_unexpired_values_count_toward_the_limit() {
         let states = ScratchStates::new();
-        let [_, new] = states.lend(&[]).states;
+        let [_, new] = states.lend();
         let bytes = Bytes::from(vec![0; 64 << 10]);
         for number in 0..512 {
             let value = Value {
