@@ -265,13 +265,6 @@ fn check_effective(
     before: Option<&SubscriptionConfig>,
     config: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
-    let start = before.and_then(|before| before.start);
-    if start.is_some() && config.start.is_some() && start != config.start {
-        let detail = "the subscription has already started: keep or omit `start`, and move it \
-                      with `millrace subscription replay`";
-        let code = "conflicting_settings";
-        return Err(ServiceError::problem("/start", code, detail));
-    }
     match &config.canary {
         Some(canary) if before.is_none_or(|before| before.canary != config.canary) => {
             check_guard(config.stages(), canary, "/canary")
