@@ -4,6 +4,7 @@
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
+use crate::accounts::SHOP;
 use crate::first_minute::said;
 use crate::scene::{counter, drain, publish, queue, shipped, subscribe, topic, upload};
 
@@ -252,6 +253,41 @@ fn an_escaped_name_beside_a_trace_does_not_block_the_parked_list() {
     let redrive = format!("{PARKED}/redrive");
     let answer = client.post(&redrive, &json!({})).with(200).json();
     assert_eq!(answer["redriven"], 1, "{answer}");
+}
+
+#[test]
+fn an_account_selects_parked_events_by_the_short_name_of_its_plugin() {
+    let broker = Broker::start();
+    let client = broker.client();
+    let account = format!("/v1/accounts/{SHOP}");
+    client.put(&account, &json!({})).expect(201);
+    let call = |method: &str, path: &str, media_type: &str, body: &[u8]| {
+        let headers = [("millrace-account", SHOP), ("content-type", media_type)];
+        client.send(method, &format!("/v1/{path}"), &headers, body)
+    };
+    let (version, moody) = ("plugins/moody/versions/1", crate::hostile::moody());
+    call("PUT", version, "application/wasm", &moody).expect(201);
+    let to = json!({"destinations": {"good": {"queue": "q"}}});
+    let route = json!({"plugin": {"name": "moody", "version": "1"}, "to": to});
+    for (path, body) in [
+        ("topics/t", json!({})),
+        ("queues/q", json!({})),
+        ("topics/t/subscriptions/s", route),
+    ] {
+        call("PUT", path, "application/json", body.to_string().as_bytes()).expect(201);
+    }
+    let event = br#"{"specversion": "1.0", "id": "1", "source": "/s", "type": "fail"}"#;
+    let media_type = "application/cloudevents+json";
+    call("POST", "topics/t/messages", media_type, event).expect(200);
+    let list = format!("/v1/topics/{SHOP}:t/subscriptions/s/parked");
+    let parked = client.get(&list).with(200).json();
+    assert_eq!(parked["items"][0]["plugin"], "moody@1");
+    let (purge, wanted) = (
+        "topics/t/subscriptions/s/parked/purge",
+        br#"{"plugin": "moody@1"}"#,
+    );
+    let purged = call("POST", purge, "application/json", wanted).with(200);
+    assert_eq!(purged.json()["purged"], 1);
 }
 
 #[test]

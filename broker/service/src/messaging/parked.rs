@@ -9,7 +9,7 @@ use millrace_model::command::{Discard, RedriveParked};
 use millrace_model::plugin_log::{LogLine, LogQuery};
 use millrace_model::query::ParkedEvent;
 use millrace_model::router::Scope;
-use millrace_model::{Event, GroupId, Proposal, Query, Refusal, SubscriptionId, limit};
+use millrace_model::{Account, Event, GroupId, Proposal, Query, Refusal, SubscriptionId, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::backoff::wait;
@@ -53,7 +53,8 @@ impl ParkedSelection {
         let sequences = self.sequences.as_ref();
         sequences.is_none_or(|wanted| wanted.contains(&event.sequence))
             && self.code.as_ref().is_none_or(|code| *code == event.code)
-            && (self.plugin.is_none() || self.plugin == event.plugin)
+            && (self.plugin.as_deref())
+                .is_none_or(|plugin| Some(short(plugin)) == event.plugin.as_deref().map(short))
     }
 
     /// Where the list is read from.
@@ -67,6 +68,11 @@ impl ParkedSelection {
         let most = self.sequences.as_ref().map(BTreeSet::last);
         most.is_some_and(|most| most.is_none_or(|most| *most <= last))
     }
+}
+
+/// A plugin version without its account, which the host records and a caller may omit.
+fn short(plugin: &str) -> &str {
+    Account::split(plugin).1
 }
 
 /// Most lines of a plugin that are shown with a parked event.
@@ -237,8 +243,12 @@ impl Messaging<'_> {
             .await?;
         let catalog = self.context.fresh().await?;
         let (route, subscription) = list.find(&catalog)?;
-        self.read_parked(route.topic.group, subscription.id, wanted, limit)
-            .await
+        let found = self.read_parked(route.topic.group, subscription.id, wanted, limit);
+        let mut found = found.await?;
+        for (event, _) in &mut found.items {
+            event.plugin = event.plugin.as_deref().map(|it| short(it).to_owned());
+        }
+        Ok(found)
     }
 
     /// Shows one parked event, with what its plugin wrote about it as far as the nodes still have
