@@ -202,7 +202,7 @@ fn a_destination_that_is_not_declared_is_refused_with_a_pointer() {
 }
 
 /// Keys that `openssl` made, the private one and the public one.
-const KEYS: [(&str, &str); 2] = [
+pub(crate) const KEYS: [(&str, &str); 2] = [
     (
         "PRIVATE",
         "MC4CAQAwBQYDK2VwBCIEIPyUnSZzyIRrip0OEyTSWIPBnv2Rs7wN8SfPJHNliL55",

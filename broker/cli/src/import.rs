@@ -134,16 +134,28 @@ impl Account {
     }
 
     async fn copy_plugins(&mut self, report: &mut Report) -> Result<()> {
-        for (name, version) in &self.plan.plugins {
+        for key @ (name, version) in &self.plan.plugins {
             let resource = format!("plugin {}{name}@{version}", self.prefix);
             output::tell(&format!("copying {resource}"));
             let copied = async {
                 let component = self.source.component(name, version).await?;
                 self.target.put_plugin(name, version, component).await
             };
-            match copied.await {
-                Ok(()) => report.created.push(resource),
-                Err(error) => report.fail(resource, error)?,
+            let Err(error) = copied.await else {
+                report.created.push(resource);
+                continue;
+            };
+            // A target that ships the same component needs no upload, and so no signature.
+            let shipped = self.target.plugin_digest(name, version).await;
+            if shipped.as_ref() == self.inventory.plugins.get(key) {
+                continue;
+            }
+            report.fail(resource, error)?;
+            // Its users would get a shipped plugin of this name, whose first use blocks the upload.
+            let plugin = format!("{name}@{version}");
+            for user in self.plan.changes.extract_if(.., |it| it.uses(&plugin)) {
+                let resource = item::resource(&user.kind, &self.prefix, &user.name);
+                report.add_failure(resource, format!("its plugin {plugin} was not copied"));
             }
         }
         Ok(())

@@ -137,6 +137,20 @@ pub(crate) fn of(holder: &Value) -> &[Value] {
     }
 }
 
+/// The plugin versions that a topic or subscription uses.
+pub(crate) fn used(config: &Value) -> impl Iterator<Item = String> {
+    let holders = [
+        config,
+        &config["canary"],
+        &config["admission"],
+        &config["admission_canary"],
+    ];
+    holders.into_iter().flat_map(of).filter_map(|plugin| {
+        let (name, version) = (plugin["name"].as_str()?, plugin["version"].as_str()?);
+        Some(format!("{name}@{version}"))
+    })
+}
+
 /// A subscription or topic as the broker stores it: `plugins` only for several stages.
 pub(crate) fn normalized(subscription: &Value) -> Value {
     let mut subscription = subscription.clone();

@@ -5,10 +5,13 @@ use std::process::Command;
 use millrace_tests::{Broker, millrace};
 use serde_json::json;
 
-use super::{command, ended, import, with_flags};
+use super::{command, ended, import, started, with_flags};
 use crate::accounts::{BANK, SHOP};
-use crate::scene::{counter, drain, queue, queue_with, receive, send, settle, subscribe, topic};
+use crate::scene::{
+    counter, drain, queue, queue_with, receive, send, settle, shipped, subscribe, topic, upload,
+};
 use crate::tokens::{TOKEN, file_of_tokens};
+use crate::{components, hostile};
 
 #[test]
 fn the_source_has_its_own_token_and_certificate() {
@@ -91,4 +94,28 @@ fn all_accounts_are_copied_or_the_one_that_is_named() {
         0,
     );
     assert_eq!(counter(&to, "dead", "ready"), 1);
+}
+
+#[test]
+fn a_plugin_that_the_target_refuses_is_not_replaced_by_a_shipped_one() {
+    let [_, (kind, key)] = components::KEYS;
+    let pem = format!("-----BEGIN {kind} KEY-----\n{key}\n-----END {kind} KEY-----\n");
+    let keys = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(keys.path(), pem).unwrap();
+    let source = Broker::start();
+    let target = started(&["--plugin-keys", keys.path().to_str().unwrap()]);
+    let (from, to) = (source.client(), target.client());
+    topic(&from, "t");
+    queue(&from, "q");
+    upload(&from, "attribute-filler", &shipped("attribute-filler")).expect(201);
+    upload(&from, "content-router", &hostile::moody()).expect(201);
+    let config = json!({"rules": [{"to": ["good"]}]});
+    let plugin = json!({"name": "content-router", "version": "1.0.0", "config": config});
+    let good = json!({"destinations": {"good": {"queue": "q"}}});
+    subscribe(&from, "t", "s", &json!({"plugin": plugin, "to": good}));
+    let report = import(&source, &target, 1);
+    assert!(report.contains("was not copied"), "{report}");
+    assert!(!report.contains("attribute-filler"), "{report}");
+    to.get("/v1/topics/t/subscriptions/s").expect(404);
+    assert_eq!(to.get("/v1/plugins").with(200).json()["items"], json!([]));
 }

@@ -44,6 +44,12 @@ impl Change {
         }
     }
 
+    /// Whether the resource would use this plugin version, written `NAME@VERSION`.
+    pub(crate) fn uses(&self, plugin: &str) -> bool {
+        let mut used = self.config().into_iter().flat_map(stages::used);
+        used.any(|it| it == plugin)
+    }
+
     /// The configuration to put; `None` for a deletion.
     pub(super) fn config(&self) -> Option<&Value> {
         match &self.verb {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use serde_json::Value;
 
 use super::document::{DEFAULT_ACCOUNT, Document};
 use super::listing::{self, ACCOUNTS, SUBSCRIPTIONS, Things};
@@ -101,7 +100,7 @@ impl Omissions {
         let bound = things[SUBSCRIPTIONS]
             .values()
             .chain(things["topics"].values());
-        for plugin in bound.flat_map(plugins) {
+        for plugin in bound.flat_map(stages::used) {
             add(PLUGINS, &plugin);
         }
     }
@@ -128,21 +127,4 @@ impl Omissions {
             format!("the export omits {part}: {names}")
         })
     }
-}
-
-/// The plugin versions that a topic or subscription uses.
-fn plugins(config: &Value) -> impl Iterator<Item = String> {
-    let holders = [
-        config,
-        &config["canary"],
-        &config["admission"],
-        &config["admission_canary"],
-    ];
-    holders
-        .into_iter()
-        .flat_map(stages::of)
-        .filter_map(|plugin| {
-            let (name, version) = (plugin["name"].as_str()?, plugin["version"].as_str()?);
-            Some(format!("{name}@{version}"))
-        })
 }

@@ -76,6 +76,13 @@ impl Target {
         Ok(())
     }
 
+    /// The digest of a stored or shipped plugin version; `None` if it cannot be read.
+    pub(super) async fn plugin_digest(&mut self, name: &str, version: &str) -> Option<String> {
+        let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
+        let shown = request::get(&mut self.client, &endpoint).await.ok()?;
+        shown.json().ok()?["digest"].as_str().map(str::to_owned)
+    }
+
     /// Creates resources. Returns the errors of those that were refused, by their index.
     pub(super) async fn create(
         &mut self,
