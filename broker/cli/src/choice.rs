@@ -103,7 +103,7 @@ impl FromStr for PluginVersion {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let Some(version) = shipped::version(text) else {
-            return Self::exact(text);
+            return Self::exact(text).map_err(|it| it + ", or the name of a shipped plugin");
         };
         // The user may have uploaded later versions under this name.
         failure::note(&format!("using {text}@{version}, the shipped version"));

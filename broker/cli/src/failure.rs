@@ -139,6 +139,11 @@ pub fn report(error: &anyhow::Error, fix: fn(&str) -> Option<&'static str>) -> E
     if is_closed_pipe(error) {
         return ExitCode::SUCCESS;
     }
+    // Resource commands parse their arguments only when they run.
+    if let Some(usage) = error.downcast_ref::<clap::Error>() {
+        output::tell(usage.to_string().trim_end());
+        return ExitCode::from(2);
+    }
     output::tell(&format!("millrace: {error:#}"));
     let problem = error.downcast_ref::<Problem>();
     let problem = problem.filter(|problem| problem.advice.is_none());

@@ -219,13 +219,36 @@ pub fn table() -> Table {
 
 fn fields(pairs: &[(String, Value)]) -> String {
     let mut table = table();
+    let has_pipeline = pairs.iter().any(|(name, _)| name == "plugins");
     for (name, value) in pairs {
-        for (name, value) in parts(name, value) {
+        if has_pipeline && name == "plugin" {
+            continue;
+        }
+        for (name, value) in stages(name, value).unwrap_or_else(|| parts(name, value)) {
             let text = cell(&name, Some(value));
             table.add_row([name.replace('_', " "), text]);
         }
     }
     table.to_string()
+}
+
+/// The plugin or pipeline of a subscription as rows: each stage, then its configuration.
+fn stages<'a>(name: &str, value: &'a Value) -> Option<Vec<(String, &'a Value)>> {
+    let stages = match (name, value) {
+        ("plugin", Value::Object(_)) => vec![(name.to_owned(), value)],
+        ("plugins", Value::Array(stages)) if stages.first().and_then(plugin).is_some() => {
+            let names = (1..=stages.len()).map(|number| format!("stage {number}"));
+            names.zip(stages).collect()
+        }
+        _ => return None,
+    };
+    let mut rows = Vec::new();
+    for (name, stage) in stages {
+        let config = parts(&format!("{name} config"), &stage["config"]);
+        rows.push((name, stage));
+        rows.extend(config.into_iter().filter(|(_, value)| !value.is_null()));
+    }
+    Some(rows)
 }
 
 /// A field that holds plain values (`counters`, `dead_letter`) as one row for each; any other field
@@ -286,12 +309,12 @@ fn rows(items: &[Value], columns: &[&str]) -> String {
     table.to_string()
 }
 
-/// The text of a field. The data of events stays JSON.
+/// The text of a field. Event data and plugin configurations stay JSON.
 fn cell(field: &str, value: Option<&Value>) -> String {
     let text = match value {
         None | Some(Value::Null) => "–".to_owned(),
         Some(Value::String(text)) => text.clone(),
-        Some(other) if field.ends_with("data") => other.to_string(),
+        Some(other) if field.ends_with("data") || field.ends_with(" config") => other.to_string(),
         Some(other) => words(other).unwrap_or_else(|| other.to_string()),
     };
     match text.char_indices().nth(CELL_CHARS_MAX) {

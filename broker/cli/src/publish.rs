@@ -155,7 +155,7 @@ fn print_notes(out: Output, json: &Value, is_topic: bool) -> Result<()> {
     }
     let Published { messages } = decode(json)?;
     if is_topic && messages.iter().any(|it| it.deliveries == Some(0)) {
-        failure::note("0 deliveries: no subscription matched the event; --explain shows why");
+        failure::note("0 deliveries: the event was filtered out, dropped or parked; see --explain");
     }
     let count = messages.iter().filter(|it| it.duplicate).count();
     if count > 0 {

@@ -29,6 +29,14 @@ pub fn decode<T: DeserializeOwned>(json: &Value) -> Result<T> {
     T::deserialize(json).context("unexpected response from the broker")
 }
 
+/// The label of a version as part of a sentence, where `none` would be misread.
+pub(crate) fn version_name(label: &str) -> &str {
+    match label {
+        "none" => "the version without a plugin",
+        label => label,
+    }
+}
+
 #[derive(Deserialize)]
 pub(crate) struct Page<T> {
     pub(crate) items: Vec<T>,

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use crate::choice::{JsonArg, Pair, labels, topic};
 
-use crate::failure::Usage;
+use crate::failure::{self, Usage};
 use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
 use crate::stages::PluginOptions;
 
@@ -29,6 +29,9 @@ Examples:
       --plugin field-redactor@1.0.0 --plugin-config redact.json";
 
 const CREATE: &str = "Create a subscription that delivers a topic's events to queues or topics";
+
+const CREATE_MISSING: &str =
+    "Check the name, or add --create-missing to create the topic and the destinations.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SubscriptionVerb {
@@ -223,7 +226,14 @@ impl Resource for SubscriptionConfig {
         let missing = "a destination is required: --to QUEUE, or --destination NAME=QUEUE for a \
                        router plugin";
         ensure!(fields.0.contains_key("to"), Usage::new(missing));
-        subscriptions.create(name, fields).await
+        let created = subscriptions.create(name, fields).await;
+        created.map_err(|error| {
+            let codes = ["topic_not_found", "queue_not_found"];
+            match codes.into_iter().find(|code| failure::is(&error, code)) {
+                Some(code) => failure::advised(error, code, CREATE_MISSING),
+                None => error,
+            }
+        })
     }
 }
 

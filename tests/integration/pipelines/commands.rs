@@ -23,6 +23,12 @@ pub(super) fn commands_take_stages_in_order(broker: &Broker) {
     assert_eq!(scene.get("")["plugins"], json!([splits(), redact]));
     let label = "splits@1 | field-redactor@1.0.0";
     assert!(user.run("subscription list cli").contains(label));
+    let shown = user.run("subscription show cli s");
+    let config = redact["config"].to_string();
+    assert!(
+        shown.contains("stage 2") && shown.contains(&config),
+        "{shown}"
+    );
     user.run("subscription update cli s --on-failure skip");
     let deployed = user.run("plugin deploy field-redactor@1.0.0 splits@1 --on cli/s");
     assert!(deployed.starts_with("field-redactor@1.0.0 | splits@1 is deployed"));
@@ -49,4 +55,5 @@ pub(super) fn commands_take_stages_in_order(broker: &Broker) {
     user.run("plugin rollback cli/s");
     let removed = user.run("plugin deploy --no-plugin --on cli/s");
     assert!(removed.starts_with("the plugin is removed"), "{removed}");
+    assert!(user.run("plugin history cli/s").contains("no plugin"));
 }

@@ -230,7 +230,14 @@ impl EndArgs {
 
 /// Lists the deployments of a subscription.
 pub(super) async fn history(client: &mut Client, out: Output, on: &Subscription) -> Result<()> {
-    let history = client.get(on.endpoint("deployments")).await?;
+    let mut history = client.get(on.endpoint("deployments")).await?;
+    if let Some(items) = history["items"].as_array_mut().filter(|_| !out.is_json()) {
+        for item in items {
+            if item["to"].is_null() && item["plugins"].is_null() {
+                item["to"] = json!("no plugin");
+            }
+        }
+    }
     let columns = [
         "id",
         "at",

@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::job::{Obstacle, Task, TaskState, Wait, wait_for_task};
 use crate::output::Output;
 use crate::resource::Fields;
-use crate::response::decode;
+use crate::response::{decode, version_name};
 use crate::stages::VersionArgs;
 
 #[derive(Debug, Args)]
@@ -117,7 +117,7 @@ fn summary(task: &Task, redo: &Redo) -> String {
     } else {
         "changed"
     };
-    let (plugin, changed, processed) = (&redo.plugin, redo.changed, task.processed);
+    let (plugin, changed, processed) = (version_name(&redo.plugin), redo.changed, task.processed);
     let mut said = format!("{plugin} {verb} {changed} of {processed} events");
     if task.state == TaskState::Cancelled {
         said += "; cancelled";

@@ -24,7 +24,7 @@ const SHIPPED_COLUMNS: [&str; 5] = ["name", "version", "world", "is_stored", "de
 const SHIPPED: &str = "Shipped with the broker, and stored at first use:";
 
 const NONE: &str =
-    "there are no plugins in the catalog; upload one with `millrace plugin push NAME@VERSION FILE`";
+    "no plugin is stored yet; upload your own with `millrace plugin push NAME@VERSION FILE`";
 
 /// What can be done about the users of a version.
 const USERS: &str = "\

@@ -85,6 +85,8 @@ impl Sheet {
             .attributes
             .map(|names| names.into_iter().chain(data).collect());
         let sends_to = (!may.destinations.is_empty()).then(|| may.destinations.into());
+        // An admission plugin chooses no destinations.
+        let sends_to = sends_to.or((may.world == "admission").then_some(Value::Null));
         let as_configured = || json!("as configured");
         Self {
             kind: may.world,

@@ -38,7 +38,7 @@ pub(crate) struct TryArgs {
     #[arg(long, value_name = "EXPRESSION", requires = "topic", conflicts_with_all = ["plugin", "config"])]
     jq: Option<String>,
     /// File of events and expected results
-    #[arg(required_unless_present = "topic", conflicts_with_all = STORED_FLAGS)]
+    #[arg(required_unless_present_any = ["topic", "jq"], conflicts_with_all = STORED_FLAGS)]
     file: Option<PathBuf>,
     /// Overwrite the expected results in the file with the actual ones
     #[arg(long, requires = "file", conflicts_with = "topic")]

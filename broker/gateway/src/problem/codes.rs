@@ -246,8 +246,8 @@ pub const CODES: &[Code] = &[
         .fix("Send `Content-Type: application/json`, or the type that `detail` names."),
     code(422, "cannot_redrive", "The entries cannot be moved to that queue.")
         .fix("Set `to` to a queue of the same `kind`, other than the dead-letter queue itself."),
-    code(422, "conflicting_settings", "Two settings are mutually exclusive.")
-        .fix("`detail` names the two settings: choose one."),
+    code(422, "conflicting_settings", "Two settings exclude each other, or one requires another.")
+        .fix("`detail` names the settings."),
     code(422, "filters_too_expensive", "The filters of the subscriptions need more steps for an event than allowed.")
         .fix("Publish fewer values in the filtered fields, or use fewer filter conditions: exact values and prefixes are cheapest."),
     code(422, "idempotency_key_reused", "The `Idempotency-Key` was used with a different request.")
@@ -293,7 +293,7 @@ pub const CODES: &[Code] = &[
     code(422, "unknown_metric", "The series does not exist.")
         .fix("`GET /v1/series` lists the series; the broker's page `/docs/monitoring` explains them."),
     code(422, "wrong_world", "The plugin's world cannot be used here.")
-        .fix("`millrace plugin show NAME@VERSION` shows the world: topics use `admission`, and subscriptions use the others."),
+        .fix("`millrace plugin show NAME@VERSION` shows a plugin's world."),
     code(429, "account_full", "The account's queues and topics have reached its `stored_bytes` limit.")
         .fix("Consume or purge messages, reduce topic retention, or ask an operator to raise the limit: `millrace account update NUMBER --stored-bytes N`."),
     code(429, "overloaded", "The broker is overloaded.")

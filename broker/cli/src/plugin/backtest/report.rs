@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::choice::Subscription;
 use crate::output::{self, Output, Verbatim};
-use crate::response::{Versions, decode};
+use crate::response::{Versions, decode, version_name};
 
 /// Most groups of changes in a report, and most examples of a group.
 const GROUPS_MAX: usize = 100;
@@ -95,7 +95,7 @@ pub(in crate::plugin) fn show(out: Output, on: &Subscription, view: &Value) -> R
 fn summary(report: &Report) -> String {
     let mut said = format!(
         "{} compared with {} on {} (sequence {} to {}):\n{} same, {} changed, {} filtered out",
-        report.to,
+        version_name(&report.to),
         report.from.as_deref().unwrap_or("no plugin"),
         output::count(report.events, "event"),
         report.from_sequence,
