@@ -157,6 +157,8 @@ fn a_version_that_drifts_too_far_is_taken_back_by_itself() {
         let progress = ["plugin", "progress", "orders/route", "--deployment", &id];
         let (code, complaint) = ended(&broker, &progress);
         assert_eq!(code, Some(3), "{complaint}");
+        let (code, _) = ended(&broker, &progress[..3]);
+        assert_eq!(code, Some(3), "the rollback is not reported as a promotion");
         assert!(
             complaint.contains("events had different results"),
             "{complaint}"

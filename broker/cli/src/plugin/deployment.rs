@@ -209,8 +209,14 @@ impl DeployArgs {
 
 impl ProgressArgs {
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
-        let json = client.get(self.which.endpoint()).await?;
-        let status: Status = decode(&json)?;
+        let mut json = client.get(self.which.endpoint()).await?;
+        let mut status: Status = decode(&json)?;
+        // The broker ends a trial with a deployment of its own, which says nothing of the outcome.
+        if self.which.deployment.is_none() && json["by"] == "broker" && status.id > 1 {
+            let trial = self.which.endpoint_of(&(status.id - 1).to_string());
+            json = client.get(trial).await?;
+            status = decode(&json)?;
+        }
         if self.once {
             return out.line(&json, || status.line());
         }
