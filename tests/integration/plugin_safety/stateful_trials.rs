@@ -114,7 +114,7 @@ fn the_deployed_version_migrates_its_state(client: &Client) {
     let set = |items: Value| {
         client
             .post(&at("state"), &json!({"items": items}))
-            .expect(200)
+            .expect(200);
     };
     let migrate = || {
         let request = json!({"plugin": folding, "state": "migrate"});

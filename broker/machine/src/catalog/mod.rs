@@ -123,7 +123,7 @@ impl Changing<'_> {
                 cause,
                 among,
                 expect,
-            } => self.put_topic(name, (config, cause), &among, expect),
+            } => self.put_topic(&name, (config, cause), &among, expect),
             C::DeleteTopic {
                 name,
                 cascade,

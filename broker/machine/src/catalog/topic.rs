@@ -20,12 +20,12 @@ use crate::keys;
 impl Changing<'_> {
     pub(super) fn put_topic(
         &mut self,
-        name: Name,
+        name: &Name,
         (config, cause): (TopicConfig, Cause),
         among: &[GroupId],
         expect: Expect,
     ) -> Changed {
-        let before = self.catalog.topics.get(&name).cloned();
+        let before = self.catalog.topics.get(name).cloned();
         let present = before.as_ref().map(|route| &route.topic);
         check(expect, present.map(|topic| topic.settings.version))?;
         if let Some(topic) = present
@@ -46,8 +46,8 @@ impl Changing<'_> {
         let (id, group) = match present {
             Some(topic) => (topic.id, topic.group),
             None => {
-                let group = place(self.catalog, &name, among).unwrap_or(GroupId::DATA);
-                (self.new_topic(&name)?, group)
+                let group = place(self.catalog, name, among).unwrap_or(GroupId::DATA);
+                (self.new_topic(name)?, group)
             }
         };
         let kept = present.map_or_else(Retention::default, |it| it.settings.config.retention());

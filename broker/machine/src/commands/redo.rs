@@ -224,7 +224,7 @@ impl Machine<dyn Tables> {
             .as_ref()
             .and_then(|it| it.config_digest.as_ref());
         let plugin = digest.map_or_else(|| plugin.clone(), |digest| format!("{plugin}#{digest}"));
-        let decisions = Some(corrected.decisions(plugin, sent));
+        let decisions = Some(corrected.decisions(plugin, &sent));
         Ok(Ok(Done { decisions, is_left }))
     }
 

@@ -135,8 +135,8 @@ impl CatalogApi<'_> {
             present.all(|own| (&own.name, &own.version) != (&stage.name, &stage.version))
         };
         let stages = wanted.pipeline.iter().zip(&each);
-        let new = stages.filter_map(|(stage, own)| is_new(stage).then(|| own.clone()));
-        let new = new.reduce(Permissions::union);
+        let new = stages.filter(|(stage, _)| is_new(stage));
+        let new = new.map(|(_, own)| own.clone()).reduce(Permissions::union);
         let all = each.into_iter().reduce(Permissions::union);
         let Some(new) = new else {
             return Ok(all);

@@ -127,7 +127,7 @@ impl Correction<'_> {
 
     /// The decisions that the topic keeps for the event from now on. `sent` has the deliveries that
     /// were missing.
-    pub(super) fn decisions(&self, plugin: String, sent: Decisions) -> Decisions {
+    pub(super) fn decisions(&self, plugin: String, sent: &Decisions) -> Decisions {
         let missing = self.difference.missing.iter().zip(&sent.entries);
         let missing = missing.map(|(at, (_, sequence))| Message {
             sequence: *sequence,
@@ -149,7 +149,7 @@ impl Correction<'_> {
             parked: Vec::new(),
             redone_by: Some(plugin),
             times: self.made.times.clone(),
-            ..sent
+            revision: sent.revision,
         }
     }
 
