@@ -275,13 +275,17 @@ fn a_first_use_through_one_node_admits_events_through_all() {
     let config = json!({"attributes": {"subject": "/order"}});
     let plugin = json!({"name": "attribute-filler", "version": "1.0.0", "config": config});
     let admitted = json!({"admission": {"plugin": plugin}});
-    let created = patient(&cluster.url(2)).put("/v1/topics/t", &admitted);
+    // Compiling can cause an election on a busy machine, which this client waits for.
+    let created = cluster.client(2).put("/v1/topics/t", &admitted);
     created.expect(201);
-    for url in cluster.urls() {
-        assert_eq!(stored(&Client::new(&url)), ["attribute-filler"]);
-        // The command waits for a node that is still compiling.
-        let refused = commands::millrace_at(&url, &["publish", "t", "{}"]);
-        let errors = String::from_utf8_lossy(&refused.stderr);
+    for node in cluster.numbers() {
+        assert_eq!(stored(&cluster.client(node)), ["attribute-filler"]);
+        // The command waits for a node that is still compiling, but not for an election.
+        let errors = cluster.wait("a leader", |cluster| {
+            let refused = commands::millrace_at(&cluster.url(node), &["publish", "t", "{}"]);
+            let errors = String::from_utf8_lossy(&refused.stderr).into_owned();
+            (!errors.contains("no_quorum")).then_some(errors)
+        });
         assert!(errors.contains("missing_value"), "{errors}");
     }
 }
