@@ -223,7 +223,7 @@ fn a_backtest_uses_the_time_of_each_event(client: &Client) {
         let changed = finished(client, &redo)["changed"].take();
         (task["report"]["redo"]["changed"].take(), changed)
     };
-    // A publish runs its plugins just before the time that is stored, so this redo may change events.
+    // Plugins run just before the stored time of a publish, so this redo may change events.
     let (predicted, changed) = predicted_and_changed();
     assert_eq!(predicted, changed);
     assert_eq!(predicted_and_changed(), (json!(0), json!(0)));

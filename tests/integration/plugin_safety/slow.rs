@@ -1,4 +1,4 @@
-//! A slow or throttled plugin slows only its own subscription, which says why.
+//! A slow or throttled plugin delays only its own subscription, whose cursor reports the cause.
 
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};

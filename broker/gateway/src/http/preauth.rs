@@ -93,7 +93,7 @@ impl PreAuthLimits {
         self.penalties.try_acquire().ok()
     }
 
-    /// The turn to read away the body of an unauthenticated client.
+    /// Waits for a permit to drain the body of an unauthenticated request.
     pub(crate) async fn body(&self) -> Option<SemaphorePermit<'_>> {
         self.bodies.acquire().await.ok()
     }
