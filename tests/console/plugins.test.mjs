@@ -71,6 +71,11 @@ test('a first pipeline is compared, deployed as a canary, promoted and rolled ba
   await shows('slim → nowhere')
   await page.getByLabel('10 % canary').check()
   await button('Start canary').click()
+  await button('Promote to all events').waitFor()
+  // The editor below is requested before the list of subscriptions shows the promotion.
+  let release
+  const released = new Promise((resolve) => (release = resolve))
+  await page.route(/\/subscriptions\?/, (route) => released.then(() => route.continue()))
   await button('Promote to all events').click()
   await shows('The canary now handles all events')
   const { plugins } = await ask('GET', SUBSCRIPTION)
@@ -80,6 +85,8 @@ test('a first pipeline is compared, deployed as a canary, promoted and rolled ba
   )
 
   await go('topics/orders?subscription=slim')
+  await button('New subscription').waitFor()
+  release()
   await shows('["id","note"]', preview())
   await button('Save').click()
   await page.getByRole('dialog').waitFor({ state: 'detached' })

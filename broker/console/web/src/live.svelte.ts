@@ -34,6 +34,13 @@ export class Live<T> {
   problem = $state.raw<Problem>()
   /** When `data` came. */
   at = $state(0)
+  /** The value of `session.changes` when `data` was requested. */
+  changes = $state(0)
+
+  /** Whether `data` may lack a change that this console has made. */
+  get isStale(): boolean {
+    return this.changes !== session.changes
+  }
 }
 
 /**
@@ -44,10 +51,12 @@ export class Live<T> {
 export function live<T>(load: (signal: AbortSignal) => Promise<T>, every = OFTEN): Live<T> {
   const it = new Live<T>()
   $effect(() => {
-    void session.changes
+    const { changes } = session
     if (session.isRefused) return
+    // A paused page still shows the result of the user's own change.
+    const isResting =
+      attention.isHidden || (attention.isPaused && untrack(() => it.at > 0 && !it.isStale))
     // What is asked for once stays as it is when somebody looks away and back.
-    const isResting = attention.isHidden || (attention.isPaused && untrack(() => it.at) > 0)
     if (every < ONCE && isResting) return
     const ended = new AbortController()
     let timer = 0
@@ -60,6 +69,8 @@ export function live<T>(load: (signal: AbortSignal) => Promise<T>, every = OFTEN
         it.data = data
         it.problem = undefined
         it.at = Date.now()
+        it.changes = changes
+        if (attention.isPaused) return
         rest = every
       } catch (problem) {
         if (ended.signal.aborted) return

@@ -110,7 +110,11 @@
       {:else if tab === 'log'}
         <Log plugin={name} version={version.version} />
       {:else if own}
-        <Deployments targets={own} chosen={{ name, version: version.version }} />
+        <Deployments
+          targets={own}
+          isStale={feeds.isStale}
+          chosen={{ name, version: version.version }}
+        />
       {/if}
     {/key}
     {#if asked === 'delete'}

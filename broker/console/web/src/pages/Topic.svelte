@@ -76,6 +76,7 @@
       <State of={subscriptions} height={200}>
         {#snippet children(items)}
           <Deployments
+            isStale={subscriptions.isStale || shown.isStale}
             targets={[
               ...items.map((one) => ofSubscription({ ...one, topic: name })),
               ofAdmission(topic),
@@ -139,7 +140,11 @@
         />
       </div>
       <State of={subscriptions} height={200}>
-        {#snippet children(items)}<Subscriptions topic={name} {items} />{/snippet}
+        {#snippet children(items)}<Subscriptions
+            topic={name}
+            {items}
+            isStale={subscriptions.isStale}
+          />{/snippet}
       </State>
     {/if}
   {/snippet}

@@ -15,11 +15,13 @@
 
   interface Props {
     targets: Target[]
+    /** Whether `targets` is being reloaded: an action on it would send an outdated version. */
+    isStale: boolean
     /** The plugin version that is looked at: the first choice for a deployment. */
     chosen?: { name: string; version: string }
   }
 
-  let { targets, chosen }: Props = $props()
+  let { targets, isStale, chosen }: Props = $props()
 
   const text = $derived(language.text.plugins)
   const deed = new Deed()
@@ -66,15 +68,27 @@
         </h2>
         <div class="row wrap">
           {#if one.canary?.migrates}
-            <button class="button" onclick={() => end(one, 'rollback')}>{text.endMigration}</button>
+            <button disabled={isStale} class="button" onclick={() => end(one, 'rollback')}>
+              {text.endMigration}
+            </button>
           {:else if one.canary}
-            <button class="button" onclick={() => end(one, 'rollback')}>{text.endCanary}</button>
-            <button class="button main" onclick={() => end(one, 'promote')}>{text.promote}</button>
+            <button disabled={isStale} class="button" onclick={() => end(one, 'rollback')}>
+              {text.endCanary}
+            </button>
+            <button disabled={isStale} class="button main" onclick={() => end(one, 'promote')}>
+              {text.promote}
+            </button>
           {:else}
-            {#if one.subscription}<button class="button" onclick={() => (redone = one)}>
+            {#if one.subscription}<button
+                disabled={isStale}
+                class="button"
+                onclick={() => (redone = one)}
+              >
                 {text.redo}
               </button>{/if}
-            <button class="button" onclick={() => (deployed = one)}>{text.deploy}</button>
+            <button disabled={isStale} class="button" onclick={() => (deployed = one)}>
+              {text.deploy}
+            </button>
           {/if}
         </div>
       </div>

@@ -9,7 +9,8 @@
   import Parked from './Parked.svelte'
   import Progress from './Progress.svelte'
 
-  let { topic, items }: { topic: string; items: Subscription[] } = $props()
+  let { topic, items, isStale }: { topic: string; items: Subscription[]; isStale: boolean } =
+    $props()
 
   const text = $derived(language.text.topics)
   let isNew = $state(false)
@@ -17,6 +18,11 @@
   const chosen = $derived(items.find((one) => one.name === router.now.query.get('subscription')))
   const parked = $derived(items.find((one) => one.name === router.now.query.get('parked')))
   const followed = $derived(items.find((one) => one.name === router.now.query.get('progress')))
+  // The form copies its subscription once, so it opens only on a current list, and then stays open.
+  let edited = $state<string>()
+  $effect(() => {
+    if (!chosen || !isStale) edited = chosen?.name
+  })
   const close = () => {
     isNew = false
     router.set({ subscription: '', parked: '', progress: '' })
@@ -92,7 +98,7 @@
 
 {#if isNew}
   <EditSubscription {topic} onclose={close} />
-{:else if chosen}
+{:else if chosen && chosen.name === edited}
   <EditSubscription {topic} subscription={chosen} onclose={close} />
 {:else if parked}
   <Parked {topic} subscription={parked} onclose={close} />
