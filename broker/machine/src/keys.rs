@@ -51,6 +51,7 @@
 //! L sequence                 a record of a change (JSON)
 //! D queue                    the last redrives of a queue
 //! V                          the cluster's format version
+//! V l                        the cluster's layout (JSON)
 //! X subscription             how far a subscription is that runs over the events of its topic
 //! Y space key                a value that a plugin remembers
 //! Z space expires key        a value that expires then
@@ -127,6 +128,9 @@ pub(crate) const ARRIVING: &[u8] = &[COMPONENT];
 
 /// The format version of the cluster, in group 0 only. Without this row it is the first version.
 pub(crate) const VERSION: &[u8] = b"V";
+
+/// The row of the cluster's layout.
+pub(crate) const LAYOUT: &[u8] = b"Vl";
 
 /// The range of all rows of one kind.
 pub(crate) fn all(tag: u8) -> ([u8; 1], [u8; 1]) {

@@ -42,6 +42,7 @@ mod state;
 mod sweep;
 mod topics;
 
+pub use catalog::layout::forget_layout;
 pub use commands::{Departure, Portion};
 pub use machine::{Applied, Machine};
 pub use memory::MemoryTables;

@@ -143,6 +143,7 @@ impl Machine<dyn Tables> {
     pub fn apply(&mut self, index: u64, body: &[u8]) -> Result<Applied, Fault> {
         let (batch, start) = Batch::decode(body)?;
         let (before, format) = (self.state.clone(), self.format);
+        let layout = self.catalog.layout_version();
         self.state.at = self.state.at.max(batch.at);
         let places: Vec<_> = batch.payloads(index, start).collect();
         let mut places = &places[..];
@@ -162,8 +163,9 @@ impl Machine<dyn Tables> {
             receivable,
             topics,
             catalog_changed: self.group == GroupId::CATALOG
-                && (self.state.revision, self.state.alarms, self.format)
-                    != (before.revision, before.alarms, format),
+                && (self.catalog.layout_version() != layout
+                    || (self.state.revision, self.state.alarms, self.format)
+                        != (before.revision, before.alarms, format)),
         })
     }
 

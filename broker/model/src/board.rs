@@ -15,7 +15,9 @@ use crate::metric::{Figures, Object};
 use crate::with_figures;
 
 /// A thing that has figures.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 pub enum Thing {
     /// A queue, with [`crate::metric::QueueFigures`].
     Queue(QueueId),
@@ -85,23 +87,27 @@ impl Board {
 
     /// Looks at the figures of every thing, in order.
     pub fn each(&self, mut look: impl FnMut(Thing, &[u64])) {
-        let (mut from, mut values) = (Bound::Unbounded, Vec::new());
-        loop {
-            // Some at a time: whoever looks may take long, and new queues must not wait.
-            let some: Vec<_> = (self.lock().range((from, Bound::Unbounded)))
-                .take(SOME)
-                .map(|(thing, cells)| (*thing, Arc::clone(cells)))
-                .collect();
-            let Some((last, _)) = some.last() else {
-                return;
-            };
-            from = Bound::Excluded(*last);
-            for (thing, cells) in some {
-                values.clear();
-                values.extend(read(thing, &cells));
-                look(thing, &values);
-            }
+        let mut after = None;
+        while let Some(last) = self.page(after, &mut look) {
+            after = Some(last);
         }
+    }
+
+    /// Visits the next resources behind `after`, and returns the last one; `None` at the end.
+    pub fn page(&self, after: Option<Thing>, mut look: impl FnMut(Thing, &[u64])) -> Option<Thing> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        // Copied, because the visitor may be slow and new queues must not wait for the lock.
+        let some: Vec<_> = (self.lock().range((from, Bound::Unbounded)))
+            .take(SOME)
+            .map(|(thing, cells)| (*thing, Arc::clone(cells)))
+            .collect();
+        let mut values = Vec::new();
+        for (thing, cells) in &some {
+            values.clear();
+            values.extend(read(*thing, cells));
+            look(*thing, &values);
+        }
+        some.last().map(|(last, _)| *last)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Thing, Cells>> {
@@ -137,13 +143,22 @@ impl BoardWriter {
     /// Writes the figures of a thing; `None` when the thing is gone.
     pub fn write<F: Figures>(&mut self, thing: Thing, figures: Option<&F>) {
         let Some(figures) = figures else {
-            self.known.remove(&thing);
-            self.board.lock().remove(&thing);
-            return;
+            return self.remove(thing);
         };
         let mut values = [0; VALUES_MAX];
         let values = &mut values[..F::COUNT];
         figures.write(values);
+        self.write_values(thing, values);
+    }
+
+    /// Removes a resource from the board.
+    pub fn remove(&mut self, thing: Thing) {
+        self.known.remove(&thing);
+        self.board.lock().remove(&thing);
+    }
+
+    /// Writes the [`Thing::count`] values of a resource, as [`Board::get`] returns them.
+    pub fn write_values(&mut self, thing: Thing, values: &[u64]) {
         if let Some(cells) = self.known.get(&thing) {
             for (cell, value) in cells.iter().zip(values) {
                 cell.store(*value, Ordering::Relaxed);

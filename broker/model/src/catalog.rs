@@ -350,6 +350,8 @@ pub struct Catalog {
     pub whole: Option<Whole>,
     /// Which groups they are placed in.
     pub placement: Placement,
+    /// Which nodes hold the groups. Not part of an account's view.
+    pub layout: Arc<crate::layout::Layout>,
     /// Which queues and topics others refer to.
     pub uses: Uses,
     /// How much each account has.

@@ -482,6 +482,8 @@ pub enum CatalogCommand {
         /// The deletion.
         command: Box<CatalogCommand>,
     },
+    /// Replaces the layout, if its version is one more than the stored one.
+    SetLayout(crate::layout::Layout),
 }
 
 /// Deletes entries of a queue.

@@ -28,6 +28,7 @@ pub mod id;
 pub mod job;
 pub mod kind;
 pub mod labels;
+pub mod layout;
 pub mod letter;
 pub mod limit;
 pub mod memory;

@@ -403,9 +403,18 @@ pub const DEPLOYMENT_REASON_BYTES_MAX: usize = 1_024;
 /// them can be explained.
 pub const FORMER_SUBSCRIPTIONS_MAX: u64 = 1_000;
 
-/// Most data groups of one broker. Each has batches and elections of its own, and more than one for
-/// two cores lose throughput: 16 serve machines of 32 cores.
-pub const DATA_GROUPS_MAX: u32 = 16;
+/// Most data groups of one cluster. Each has its own batches and elections, so a node should lead
+/// no more than one per two cores.
+pub const DATA_GROUPS_MAX: u32 = 32;
+
+/// Steps of the placement controller that the catalog keeps.
+pub const PLACEMENT_HISTORY_MAX: usize = 100;
+
+/// The allowed times after which a silent node counts as dead, in seconds: up to a week.
+pub const DEAD_AFTER_SECONDS: std::ops::RangeInclusive<u32> = 10..=604_800;
+
+/// Longest name of a zone, in bytes.
+pub const ZONE_BYTES_MAX: usize = 63;
 
 /// Deliveries that may wait to be carried to one other group. Beyond it a publish is refused with
 /// status 429. An event is taken in whole, so one event of many deliveries may go past the limit.

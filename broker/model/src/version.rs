@@ -103,6 +103,8 @@ pub enum Feature {
     MixedTrials,
     /// A topic has a history of its admission plugins, and can have one on trial.
     AdmissionDeployments,
+    /// The catalog has a layout: nodes join by themselves, and hold only some of the groups.
+    Layout,
 }
 
 impl Feature {
@@ -137,6 +139,7 @@ impl Feature {
             | Self::Pipelines
             | Self::EmptyPipelines
             | Self::MixedTrials
+            | Self::Layout
             | Self::BoundedRewind => FormatVersion(2),
         }
     }

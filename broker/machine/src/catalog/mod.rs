@@ -6,6 +6,7 @@ mod audit;
 mod component;
 mod cursor;
 mod deployment;
+pub(crate) mod layout;
 mod moving;
 mod named;
 mod news;
@@ -74,6 +75,10 @@ type Changed = Result<Outcome, Refusal>;
 impl CatalogState {
     pub(crate) fn current(&self) -> Arc<Catalog> {
         self.catalog.clone()
+    }
+
+    pub(crate) fn layout_version(&self) -> u64 {
+        self.catalog.layout.version
     }
 
     /// Applies one change.
@@ -157,6 +162,7 @@ impl Changing<'_> {
             C::Forget { upto } => return self.forget(upto).map(Ok),
             C::RaiseVersion { to } => return self.raise_version(to).map(Ok),
             C::StartAtVersion { to } => return self.start_at_version(to).map(Ok),
+            C::SetLayout(layout) => self.set_layout(layout),
             C::MoveQueue { name, to } => self.move_queue(&name, to),
             C::Leave { revision } => Ok(self.leave(revision)),
             C::EndMove { revision } => Ok(self.end_move(revision)),

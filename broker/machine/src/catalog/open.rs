@@ -56,6 +56,7 @@ impl CatalogState {
             accounts,
             collaborators: named::open(tables)?,
             whole: None,
+            layout: Arc::new(super::layout::open(tables)?),
             former: former(tables)?,
         };
         Ok(Self {

@@ -139,6 +139,13 @@ impl Machine<dyn Tables> {
         self.inboxes.get(source).map_or(0, |inbox| inbox.last)
     }
 
+    /// The last sequence that was accepted from each other group.
+    pub fn inboxes(&self) -> impl Iterator<Item = (GroupId, u64)> {
+        self.inboxes
+            .iter()
+            .map(|(source, inbox)| (source, inbox.last))
+    }
+
     /// How much was carried here from each other group and found no place any more.
     pub fn dropped(&self) -> impl Iterator<Item = (GroupId, u64)> {
         let boxes = self.inboxes.iter();

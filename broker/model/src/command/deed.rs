@@ -55,6 +55,7 @@ impl CatalogCommand {
             | C::PutPart { .. }
             | C::RaiseVersion { .. }
             | C::StartAtVersion { .. }
+            | C::SetLayout(_)
             | C::NoteAlarm(_)
             | C::EndTelling { .. }
             | C::Leave { .. }

@@ -344,6 +344,7 @@ impl Names for CatalogCommand {
             C::Forget { .. }
             | C::RaiseVersion { .. }
             | C::StartAtVersion { .. }
+            | C::SetLayout(_)
             | C::Leave { .. }
             | C::EndMove { .. }
             | C::NoteAlarm(_)

@@ -171,9 +171,9 @@ fn data_groups_are_bounded() {
             .ok(),
         Some(Some(16))
     );
-    for wrong in ["groups = 0\n", "groups = 17\n"] {
+    for wrong in ["groups = 0\n", "groups = 33\n"] {
         let error = Config::load(&args(&file(wrong))).expect_err("out of range");
-        assert!(error.to_string().contains("1 to 16"), "{error}");
+        assert!(error.to_string().contains("1 to 32"), "{error}");
     }
 }
 
