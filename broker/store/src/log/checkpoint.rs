@@ -47,6 +47,12 @@ impl GroupPoint {
         }
     }
 
+    /// Applies a reset in segment `at`. Its cut hides the old entries of earlier segments.
+    pub(crate) fn reset(&mut self, at: SegmentId) {
+        *self = Self::default();
+        self.truncate(None, at);
+    }
+
     /// Forgets the cuts that no segment in `live` needs any more.
     fn forget_cuts(&mut self, live: &BTreeSet<SegmentId>) {
         let mut from = SegmentId(0);

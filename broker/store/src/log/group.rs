@@ -129,6 +129,20 @@ impl GroupLog {
         Ok(())
     }
 
+    /// Deletes the group's entries, vote and positions, and releases its segments. Empty the
+    /// group's tables first, and write nothing more before `done` is called.
+    ///
+    /// # Errors
+    /// `Poisoned`, `Closed`.
+    pub fn reset(&self, done: Done) -> Result<(), Arc<LogError>> {
+        let mut state = self.lock_writable()?;
+        let freed = state.groups.entry(self.group).or_default().reset();
+        state.freed(freed);
+        state.submit(self.group, Action::Reset, 0, Some(done));
+        self.shared.work.notify_all();
+        Ok(())
+    }
+
     /// Stores the group's vote (1 byte to 4 KiB) and tells `done` when it is durable.
     ///
     /// # Errors

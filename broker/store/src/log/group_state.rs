@@ -104,6 +104,21 @@ impl GroupState {
         self.cache.truncate_after(None)
     }
 
+    /// Forgets the entries, the vote and all positions. Returns the bytes freed in the cache.
+    pub(crate) fn reset(&mut self) -> usize {
+        (self.vote, self.committed, self.purged) = (None, None, None);
+        self.committed_is_new = false;
+        self.waiters.clear();
+        self.truncate(None)
+    }
+
+    /// Releases all segments, once a reset is durable.
+    pub(crate) fn release(&mut self) {
+        self.index = Index::default();
+        self.pins = Pins::default();
+        self.purged_durably = None;
+    }
+
     /// Operations up to `op` are synced.
     pub(crate) fn settle(&mut self, op: u64) {
         while self.pending.front().is_some_and(|pending| pending.op <= op) {

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use millrace_model::layout::Disk;
 use millrace_model::{Fault, GroupId};
 
 use crate::disk;
@@ -110,13 +111,23 @@ impl Log {
     /// # Errors
     /// The disk cannot be asked.
     pub fn disk_used(&self) -> Result<u64, Fault> {
+        let Disk { size, free } = self.disk()?;
+        let used = u128::from(size.saturating_sub(free)) * 1_000_000 / u128::from(size.max(1));
+        Ok(u64::try_from(used).expect("a share of a million"))
+    }
+
+    /// The size and free space of the log's disk. Prepared segments count as free.
+    ///
+    /// # Errors
+    /// The disk cannot be queried.
+    pub fn disk(&self) -> Result<Disk, Fault> {
         let stat = disk::statvfs(&self.shared.dir);
         let stat = stat.map_err(|error| Fault::new("check free space for the log", error))?;
-        let size = u128::from(stat.f_blocks) * u128::from(stat.f_frsize);
-        let free = u128::from(stat.f_bavail) * u128::from(stat.f_frsize)
-            + u128::from(self.space().free_bytes);
-        let used = size.saturating_sub(free) * 1_000_000 / size.max(1);
-        Ok(u64::try_from(used).expect("a share of a million"))
+        let free = stat.f_bavail.saturating_mul(stat.f_frsize);
+        Ok(Disk {
+            size: stat.f_blocks.saturating_mul(stat.f_frsize),
+            free: free.saturating_add(self.space().free_bytes),
+        })
     }
 
     /// Bytes that the disk lacks until the log can grow for a while without refusing anything.
@@ -124,14 +135,11 @@ impl Log {
     /// # Errors
     /// The disk cannot be asked.
     pub fn lacking_bytes(&self) -> Result<u64, Fault> {
-        let stat = disk::statvfs(&self.shared.dir);
-        let stat = stat.map_err(|error| Fault::new("check free space for the log", error))?;
+        let Disk { size, free } = self.disk()?;
         let options = &self.shared.options;
         let least =
             options.disk_reserve_bytes + SEGMENTS_COMFORTABLE * u64::from(options.segment_bytes);
-        let size = stat.f_blocks.saturating_mul(stat.f_frsize);
         let comfortable = (size / 8).min(COMFORTABLE_BYTES_MAX).max(least);
-        let free = stat.f_bavail.saturating_mul(stat.f_frsize) + self.space().free_bytes;
         Ok(comfortable.saturating_sub(free))
     }
 

@@ -24,6 +24,7 @@ pub(crate) enum Action {
     /// What is the last entry afterwards.
     Truncate(Option<LogId>),
     Purge(LogId),
+    Reset,
 }
 
 /// The change in memory that a record makes once it is synced. Changes are made in the order of the
@@ -32,6 +33,7 @@ pub(crate) enum Effect {
     Entry(GroupId, super::index::Place),
     Truncate(GroupId, Option<LogId>),
     Purge(GroupId, LogId),
+    Reset(GroupId),
     /// The operation is complete.
     Finish {
         number: u64,

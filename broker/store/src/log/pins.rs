@@ -66,6 +66,11 @@ impl Pins {
         segments.iter().filter_map(last).max()
     }
 
+    /// No entry of the group counts in the segments before `segment`.
+    pub(crate) fn forget_before(&mut self, segment: SegmentId) {
+        self.last_index = self.last_index.split_off(&segment);
+    }
+
     /// `segment` is given back.
     pub(crate) fn forget(&mut self, segment: SegmentId) {
         self.last_index.remove(&segment);

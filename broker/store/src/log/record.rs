@@ -37,11 +37,13 @@ pub(crate) enum Kind {
     Checkpoint = 7,
     /// The last record of a full segment.
     End = 8,
+    /// The group is empty again: no entries, no vote, no positions. Since format 2.
+    Reset = 9,
 }
 
 impl Kind {
     fn of(byte: u8) -> Option<Self> {
-        const ALL: [Kind; 8] = [
+        const ALL: [Kind; 9] = [
             Kind::Entry,
             Kind::Vote,
             Kind::Truncate,
@@ -50,6 +52,7 @@ impl Kind {
             Kind::Seal,
             Kind::Checkpoint,
             Kind::End,
+            Kind::Reset,
         ];
         ALL.into_iter().find(|kind| *kind as u8 == byte)
     }

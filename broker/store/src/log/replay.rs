@@ -77,6 +77,10 @@ impl Replay {
                 group.index.truncate_after(last.map(|last| last.index));
             }
             Kind::Purge => point.purge(header.id),
+            Kind::Reset => {
+                point.reset(file.id);
+                group.release();
+            }
             Kind::Committed => point.committed = header.optional_id(),
             Kind::Seal | Kind::End | Kind::Checkpoint => {}
         }
@@ -96,9 +100,12 @@ impl Replay {
             return Err(Damage::new(&file.path, found.offset.into(), reason).into());
         }
         for (id, point) in &written.groups {
-            let index = &mut self.groups.entry(*id).or_default().index;
+            let group = self.groups.entry(*id).or_default();
             for cut in &point.cuts {
-                index.cut(cut.before, cut.last);
+                group.index.cut(cut.before, cut.last);
+                if cut.last.is_none() {
+                    group.pins.forget_before(cut.before);
+                }
             }
         }
         self.stream = written;

@@ -343,6 +343,10 @@ impl State {
                 group.purged_durably = Some(upto);
                 self.look_for_recyclable();
             }
+            Effect::Reset(group) => {
+                self.groups.entry(group).or_default().release();
+                self.look_for_recyclable();
+            }
             Effect::Finish {
                 number,
                 group,

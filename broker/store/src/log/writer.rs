@@ -175,6 +175,12 @@ impl Writer {
                 self.at.stream.groups.entry(group).or_default().purge(upto);
                 self.effects.push(Effect::Purge(group, upto));
             }
+            Action::Reset => {
+                self.put(Header::bare(Kind::Reset, group, None), None)?;
+                let at = self.at.tail.file.id;
+                self.at.stream.groups.entry(group).or_default().reset(at);
+                self.effects.push(Effect::Reset(group));
+            }
         }
         Ok(())
     }

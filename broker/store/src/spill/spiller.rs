@@ -65,6 +65,11 @@ impl Spiller {
         Arc::clone(&self.counted)
     }
 
+    /// Adds a group whose tables were opened later.
+    pub fn add(&mut self, group: TableHandle) {
+        self.groups.push(group);
+    }
+
     /// Looks whether segments are to be emptied and empties some. Nearly free when there are none;
     /// else it reads every row, and takes seconds: call it where blocking is fine, and not without
     /// a pause. How many segments were emptied.

@@ -192,3 +192,49 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_reset_group_stays_empty_and_pins_nothing() {
+    for recycles_record in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let log = reopen(dir.path());
+        let [other, group] = GROUPS.map(|id| log.group(id));
+        extend(&other, 1, 1, 100);
+        extend(&group, 5, 9, 100);
+        vote(&group, b"old");
+        group.purge(id(5, 4)).unwrap();
+        group.save_committed(Some(id(5, 9)));
+        let shared = group.segment_of(9).unwrap();
+        rotate(&log, other.id());
+        let record = log.segments().last().unwrap().id;
+        let (done, durable) = waiter();
+        group.reset(done).unwrap();
+        durable.recv().unwrap().unwrap();
+        assert_eq!(log.segments()[0].needed_by, 1);
+        if recycles_record {
+            rotate(&log, other.id());
+            forget(&log, other.id(), &live(&[shared]));
+            settle(&log);
+            assert!(log.segments().iter().all(|it| it.id != record));
+        }
+        drop(log);
+
+        let log = reopen(dir.path());
+        let group = log.group(GROUPS[1]);
+        assert_eq!(
+            [group.last(), group.purged(), group.read_committed()],
+            [None; 3]
+        );
+        assert_eq!((group.read_vote(), group.segment_of(9)), (None, None));
+        assert_eq!(
+            (log.segments()[0].id, log.segments()[0].needed_by),
+            (shared, 1)
+        );
+        extend(&group, 2, 3, 100);
+        drop(log);
+
+        let entries = all(&reopen(dir.path()).group(GROUPS[1]));
+        let ids: Vec<_> = entries.iter().map(|it| (it.term, it.index)).collect();
+        assert_eq!(ids, [(2, 1), (2, 2), (2, 3)]);
+    }
+}
