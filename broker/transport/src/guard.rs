@@ -23,7 +23,8 @@ pub type Handshake<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 
 
 /// Encrypts connections between nodes, and knows who is at the other end.
 pub trait Guard: fmt::Debug + Send + Sync + 'static {
-    /// Encrypts a connection that this node has made, if node `to` is at the other end.
+    /// Encrypts a connection that this node has made, if node `to` is at the other end. With 0, any
+    /// node of the cluster may be there.
     fn connect(&self, to: u64, stream: TcpStream) -> Handshake<'_, Secured>;
 
     /// Encrypts a connection that another node has made, and tells as which nodes that one may

@@ -1,6 +1,8 @@
 //! TLS between the nodes of a cluster: both sides have a certificate of the cluster's authority,
 //! and a node's certificate has its number.
 
+mod any_node;
+
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
@@ -30,6 +32,17 @@ pub struct PeerFiles {
     pub authority: PathBuf,
 }
 
+impl PeerFiles {
+    /// The node numbers in the certificate.
+    ///
+    /// # Errors
+    /// A message that names the unusable file.
+    pub fn nodes(&self) -> Result<Vec<u64>, String> {
+        let (chain, _) = certificate::identity(&self.certificate, &self.key)?;
+        Ok(certificate::nodes(&chain[0]))
+    }
+}
+
 /// Encrypts the connections of one node to the others.
 pub struct PeerTls {
     node: u64,
@@ -40,6 +53,8 @@ pub struct PeerTls {
 /// The files as they were read last.
 struct Used {
     client: Arc<ClientConfig>,
+    /// Like `client`, but accepts every node of the cluster.
+    any_node: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
     expires: Option<u64>,
 }
@@ -54,7 +69,8 @@ impl PeerTls {
         Ok(Self { node, files, used })
     }
 
-    /// Does the TLS handshake with node `to`, to which this node has connected.
+    /// Does the TLS handshake with node `to`, to which this node has connected. With 0, every node
+    /// of the cluster is accepted.
     ///
     /// # Errors
     /// [`PeerTls::distrust`] tells whether the other side is not that node. It may refuse this node
@@ -65,7 +81,12 @@ impl PeerTls {
         stream: TcpStream,
     ) -> io::Result<impl AsyncRead + AsyncWrite + fmt::Debug + Send + Unpin + 'static> {
         let name = ServerName::try_from(certificate::node_name(to)).map_err(io::Error::other)?;
-        let config = Arc::clone(&self.used().client);
+        let used = self.used();
+        let config = Arc::clone(if to == 0 {
+            &used.any_node
+        } else {
+            &used.client
+        });
         TlsConnector::from(config).connect(name, stream).await
     }
 
@@ -184,6 +205,7 @@ fn read(node: u64, files: &PeerFiles) -> Result<Used, String> {
         .with_client_cert_verifier(nodes)
         .with_single_cert(chain.clone(), key.clone_key())
         .map_err(wrong)?;
+    let verifier = any_node::verifier(Arc::clone(&roots), Arc::clone(&provider))?;
     let mut client = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
         .map_err(wrong)?
@@ -193,7 +215,10 @@ fn read(node: u64, files: &PeerFiles) -> Result<Used, String> {
     // Each connection shows certificates anew, so that those that were replaced count no longer.
     server.send_tls13_tickets = 0;
     client.resumption = Resumption::disabled();
+    let mut any_node = client.clone();
+    any_node.dangerous().set_certificate_verifier(verifier);
     Ok(Used {
+        any_node: Arc::new(any_node),
         client: Arc::new(client),
         server: Arc::new(server),
         expires: certificate::expires(&chain),

@@ -6,6 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
+use aws_lc_rs::hmac;
 
 use crate::files::follow;
 use crate::text;
@@ -69,6 +70,20 @@ impl Tokens {
         let own = digest(&SHA256, token);
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         current.find(&own)
+    }
+
+    /// Signs a challenge with each token. Two nodes share a token if they get a common signature.
+    #[must_use]
+    pub fn sign(&self, challenge: &[u8]) -> Vec<[u8; 32]> {
+        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        let sign = |(_, token): &(u64, Digest)| {
+            let tag = hmac::sign(
+                &hmac::Key::new(hmac::HMAC_SHA256, token.as_ref()),
+                challenge,
+            );
+            tag.as_ref().try_into().expect("SHA-256 has 32 bytes")
+        };
+        current.digests.iter().map(sign).collect()
     }
 
     /// Reads the file again whenever it changes. An invalid file changes nothing. `told` gets the
