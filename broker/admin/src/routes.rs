@@ -29,6 +29,7 @@ use crate::api::catalog::subscription::{self, SubscriptionView};
 use crate::api::cluster::backup;
 use crate::api::cluster::members::{self, AddBody, Cluster, TransferBody};
 use crate::api::cluster::moving::{self, MoveAnswer, MoveBody};
+use crate::api::cluster::placement::{self, BalancingBody, ClusterPlan};
 use crate::api::jobs::cursor::{self, CursorView, ReplayBody};
 use crate::api::jobs::parked::{
     self, ParkedPurgeAnswer, ParkedPurgeBody, ParkedRedriveAnswer, ParkedRedriveBody, ParkedView,
@@ -167,6 +168,10 @@ fn operating() -> Vec<Route> {
         post("/v1/cluster/members", "add_member", members::add).never_held_back().takes::<AddBody>(true).gives_nothing(202).refuses(MEMBERS),
         delete("/v1/cluster/members/{node}", "remove_member", members::remove).never_held_back().gives_nothing(204).refuses(REMOVE),
         post("/v1/cluster/transfer", "transfer_leadership", members::transfer).never_held_back().takes::<TransferBody>(true).gives_nothing(204).refuses(MEMBERS),
+        get("/v1/cluster/plan", "get_cluster_plan", placement::show).gives::<ClusterPlan>(200).refuses(REMOVE),
+        post("/v1/cluster/balancing", "set_balancing", placement::balance).never_held_back().takes::<BalancingBody>(true).gives::<ClusterPlan>(200).refuses(MEMBERS),
+        post("/v1/cluster/members/{node}/drain", "drain_member", placement::drain).never_held_back().gives::<ClusterPlan>(200).refuses(REMOVE),
+        delete("/v1/cluster/members/{node}/drain", "cancel_drain", placement::cancel_drain).never_held_back().gives::<ClusterPlan>(200).refuses(REMOVE),
         post("/v1/cluster/move", "move_queue", moving::start).never_held_back().takes::<MoveBody>(true).gives::<MoveAnswer<'_>>(200).gives::<MoveAnswer<'_>>(202).refuses(VERB),
         post("/v1/cluster/backup", "take_backup", backup::take).never_held_back().gives_bytes().refuses(READ),
         post("/v1/dry-run", "dry_run", |call| dry_run::run(call, router())).takes::<DryRunBody<'_>>(true).gives::<DryRunResponse>(200).refuses(DRY_RUN),

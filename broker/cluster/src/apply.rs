@@ -4,15 +4,15 @@
 //! batch is committed to the tables as one unit with its position; receivers are woken and the
 //! catalog is published before that.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+mod view;
+
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
-use millrace_machine::{Departure, Machine, Outbox};
-use millrace_model::board::{Board, BoardWriter, Thing};
-use millrace_model::{Catalog, Fault, GroupId, Outcome, QueueId, Revision, Timestamp, TopicId};
+use millrace_machine::Machine;
+use millrace_model::board::{BoardWriter, Thing};
+use millrace_model::{Fault, GroupId, Outcome, QueueId, Timestamp, TopicId};
 use millrace_store::log::GroupLog;
 use millrace_store::spill::Payloads;
 use millrace_store::tables::{GroupTables, Staging, TableHandle};
@@ -23,102 +23,13 @@ use tokio::time::Instant;
 
 use crate::position::{self, SnapshotMeta};
 use crate::types::{Body, Membership, Outcomes, Position, StoredMembership, TypeConfig};
-use crate::waiters::WaitersByQueue;
 use crate::{codec, platform};
+
+pub(crate) use view::View;
 
 /// How long a thread waits for a sync of the log before it lets others serve requests. Most syncs
 /// take less.
 const SYNC_MAX: Duration = Duration::from_millis(10);
-
-/// The state of a group that other tasks can read. The group's applier keeps it up to date.
-#[derive(Debug)]
-pub(crate) struct View {
-    /// The node's receivers.
-    pub(crate) waiters: Arc<WaitersByQueue>,
-    /// The figures of the group's queues and topics.
-    pub(crate) board: Arc<Board>,
-    /// The catalog; only group 0 sets it.
-    pub(crate) catalog: Arc<ArcSwap<Catalog>>,
-    /// The revision that the group stands at.
-    pub(crate) revision: watch::Sender<Revision>,
-    /// The group's time, as of the last applied entry, in ms since 1970.
-    pub(crate) at: AtomicU64,
-    /// The next time at which something is due; [`Timestamp::MAX`] if nothing is.
-    pub(crate) due: watch::Sender<Timestamp>,
-    /// Index of the last applied entry.
-    pub(crate) applied: AtomicU64,
-    /// Bytes of bodies applied since the start.
-    pub(crate) applied_bytes: watch::Sender<u64>,
-    /// The deliveries that wait for each other data group. The groups are fixed.
-    pub(crate) outboxes: BTreeMap<GroupId, watch::Sender<Outbox>>,
-    /// The last sequence that was taken in from the outbox of each other data group.
-    pub(crate) inboxes: BTreeMap<GroupId, watch::Sender<u64>>,
-    /// The queues that leave for another group.
-    pub(crate) departures: watch::Sender<Vec<Departure>>,
-    /// Queue entries that this node handed over to other groups, retries included.
-    pub(crate) handed_over: AtomicU64,
-    /// Deliveries that this node carried to other groups, retries included.
-    pub(crate) carried: AtomicU64,
-    /// Deliveries from other groups that were dropped because their destination was deleted.
-    pub(crate) dropped: AtomicU64,
-    /// Bytes of events that topics keep.
-    pub(crate) kept_bytes: AtomicU64,
-    /// Snapshots built here.
-    pub(crate) built: Timed,
-    /// Snapshots of other nodes installed here.
-    pub(crate) installed: Timed,
-}
-
-/// How often something was done, and how long it took in all.
-#[derive(Debug, Default)]
-pub(crate) struct Timed {
-    pub(crate) count: AtomicU64,
-    pub(crate) nanos: AtomicU64,
-}
-
-impl Timed {
-    fn add(&self, began: Instant) {
-        self.count.fetch_add(1, Ordering::Relaxed);
-        let nanos = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        self.nanos.fetch_add(nanos, Ordering::Relaxed);
-    }
-}
-
-impl View {
-    /// A view with nothing applied. `others` are the groups that this group may deliver to.
-    pub(crate) fn new(
-        waiters: Arc<WaitersByQueue>,
-        catalog: Arc<ArcSwap<Catalog>>,
-        others: impl Iterator<Item = GroupId>,
-    ) -> Self {
-        let channels = |other| {
-            (
-                (other, watch::Sender::default()),
-                (other, watch::Sender::new(0)),
-            )
-        };
-        let (outboxes, inboxes) = others.map(channels).unzip();
-        Self {
-            waiters,
-            board: Arc::default(),
-            catalog,
-            revision: watch::Sender::new(Revision(0)),
-            at: AtomicU64::new(0),
-            due: watch::Sender::new(Timestamp::MAX),
-            applied: AtomicU64::new(0),
-            applied_bytes: watch::Sender::new(0),
-            outboxes,
-            inboxes,
-            departures: watch::Sender::default(),
-            handed_over: AtomicU64::new(0),
-            carried: AtomicU64::new(0),
-            dropped: AtomicU64::new(0),
-            kept_bytes: AtomicU64::new(0),
-            built: Timed::default(),
-            installed: Timed::default(),
-        }
-    }
-}
 
 /// Gives access to a group's applier, to one caller at a time.
 ///
@@ -207,6 +118,15 @@ impl ApplyLane {
         let lane = self.clone();
         let ran = platform::blocking(move || lane.call(call)).await;
         ran.unwrap_or_else(|panic| Err(Fault::new("apply", panic)))
+    }
+
+    /// Moves the applier to a new lane, out of reach of the tasks of a stopped Raft instance.
+    /// Blocks until the current batch is applied.
+    pub(crate) fn detach(&self) -> Self {
+        Self {
+            applier: Arc::new(Mutex::new(self.lock().take())),
+            ..self.clone()
+        }
     }
 
     /// Closes the tables. Whatever comes later is refused.
@@ -313,6 +233,18 @@ impl Applier {
         installed
     }
 
+    /// Deletes all rows and payloads by installing an empty snapshot, which is atomic and durable.
+    pub(crate) fn erase(&mut self) -> Result<(), Fault> {
+        if self.applied.is_none() {
+            return Ok(());
+        }
+        let mut staging = self.machine.tables_mut().handle().stage()?;
+        staging.finish(0)?;
+        self.take_over(position::snapshot_meta(|_| Ok(None))?, staging)?;
+        self.snapshot = None;
+        Ok(())
+    }
+
     fn take_over(&mut self, meta: SnapshotMeta, staging: Staging) -> Result<(), Fault> {
         // Queues that the snapshot does not have are gone: their waiting receivers are told.
         let before = self.machine.queues_receivable();
@@ -411,7 +343,7 @@ impl Applier {
         }
         applied.topics.iter().for_each(|it| self.show_topic(*it));
         if applied.catalog_changed {
-            self.view.catalog.store(self.machine.catalog());
+            self.publish_catalog();
         }
         Ok(applied.outcomes)
     }
@@ -447,7 +379,7 @@ impl Applier {
         let topics: Vec<_> = self.machine.topics().collect();
         topics.into_iter().for_each(|it| self.show_topic(it));
         if self.group == GroupId::CATALOG {
-            self.view.catalog.store(self.machine.catalog());
+            self.publish_catalog();
         }
         self.publish_position();
     }
@@ -471,16 +403,19 @@ impl Applier {
         set(&self.view.revision, self.machine.revision());
         let due = self.machine.next_due().unwrap_or(Timestamp::MAX);
         set(&self.view.due, due);
-        if !self.view.outboxes.is_empty() {
-            self.publish_outboxes();
-        }
+        self.publish_outboxes();
+    }
+
+    fn publish_catalog(&self) {
+        let catalog = self.machine.catalog();
+        let layout = catalog.layout.version;
+        self.view.catalog.store(catalog);
+        set(&self.view.layout, layout);
     }
 
     fn publish_outboxes(&self) {
-        for (to, outbox) in &self.view.outboxes {
-            set(outbox, self.machine.outbox(*to));
-            set(&self.view.inboxes[to], self.machine.taken_in(*to));
-        }
+        set(&self.view.outboxes, self.machine.outboxes().collect());
+        set(&self.view.inboxes, self.machine.inboxes().collect());
         set(
             &self.view.departures,
             self.machine.departures().collect::<Vec<_>>(),

@@ -8,9 +8,12 @@
 //! Groups carry deliveries to each other: the outbox of one and the inbox of the other must fit, or
 //! deliveries would be lost, or come twice. So all views are taken of this node's own replicas
 //! while nothing is applied to any of them, which takes milliseconds. A replica may be behind
-//! another one by some entries; then it is tried again a moment later.
+//! another one by some entries; then it is tried again a moment later. With balancing on, no node
+//! has all replicas, and `gather` collects the views from the leaders.
 
+mod exports;
 mod folder;
+mod gather;
 mod restore;
 
 use std::sync::Arc;
@@ -24,12 +27,16 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::apply::Applier;
+use crate::forward::placement::Marks;
 use crate::group::Group;
 use crate::node::Node;
 use crate::{platform, request};
 
 pub use folder::{BackupError, BackupWriter, GroupBackup, Manifest, verify};
 pub use restore::restore;
+
+pub(crate) use exports::Exports;
+pub(crate) use gather::pause_relays;
 
 /// How long to try for a moment at which the groups are consistent with each other. Such moments
 /// come many times a second, unless the catalog keeps changing.
@@ -45,17 +52,29 @@ const CHUNKS_WAITING: usize = 2;
 ///
 /// # Errors
 /// [`Unavailable`].
-pub(crate) async fn take(node: &Arc<Node>) -> Result<Box<dyn Pieces>, Unavailable> {
-    for group in node.groups() {
-        request::fresh(node, group).await?;
+pub(crate) async fn take(
+    node: &Arc<Node>,
+    exports: &Arc<Exports>,
+) -> Result<Box<dyn Pieces>, Unavailable> {
+    request::fresh(node, node.meta_route()).await?;
+    if !node.is_balanced() {
+        for route in node.data_routes() {
+            request::fresh(node, route).await?;
+        }
     }
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let groups: Vec<_> = node.groups().cloned().collect();
-        let views = platform::blocking(move || views(&groups)).await;
-        let views = views.unwrap_or_else(|panic| Err(Fault::new("take a backup", panic)));
-        if let Some(views) = views? {
-            return Ok(Box::new(send(views)));
+        let groups: Vec<_> = node.groups().collect();
+        if node.is_balanced() {
+            if let Some(backup) = gather::attempt(node, exports).await? {
+                return Ok(Box::new(backup));
+            }
+        } else {
+            let views = platform::blocking(move || views(&groups)).await;
+            let views = views.unwrap_or_else(|panic| Err(Fault::new("take a backup", panic)));
+            if let Some(views) = views? {
+                return Ok(Box::new(send(views)));
+            }
         }
         if Instant::now() >= deadline {
             let reason = "the catalog changes too often for a backup: retry shortly";
@@ -74,7 +93,7 @@ fn views(groups: &[Arc<Group>]) -> Result<Option<Vec<SnapshotSource>>, Fault> {
     let held: Vec<_> = groups.iter().map(|group| group.applier().lock()).collect();
     let appliers: Option<Vec<_>> = held.iter().map(|applier| applier.as_ref()).collect();
     let appliers = appliers.ok_or_else(|| Fault::new("take a backup", "the node is stopping"))?;
-    if !fit(&appliers) {
+    if !fit(&appliers.into_iter().map(marks).collect::<Vec<_>>()) {
         return Ok(None);
     }
     groups
@@ -92,23 +111,34 @@ fn view(group: &Group) -> Result<SnapshotSource, Fault> {
 
 /// Whether every data group has adopted the catalog as it is, and whatever one group has accepted
 /// for another waits there or has arrived.
-fn fit(appliers: &[&Applier]) -> bool {
-    let Some((meta, data)) = appliers.split_first() else {
+fn fit(marks: &[Marks]) -> bool {
+    let Some((meta, data)) = marks.split_first() else {
         return false;
     };
-    let is_adopted = |of: &&Applier| of.machine.revision() == meta.machine.revision();
-    let pairs = data
-        .iter()
-        .flat_map(|from| data.iter().map(move |to| (from, to)));
-    let mut pairs = pairs.filter(|(from, to)| from.group != to.group);
-    data.iter().all(is_adopted)
-        && pairs.all(|(from, to)| {
-            let (outbox, taken) = (
-                from.machine.outbox(to.group),
-                to.machine.taken_in(from.group),
-            );
-            (outbox.first..=outbox.next).contains(&(taken + 1))
-        })
+    let continues = |from: &Marks, to: &Marks| {
+        let next = to.inboxes.get(&from.group).map_or(1, |taken| taken + 1);
+        from.outboxes
+            .get(&to.group)
+            .unwrap_or(&(1..=1))
+            .contains(&next)
+    };
+    meta.data_groups as usize <= data.len()
+        && data.iter().all(|group| group.revision == meta.revision)
+        && data
+            .iter()
+            .all(|from| data.iter().all(|to| continues(from, to)))
+}
+
+fn marks(applier: &Applier) -> Marks {
+    let machine = &applier.machine;
+    let outboxes = machine.outboxes().map(|(to, it)| (to, it.first..=it.next));
+    Marks {
+        group: applier.group,
+        revision: machine.revision(),
+        data_groups: machine.catalog().layout.data_groups(),
+        outboxes: outboxes.collect(),
+        inboxes: machine.inboxes().collect(),
+    }
 }
 
 /// The chunks of all views, the last group first.

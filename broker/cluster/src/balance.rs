@@ -24,7 +24,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// How long handing one group over may take.
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 
-/// Spreads leaders for as long as the node lives. Does nothing if there is only one data group.
+/// Spreads leaders until the controller takes over. Does nothing if there is only one data group.
 pub(crate) async fn run(node: Arc<Node>) {
     if node.data().len() < 2 {
         return;
@@ -32,6 +32,9 @@ pub(crate) async fn run(node: Arc<Node>) {
     let mut before = BTreeMap::new();
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
+        if node.is_balanced() {
+            return;
+        }
         let now = leaders(&node);
         if now == before
             && let Some((group, to)) = choose(&node, &now)
@@ -55,7 +58,7 @@ pub(crate) async fn run(node: Arc<Node>) {
 /// The leader of each data group; a group without one is left out.
 pub(crate) fn leaders(node: &Node) -> BTreeMap<GroupId, u64> {
     let own = node.options().node;
-    let leaders = node.data().iter().filter_map(|group| {
+    let leaders = node.data().into_iter().filter_map(|group| {
         let leader = match group.leader() {
             Leader::Alone | Leader::Here => own,
             Leader::At(leader) => leader,
@@ -73,13 +76,14 @@ pub(crate) fn choose(node: &Node, leaders: &BTreeMap<GroupId, u64>) -> Option<(A
     }
     let own = node.options().node;
     let led = |node: u64| leaders.values().filter(|leader| **leader == node).count();
-    let groups = node.data().iter();
-    let groups = groups.filter(|group| leaders[&group.id()] == own && !group.is_wished());
+    let groups = node.data().into_iter();
+    let groups =
+        groups.filter(|group| leaders.get(&group.id()) == Some(&own) && !group.is_wished());
     groups
         .filter_map(|group| {
-            let ready = members::up_to_date(group);
+            let ready = members::up_to_date(&group);
             let to = ready.into_iter().min_by_key(|node| (led(*node), *node))?;
-            (led(to) + 2 <= led(own)).then(|| (Arc::clone(group), to))
+            (led(to) + 2 <= led(own)).then_some((group, to))
         })
         .next_back()
 }

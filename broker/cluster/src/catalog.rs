@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::group::{Group, SURE_MAX};
 use crate::leadership::Leader;
+use crate::route::Route;
 
 /// How long to wait after news could not be proposed.
 const RETRY: Duration = Duration::from_millis(200);
@@ -67,13 +68,13 @@ fn news(meta: &Group, after: Revision, group: millrace_model::GroupId) -> Result
 /// [`Unavailable::OutcomeUnknown`] when that takes too long: the change is committed, and will be
 /// adopted later.
 pub(crate) async fn adopted(
-    data: &[Arc<Group>],
+    data: &[Arc<Route>],
     revision: Revision,
     patience: Duration,
 ) -> Result<(), Unavailable> {
     let all = async {
         for group in data {
-            let mut stands_at = group.view().revision.subscribe();
+            let mut stands_at = group.adopted.subscribe();
             stands_at
                 .wait_for(|stands_at| *stands_at >= revision)
                 .await
@@ -87,13 +88,13 @@ pub(crate) async fn adopted(
 }
 
 /// Drops news that every data group has adopted, from time to time.
-pub(crate) async fn forget(meta: Arc<Group>, data: Vec<Arc<Group>>) {
+pub(crate) async fn forget(meta: Arc<Group>, data: impl Fn() -> Vec<Arc<Route>>) {
     let mut catalog = meta.view().revision.subscribe();
     let mut forgotten = Revision(0);
     while catalog.changed().await.is_ok() {
-        let adopted = data
+        let adopted = data()
             .iter()
-            .map(|group| *group.view().revision.borrow())
+            .map(|group| *group.adopted.borrow())
             .min()
             .unwrap_or_default();
         if adopted.0 < forgotten.0 + NEWS_KEPT || !meta.is_leader() {

@@ -8,12 +8,12 @@ use millrace_model::{GroupId, Unavailable};
 use tokio::time::Instant;
 
 use crate::forward::{self, Reply, Request};
-use crate::group::Group;
 use crate::leadership::Leader;
 use crate::members::{GroupChange, GroupChangeError};
 use crate::membership::handshake::{self, Purpose};
 use crate::node::Node;
 use crate::request::{ASK_AGAIN, with_leader};
+use crate::route::Route;
 use crate::types::Member;
 use crate::version;
 
@@ -25,7 +25,7 @@ const CHANGE_MAX: Duration = Duration::from_secs(20);
 
 /// The status of a group, from its leader. If the leader does not answer, this node reports which
 /// members it reaches itself, so that an operator sees which nodes are missing.
-pub(crate) async fn status(node: &Node, group: &Group) -> GroupStatus {
+pub(crate) async fn status(node: &Node, group: &Route) -> GroupStatus {
     if let Leader::At(leader) = group.leader() {
         let request = Request::Status { group: group.id() };
         let deadline = Instant::now() + STATUS_MAX;
@@ -49,10 +49,18 @@ pub(crate) async fn status(node: &Node, group: &Group) -> GroupStatus {
 /// # Errors
 /// [`ChangeError`]; groups that were changed before stay so, and the same change can be asked for
 /// again.
-pub(crate) async fn change_members(node: &Node, change: MemberChange) -> Result<(), ChangeError> {
-    let mut groups: Vec<_> = node.groups().cloned().collect();
+pub(crate) async fn change_members(
+    node: &Node,
+    change: MemberChange,
+) -> Result<(), GroupChangeError> {
+    let mut groups = node.routes().to_vec();
+    let layout = Arc::clone(&node.catalog().layout);
     let change = match change {
         MemberChange::Add { node: new, address } => {
+            if layout.balancing.is_some() {
+                // The controller gives the node its data groups.
+                groups.truncate(1);
+            }
             GroupChange::Add(new, probe(node, new, address).await?)
         }
         MemberChange::Remove { node } => {
@@ -66,7 +74,11 @@ pub(crate) async fn change_members(node: &Node, change: MemberChange) -> Result<
             if groups.is_empty() {
                 return Err(ChangeError::Conflict(
                     "there is no such group: `millrace cluster status` lists the groups".to_owned(),
-                ));
+                )
+                .into());
+            }
+            if group.is_none() && layout.replicas.values().any(|nodes| nodes.contains(&node)) {
+                groups.retain(|one| layout.assigns(one.id(), node) == Some(true));
             }
             GroupChange::Transfer(node)
         }
@@ -78,9 +90,9 @@ pub(crate) async fn change_members(node: &Node, change: MemberChange) -> Result<
 /// have it already.
 async fn change_all(
     node: &Node,
-    groups: &[Arc<Group>],
+    groups: &[Arc<Route>],
     change: GroupChange,
-) -> Result<(), ChangeError> {
+) -> Result<(), GroupChangeError> {
     let (mut done, mut needless, mut refused) = (0, None, None);
     for group in groups {
         // Keep the node in group 0 while another group still has it. The node may lead that group,
@@ -91,13 +103,13 @@ async fn change_all(
         }
         match change_group(node, group, change.clone()).await {
             Ok(()) => done += 1,
-            Err(GroupChangeError::NothingToDo(error)) => {
+            Err(error @ GroupChangeError::NothingToDo(_)) => {
                 needless.get_or_insert(error);
             }
-            Err(GroupChangeError::Refused(error @ ChangeError::Conflict(_))) => {
+            Err(error @ GroupChangeError::Refused(ChangeError::Conflict(_))) => {
                 refused.get_or_insert(error);
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         }
     }
     // A change that is unfinished in one group is told first: an operator who hears only that a
@@ -110,7 +122,7 @@ async fn change_all(
 
 async fn change_group(
     node: &Node,
-    group: &Arc<Group>,
+    group: &Route,
     change: GroupChange,
 ) -> Result<(), GroupChangeError> {
     let deadline = Instant::now() + CHANGE_MAX;
@@ -135,9 +147,9 @@ async fn change_group(
     outcome
 }
 
-async fn change_once(
+pub(crate) async fn change_once(
     node: &Node,
-    group: &Arc<Group>,
+    group: &Route,
     change: GroupChange,
     deadline: Instant,
 ) -> Result<(), GroupChangeError> {
@@ -145,7 +157,7 @@ async fn change_once(
         let change = change.clone();
         async move {
             let Some(leader) = leader else {
-                return Ok(version::change_members(node, group, change).await);
+                return Ok(version::change_members(node, &node.group(group.id())?, change).await);
             };
             let group = group.id();
             let request = Request::Change { group, change };

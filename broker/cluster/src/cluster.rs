@@ -9,6 +9,7 @@ use millrace_machine::Machine;
 use millrace_model::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::board::Board;
 use millrace_model::command::Receive;
+use millrace_model::layout::{ClusterPlan, LayoutChange};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{
     ByNode, CatalogCopy, ChangeError, MemberChange, Message, NodeFormats, Pieces, Relay, Status,
@@ -24,8 +25,10 @@ use prometheus_client::registry::Registry;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::apply::Applier;
+use crate::backup::{self, Exports};
+use crate::controller::Controller;
 use crate::group::Group;
+use crate::hosting::{self, Replicas};
 use crate::identity::IdentityFile;
 use crate::leadership::Leader;
 use crate::members;
@@ -36,8 +39,8 @@ use crate::options::ClusterOptions;
 use crate::peer::peers::Peers;
 use crate::peer_port::PeerPort;
 use crate::{
-    arrivals, backup, balance, catalog, change, formation, mover, node_reports, outbox_relay,
-    purge, relayed, removed, request, room, spill, succession, ticker, version,
+    arrivals, balance, catalog, change, formation, join, leaders, mirror, node_reports, relayed,
+    removed, request, spill, version,
 };
 
 /// Longest time that a leader that stops takes to hand over one group.
@@ -51,6 +54,9 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 pub struct Cluster {
     pub(crate) node: Arc<Node>,
     pub(crate) membership: Arc<MembershipView>,
+    replicas: Arc<tokio::sync::Mutex<Replicas>>,
+    controller: Arc<Controller>,
+    exports: Arc<Exports>,
     /// Whether peers can connect to it.
     pub(crate) listens: bool,
     /// The tasks in the background. They end with the node.
@@ -67,10 +73,7 @@ impl Cluster {
     /// The present figures of the queues and topics of each group.
     #[must_use]
     pub fn boards(&self) -> Vec<Arc<Board>> {
-        let groups = self.node.groups();
-        groups
-            .map(|group| Arc::clone(&group.view().board))
-            .collect()
+        self.node.routes().iter().map(|it| it.board()).collect()
     }
 
     /// Opens log and tables and starts every group. A node alone returns when what was acknowledged
@@ -89,17 +92,24 @@ impl Cluster {
         let mut identity = IdentityFile::open(&options.dir, options.node, max, groups)?;
         let (log, tables) = node::open(&options, identity.was_opened())?;
         identity.opened(log.is_new())?;
+        if identity.get().cluster.is_none() {
+            identity.update(|it| it.is_joining = options.join.is_some())?;
+        }
         let membership = Arc::new(MembershipView::new(identity, &options));
         let peers = Arc::new(Peers::new(Arc::clone(&membership)));
         let node = Arc::new(Node::start(options, log, tables, peers).await?);
         node.note_version()?;
         let mut cluster = Self {
+            replicas: Arc::new(Replicas::open(&node).await?.into()),
+            controller: Arc::new(Controller::new(&node)),
+            exports: Arc::default(),
             node,
             membership,
             listens: false,
             tasks: std::sync::Mutex::new(JoinSet::new()),
         };
         cluster.listen().await?;
+        cluster.replicas.lock().await.spawn_tasks();
         cluster.spawn_tasks();
         cluster.begin().await?;
         Ok(cluster)
@@ -136,7 +146,11 @@ impl Cluster {
         let listener = Listener::bind(address).await;
         let fault = |error| Fault::new(&format!("listen for peers on {address}"), error);
         let listener = listener.map_err(fault)?;
-        let port = Arc::new(PeerPort(Arc::clone(&self.node)));
+        let port = Arc::new(PeerPort {
+            node: Arc::clone(&self.node),
+            controller: Arc::clone(&self.controller),
+            exports: Arc::clone(&self.exports),
+        });
         let encryption = options.encryption.clone();
         self.lock_tasks().spawn(listener.run(port, encryption));
         Ok(())
@@ -145,32 +159,18 @@ impl Cluster {
     fn spawn_tasks(&self) {
         let mut tasks = self.lock_tasks();
         let node = &self.node;
-        for group in node.groups() {
-            let (peers, waiters) = (Arc::clone(node.peers()), Arc::clone(node.waiters()));
-            tasks.spawn(succession::follow(Arc::clone(group), peers, waiters));
-            tasks.spawn(ticker::run(Arc::clone(group)));
-            tasks.spawn(purge::run(Arc::clone(group), node.options().snapshot_bytes));
-        }
         let spiller = Arc::clone(node.spiller());
         tasks.spawn(spill::run(spiller, node.options().spill.pause));
-        for data in node.data() {
-            tasks.spawn(catalog::follow(Arc::clone(node.meta()), Arc::clone(data)));
-            tasks.spawn(room::run(Arc::clone(node), Arc::clone(data)));
-        }
-        for home in node.data() {
-            for to in node.data().iter().filter(|to| to.id() != home.id()) {
-                let (home, to) = (Arc::clone(home), Arc::clone(to));
-                tasks.spawn(outbox_relay::run(Arc::clone(node), home, to));
-            }
-            if node.data().len() > 1 {
-                tasks.spawn(mover::run(Arc::clone(node), Arc::clone(home)));
-            }
-        }
+        tasks.spawn(hosting::run(Arc::clone(node), Arc::clone(&self.replicas)));
+        tasks.spawn(leaders::run(Arc::clone(node)));
+        tasks.spawn(mirror::run(Arc::clone(node)));
+        tasks.spawn(Arc::clone(&self.controller).run());
+        tasks.spawn(Arc::clone(&self.exports).run_expiry());
         tasks.spawn(balance::run(Arc::clone(node)));
-        tasks.spawn(catalog::forget(
-            Arc::clone(node.meta()),
-            node.data().to_vec(),
-        ));
+        let own = Arc::clone(node);
+        tasks.spawn(catalog::forget(Arc::clone(node.meta()), move || {
+            own.data_routes().to_vec()
+        }));
         let is_new = self.membership.own.cluster_now().is_none();
         tasks.spawn(version::run(Arc::clone(node), is_new));
         tasks.spawn(removed::run(Arc::clone(node)));
@@ -186,7 +186,9 @@ impl Cluster {
     async fn begin(&self) -> Result<(), Fault> {
         let has_cluster = self.membership.own.cluster_now().is_some();
         let founders = self.membership.own.founders();
-        if has_cluster && !founders.is_empty() {
+        if self.membership.own.stored().is_joining {
+            self.lock_tasks().spawn(join::run(Arc::clone(&self.node)));
+        } else if has_cluster && !founders.is_empty() {
             formation::form(&self.node, &self.membership, founders).await?;
         } else if !has_cluster && self.is_first_alone() {
             let own = self
@@ -214,7 +216,7 @@ impl Cluster {
         const PATIENCE: Duration = Duration::from_secs(600);
         for group in self.node.groups() {
             let (_, voters) = group.members().await?;
-            if !voters.iter().eq([&self.membership.own.node]) {
+            if !voters.iter().eq([&self.membership.own.node]) || !group.is_past_fence() {
                 continue;
             }
             // The only voter need not wait for an election timeout.
@@ -224,9 +226,10 @@ impl Cluster {
             recovered
                 .map_err(|error| Fault::new("recover", format!("group {}: {error}", group.id())))?;
             let deadline = Instant::now() + PATIENCE;
-            while group.leader() != Leader::Alone && Instant::now() < deadline {
-                group.leadership().change(group.leader(), deadline).await;
-            }
+            let leadership = self.node.possible_routes()[group.id().0 as usize].leadership();
+            let mut leader = leadership.subscribe();
+            let _ = tokio::time::timeout_at(deadline, leader.wait_for(|it| *it != Leader::Unknown))
+                .await;
         }
         self.warn_of_list().await
     }
@@ -236,7 +239,12 @@ impl Cluster {
     async fn warn_of_list(&self) -> Result<(), Fault> {
         let (members, _) = self.node.meta().members().await?;
         let list = &self.membership.founding.list;
-        if !members.is_empty() && !list.is_empty() && !list.keys().eq(&members) {
+        if self.node.options().join.is_some() {
+            if members.len() == 1 && self.membership.own.founders().len() == 1 {
+                let reason = "this data directory holds a cluster of its own: use an empty one";
+                return Err(Fault::new("join a cluster", reason));
+            }
+        } else if !members.is_empty() && !list.is_empty() && !list.keys().eq(&members) {
             tracing::warn!(
                 ?members,
                 "the cluster's members differ from --cluster; using the stored members"
@@ -248,8 +256,9 @@ impl Cluster {
     /// Ready when a group has failed, with the reason. The process must end then: it never serves
     /// on without agreement.
     pub fn failed(&self) -> BoxFuture<'_, Fault> {
-        let groups = self.node.groups().map(|group| Box::pin(group.failed()));
-        let failed = select_all(groups);
+        let routes = self.node.possible_routes().iter();
+        let began = Instant::now();
+        let failed = select_all(routes.map(|route| Box::pin(route.failed(began))));
         Box::pin(async move { failed.await.0 })
     }
 
@@ -299,17 +308,12 @@ impl Cluster {
 
     async fn close(&self) -> Result<(), Fault> {
         self.drain();
+        // Locked first, so that no replica is left half started or half stopped.
+        let mut replicas = self.replicas.lock().await;
         let mut tasks = std::mem::take(&mut *self.lock_tasks());
         tasks.shutdown().await;
-        for group in self.node.groups() {
-            group.applier().call_blocking(Applier::flush).await?;
-            group
-                .raft()
-                .shutdown()
-                .await
-                .map_err(|error| Fault::new("stop a group", error))?;
-            group.applier().stop();
-        }
+        self.exports.close_all();
+        replicas.close().await?;
         self.node.peers().close();
         spill::settled(self.node.spiller()).await;
         self.node
@@ -320,14 +324,14 @@ impl Cluster {
 }
 
 /// Hands a group that this node leads to another voter.
-async fn hand_over(group: &Arc<Group>) {
+async fn hand_over(group: Arc<Group>) {
     if group.leader() != Leader::Here {
         return;
     }
-    let Some(to) = members::successor(group) else {
+    let Some(to) = members::successor(&group) else {
         return;
     };
-    if let Err(error) = members::transfer(group, to, HAND_OVER_MAX).await
+    if let Err(error) = members::transfer(&group, to, HAND_OVER_MAX).await
         && group.is_leader()
     {
         tracing::warn!(group = %group.id(), to, %error, "leadership transfer failed");
@@ -361,7 +365,15 @@ impl ReplicatedLog for Cluster {
     }
 
     fn look(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
-        Box::pin(async move { self.node.group(group)?.query(query).await })
+        Box::pin(async move {
+            match self.node.group(group) {
+                // With balancing on, a follower may be empty or removed.
+                Ok(local) if local.is_leader() || !self.node.is_balanced() => {
+                    local.query(query).await
+                }
+                _ => self.query(group, query).await,
+            }
+        })
     }
 
     fn payloads(
@@ -377,7 +389,7 @@ impl ReplicatedLog for Cluster {
     }
 
     fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>> {
-        Box::pin(request::fresh(&self.node, self.node.meta()))
+        Box::pin(request::fresh(&self.node, self.node.meta_route()))
     }
 
     fn catalog(&self) -> Arc<Catalog> {
@@ -389,11 +401,15 @@ impl ReplicatedLog for Cluster {
     }
 
     fn data_groups(&self) -> Vec<GroupId> {
-        self.node.data().iter().map(|group| group.id()).collect()
+        self.node
+            .data_routes()
+            .iter()
+            .map(|group| group.id())
+            .collect()
     }
 
     fn status(&self) -> Status {
-        let groups: Vec<_> = self.node.groups().map(|group| group.status()).collect();
+        let groups = self.node.statuses();
         Status {
             node: self.membership.own.node,
             reasons: self.node.reasons(&groups),
@@ -411,7 +427,8 @@ impl ClusterAdmin for Cluster {
         Box::pin(async move {
             let groups = self
                 .node
-                .groups()
+                .routes()
+                .iter()
                 .map(|group| change::status(&self.node, group));
             Status {
                 groups: join_all(groups).await,
@@ -422,15 +439,26 @@ impl ClusterAdmin for Cluster {
     }
 
     fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
-        Box::pin(backup::take(&self.node))
+        Box::pin(backup::take(&self.node, &self.exports))
+    }
+
+    fn plan(
+        &self,
+        change: Option<LayoutChange>,
+    ) -> BoxFuture<'_, Result<ClusterPlan, ChangeError>> {
+        Box::pin(self.controller.plan(change))
     }
 
     fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move {
-            if let MemberChange::Add { node, .. } = change {
-                self.check_addition(node)?;
+            match change {
+                MemberChange::Add { node, .. } => self.check_addition(node)?,
+                MemberChange::Remove { node } if self.node.is_balanced() => {
+                    return self.controller.evict(node).await;
+                }
+                _ => {}
             }
-            change::change_members(&self.node, change).await
+            Ok(change::change_members(&self.node, change).await?)
         })
     }
 }

@@ -13,6 +13,8 @@ use futures::future::join_all;
 use millrace_model::Fault;
 use millrace_transport::NoConnection;
 
+use crate::fence::Fence;
+use crate::group::Group;
 use crate::membership::MembershipView;
 use crate::membership::handshake::{self, Purpose};
 use crate::node::Node;
@@ -94,7 +96,11 @@ pub(crate) async fn form(
 ) -> Result<(), Fault> {
     let cluster = ClusterId::of(&founders);
     membership.join(cluster, founders.clone())?;
-    for group in node.groups() {
+    // Later groups have their own founders, and a replica that returned is filled by its leader.
+    let is_original = |group: &Arc<Group>| {
+        group.id().0 <= membership.own.data_groups && group.fence() == Fence::default()
+    };
+    for group in node.groups().filter(is_original) {
         group.found(&founders).await?;
     }
     if founders.len() > 1 {

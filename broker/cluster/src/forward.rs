@@ -6,6 +6,8 @@
 //! answered has an unknown outcome, unless it changes nothing. A lost receive counts as changing
 //! nothing: its entries come back when their leases end.
 
+pub(crate) mod placement;
+
 use std::io;
 
 use bytes::Bytes;
@@ -76,6 +78,8 @@ pub(crate) enum Request {
     Report,
     /// Tell of the node's backtests, or cancel them.
     Backtests(BacktestsWanted),
+    /// A request about groups that only some nodes hold. Since format 2.
+    Placement(placement::PlacementRequest),
 }
 
 /// The answer. Variants are only ever added at the end.
@@ -111,6 +115,8 @@ pub(crate) enum Reply {
     Report(Box<Report>),
     /// A list of backtests. JSON, since their reports have parts of events.
     Backtests(Vec<u8>),
+    /// The response to [`Request::Placement`].
+    Placement(placement::PlacementReply),
 }
 
 /// The wire form of an answer. The catalog and audits are never sent.

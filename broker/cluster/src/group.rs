@@ -1,17 +1,16 @@
 //! One Raft group of this node.
 
+mod check;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use millrace_model::ports::{GroupStatus, MemberStatus};
-use millrace_model::{
-    Answer, Fault, GroupId, Outcome, Proposal, Query, Revision, Timestamp, Unavailable,
-};
-use millrace_store::log::{GroupLog, Log};
+use millrace_model::{Answer, Fault, GroupId, Outcome, Proposal, Query, Timestamp, Unavailable};
+use millrace_store::log::GroupLog;
 use millrace_store::spill::Payloads;
-use millrace_store::tables::GroupTables;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{LinearizableReadError, RaftError};
@@ -22,17 +21,20 @@ use crate::apply::{ApplyLane, View};
 use crate::backlog::Load;
 use crate::batcher::{Batcher, Receivers};
 use crate::clock::Clock;
+use crate::codec;
 use crate::confirmations::Confirmations;
+use crate::fence::Fence;
 use crate::leadership::{Leader, Leadership};
 use crate::log_store::LogStore;
 use crate::options::ClusterOptions;
 use crate::peer::network::Network;
 use crate::peer::peers::Peers;
-use crate::position;
 use crate::receiving::Receiving;
 use crate::returns::Returns;
 use crate::state_machine::{Raft, StateMachine};
 use crate::types::{Member, TypeConfig};
+
+pub(crate) use check::check_whole;
 
 /// How long a read waits for a majority to answer a heartbeat.
 const HEARTBEAT_MAX: Duration = Duration::from_millis(500);
@@ -48,6 +50,7 @@ const WISHED_FOR: Duration = Duration::from_secs(600);
 pub(crate) struct Group {
     id: GroupId,
     raft: Raft,
+    fence: Fence,
     batcher: Batcher,
     applier: ApplyLane,
     payloads: Payloads,
@@ -65,18 +68,19 @@ impl Group {
     /// Starts the group on its log and tables. A group that has no members yet waits for
     /// [`Group::found`], or for a leader to take it in.
     pub(crate) async fn start(
-        tables: GroupTables,
-        node_log: &Log,
+        applier: ApplyLane,
+        fence: Fence,
         view: Arc<View>,
         peers: Arc<Peers>,
         options: &ClusterOptions,
     ) -> Result<Self, Fault> {
-        check_whole(&tables, node_log)?;
-        let id = tables.id();
-        let log = node_log.group(id);
-        let applier = ApplyLane::open(id, tables, log.clone(), Arc::clone(&view))?;
+        let (id, log) = (applier.tables().id(), applier.log().clone());
         let fault = |error: &dyn std::fmt::Display| Fault::new("start the group", error);
-        let config = Arc::new(config(id).validate().map_err(|error| fault(&error))?);
+        let config = Config {
+            enable_elect: reaches(&log, fence),
+            ..config(id)
+        };
+        let config = Arc::new(config.validate().map_err(|error| fault(&error))?);
         let stores = (LogStore(log.clone()), StateMachine(applier.clone()));
         let network = Network { group: id.0, peers };
         let raft = Raft::new(options.node, config, network, stores.0, stores.1)
@@ -100,6 +104,7 @@ impl Group {
         Ok(Self {
             id,
             raft,
+            fence,
             batcher,
             payloads: applier.payloads(),
             receiving: Receiving::new(id, applier.clone()),
@@ -116,6 +121,23 @@ impl Group {
     /// Which group.
     pub(crate) fn id(&self) -> GroupId {
         self.id
+    }
+
+    /// Separates this replica from an earlier one on this node.
+    pub(crate) fn fence(&self) -> Fence {
+        self.fence
+    }
+
+    /// Whether the replica may stand for election. Before its fence, it replays memberships that
+    /// name the earlier replica as a voter.
+    pub(crate) fn is_past_fence(&self) -> bool {
+        reaches(self.log(), self.fence)
+    }
+
+    /// Whether the layout wants `node` to follow this group without a vote.
+    pub(crate) fn is_observer(&self, node: u64) -> bool {
+        self.id == GroupId::CATALOG
+            && self.view.catalog.load().layout.assigns(self.id, node) == Some(false)
     }
 
     /// Its Raft instance.
@@ -245,14 +267,6 @@ impl Group {
         self.batcher.propose(proposal)
     }
 
-    /// Ready when the group stands at `revision` of the catalog or later, as far as this node
-    /// knows; for a while only.
-    pub(crate) async fn stands_at(&self, revision: Revision, patience: Duration) {
-        let mut stands_at = self.view.revision.subscribe();
-        let there = stands_at.wait_for(|stands_at| *stands_at >= revision);
-        let _ = tokio::time::timeout(patience, there).await;
-    }
-
     /// Answers a query from the local replica, without confirming the leadership.
     pub(crate) async fn query(&self, query: Query) -> Result<Answer, Unavailable> {
         let applied = Arc::clone(&self.view);
@@ -298,7 +312,9 @@ impl Group {
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         let member = |node: u64| MemberStatus {
             node,
-            state: if node == metrics.id {
+            state: if !voters.contains(&node) && self.is_observer(node) {
+                "observer"
+            } else if node == metrics.id {
                 state(metrics.state)
             } else if metrics.current_leader == Some(node) {
                 "leader"
@@ -330,26 +346,33 @@ impl Group {
         }
     }
 
+    /// Stops a replica that was removed, and releases everything that waits on it.
+    pub(crate) async fn shut_down(&self) -> Result<(), Fault> {
+        self.leadership.set(Leader::Unknown);
+        self.view.waiters.wake_all();
+        let stopped = self.raft.shutdown().await;
+        self.receiving.abandon().await;
+        stopped.map_err(|error| Fault::new("stop a group", error))
+    }
+
     /// Records that data of this group is damaged. The node stops soon.
     pub(crate) fn damaged(&self, fault: &Fault) {
         self.damage.get_or_init(|| fault.clone());
     }
 
-    /// Ready when the group has failed, with the reason; never ready while it is well.
-    pub(crate) async fn failed(&self) -> Fault {
-        /// The metrics change with every batch: watching them would wake a thread for each.
-        const LOOK_EVERY: Duration = Duration::from_secs(1);
-        loop {
-            if let Some(damage) = self.damage.get() {
-                return damage.clone();
-            }
-            // Asks the core itself: one that has panicked leaves its metrics as they were.
-            if let Err(fatal) = self.raft.is_initialized().await {
-                return Fault::new(&format!("group {}", self.id), fatal);
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
+    /// Why the group has failed, if it has.
+    pub(crate) async fn failure(&self) -> Option<Fault> {
+        if let Some(damage) = self.damage.get() {
+            return Some(damage.clone());
         }
+        // Asks the core itself: one that has panicked leaves its metrics as they were.
+        let fatal = self.raft.is_initialized().await.err()?;
+        Some(Fault::new(&format!("group {}", self.id), fatal))
     }
+}
+
+fn reaches(log: &GroupLog, fence: Fence) -> bool {
+    fence.is_reached_by(log.last().map(codec::from_log).as_ref())
 }
 
 /// Whether a member has answered one of the last heartbeats; `None` where this node does not lead.
@@ -389,63 +412,6 @@ fn state(state: ServerState) -> &'static str {
         ServerState::Learner => "learner",
         ServerState::Shutdown => "stopped",
     }
-}
-
-/// Openraft would take a log that ends before the tables, or begins after them, for a gap to be
-/// cleaned up. For us it is loss: payloads live in the log. So is a segment that is gone although
-/// rows refer to it.
-pub(crate) fn check_whole(tables: &GroupTables, node_log: &Log) -> Result<(), Fault> {
-    let log = node_log.group(tables.id());
-    finish_install(tables, &log)?;
-    let (first, last) = (
-        log.purged().map_or(0, |id| id.index),
-        log.last().map_or(0, |id| id.index),
-    );
-    let applied = tables.applied();
-    if applied < first || applied > last {
-        let reason = format!(
-            "the tables are at entry {applied}, but the log holds the entries after {first} up \
-             to {last}"
-        );
-        return Err(lost(tables.id(), &reason));
-    }
-    let segments: BTreeSet<_> = node_log
-        .segments()
-        .iter()
-        .map(|segment| segment.id)
-        .collect();
-    match tables.references().keys().find(|id| !segments.contains(id)) {
-        Some(id) => Err(lost(
-            tables.id(),
-            &format!(
-                "entries refer to segment {} of the log, which is missing",
-                id.0
-            ),
-        )),
-        None => Ok(()),
-    }
-}
-
-/// A crash between the installation of a snapshot and the purge that follows it leaves a log that
-/// ends before the tables, or holds entries that the snapshot replaced: purges it.
-fn finish_install(tables: &GroupTables, log: &GroupLog) -> Result<(), Fault> {
-    let floor = tables.handle().floor();
-    let purged = log.purged().map_or(0, |id| id.index);
-    if floor == 0 || floor != tables.applied() || purged >= floor {
-        return Ok(());
-    }
-    let Some(position) = position::applied(tables)? else {
-        return Ok(());
-    };
-    log.purge(crate::codec::to_log(&position))
-        .map_err(|error| Fault::new("purge the log up to a snapshot", error))
-}
-
-fn lost(group: GroupId, reason: &str) -> Fault {
-    Fault::damage(
-        &format!("group {group}"),
-        format!("{reason}: data has been lost"),
-    )
 }
 
 /// Timers are slower than openraft's defaults, which flap under stalls of the disk (25 to 110 ms

@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use millrace_model::{Fault, FormatVersion, version};
+use millrace_model::{Fault, FormatVersion, GroupId, version};
 use millrace_store::disk::{self as fs, File};
 use serde::{Deserialize, Serialize};
 
+use crate::fence::Dropped;
 use crate::types::{ClusterId, Incarnation, Member};
 
 /// Name of the file in the data directory.
@@ -52,6 +53,12 @@ pub(crate) struct Identity {
     /// formats.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     renumbered: bool,
+    /// The replicas that this node has deleted. Since format 2.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) dropped: BTreeMap<GroupId, Dropped>,
+    /// Whether `--join` has yet to finish. A node that was removed later must not join again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_joining: bool,
 }
 
 /// The identity with the place where it is kept.
@@ -97,6 +104,8 @@ impl IdentityFile {
             founders: BTreeMap::new(),
             data_groups: groups.unwrap_or(1),
             renumbered: false,
+            dropped: BTreeMap::new(),
+            is_joining: false,
         };
         let mut file = Self { path, identity };
         file.write(file.identity.clone())?;
@@ -125,6 +134,8 @@ impl IdentityFile {
             founders,
             data_groups,
             renumbered: false,
+            dropped: BTreeMap::new(),
+            is_joining: false,
         };
         let path = dir.join(FILE);
         let mut file = Self {
@@ -228,6 +239,16 @@ impl IdentityFile {
         })
     }
 
+    /// Stores a change of the identity, unless it has no effect.
+    pub(crate) fn update(&mut self, change: impl FnOnce(&mut Identity)) -> Result<(), Fault> {
+        let mut identity = self.identity.clone();
+        change(&mut identity);
+        if identity == self.identity {
+            return Ok(());
+        }
+        self.write(identity)
+    }
+
     /// Writes a temporary file, syncs it, renames it, and syncs the directory: a crash leaves the
     /// old or the new file.
     fn write(&mut self, mut identity: Identity) -> Result<(), Fault> {
@@ -246,7 +267,12 @@ impl IdentityFile {
 /// # Errors
 /// A [`Fault`] that says so, or that the identity cannot be read.
 pub fn check_format(dir: &Path, max: FormatVersion) -> Result<(), Fault> {
-    read(&dir.join(FILE), max).map(drop)
+    stored(dir, max).map(drop)
+}
+
+/// The identity in `dir`, if there is one. Writes nothing.
+pub(crate) fn stored(dir: &Path, max: FormatVersion) -> Result<Option<Identity>, Fault> {
+    read(&dir.join(FILE), max)
 }
 
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {

@@ -113,7 +113,10 @@ impl Leadership {
     /// As it is now.
     pub(crate) fn of(raft: &Raft) -> Self {
         let metrics = raft.server_metrics();
-        let now = leader(&metrics.borrow_watched());
+        Self::new(leader(&metrics.borrow_watched()))
+    }
+
+    pub(crate) fn new(now: Leader) -> Self {
         Self {
             watched: watch::Sender::new(now),
             now: AtomicU64::new(now.number()),
@@ -145,6 +148,10 @@ impl Leadership {
             *before = leader;
             changed
         })
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Leader> {
+        self.watched.subscribe()
     }
 
     /// Whether this node leads.

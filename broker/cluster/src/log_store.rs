@@ -29,7 +29,7 @@ fn failed(error: impl std::fmt::Display) -> io::Error {
 }
 
 /// Waits for `start` to be durable.
-async fn durable(
+pub(crate) async fn durable(
     start: impl FnOnce(Box<dyn FnOnce(Result<(), Arc<LogError>>) + Send>) -> Result<(), Arc<LogError>>,
 ) -> io::Result<()> {
     let (done, is_done) = oneshot::channel();

@@ -17,10 +17,10 @@ use crate::leadership::Leader;
 use crate::types::{Member, TypeConfig};
 
 /// Entries that a learner may lack when it becomes a voter: it has the rest in a blink.
-const LAG_MAX: u64 = 256;
+pub(crate) const LAG_MAX: u64 = 256;
 
 /// How long a transfer of the leadership may take.
-const TRANSFER_MAX: Duration = Duration::from_secs(5);
+pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(5);
 
 /// How long one step of a change of members may take.
 const STEP_MAX: Duration = Duration::from_secs(10);
@@ -81,17 +81,22 @@ pub(crate) async fn change(
 ) -> Result<(), GroupChangeError> {
     match change {
         GroupChange::Add(node, member) => add(group, node, member).await,
-        GroupChange::Remove(node) => remove(group, node).await,
+        GroupChange::Remove(node) => remove(group, node, false).await,
         GroupChange::Transfer(node) => transfer(group, node, TRANSFER_MAX).await,
     }
 }
 
 /// The members, and which of them vote; refuses while a change is under way.
-fn settled(group: &Group) -> Result<(BTreeMap<u64, Member>, BTreeSet<u64>), ChangeError> {
+pub(crate) fn settled(
+    group: &Group,
+) -> Result<(BTreeMap<u64, Member>, BTreeSet<u64>), ChangeError> {
     let metrics = group.raft().server_metrics().borrow_watched().clone();
     let membership = metrics.membership_config.membership();
     let is_committed = metrics.membership_config == metrics.committed_membership_config;
-    if membership.get_joint_config().len() > 1 || !is_committed {
+    // A voter can be elected during its own removal. It then leads briefly without being a member,
+    // and openraft accepts no further change from it.
+    let is_removed = membership.get_node(&metrics.id).is_none();
+    if membership.get_joint_config().len() > 1 || !is_committed || is_removed {
         let reason = format!("a membership change of group {} is in progress", group.id());
         return Err(ChangeError::Conflict(reason));
     }
@@ -110,7 +115,7 @@ async fn add(group: &Arc<Group>, node: u64, member: Member) -> Result<(), GroupC
             );
             return Err(ChangeError::Conflict(reason).into());
         }
-        Some(_) if voters.contains(&node) => {
+        Some(_) if voters.contains(&node) || group.is_observer(node) => {
             let reason = format!("node {node} is already a member of group {}", group.id());
             return Err(GroupChangeError::NothingToDo(ChangeError::Conflict(reason)));
         }
@@ -133,7 +138,7 @@ async fn promote(group: Arc<Group>, node: u64) {
         let Ok((members, voters)) = settled(&group) else {
             continue;
         };
-        if voters.contains(&node) || !members.contains_key(&node) {
+        if voters.contains(&node) || !members.contains_key(&node) || group.is_observer(node) {
             return;
         }
         if lag(&group, node).is_none_or(|lag| lag > LAG_MAX) {
@@ -205,9 +210,14 @@ async fn finish(group: Arc<Group>) {
         if membership.get_joint_config().len() < 2 && is_committed {
             return;
         }
-        if is_committed {
+        // The read brings the layout up to date. Another task may finish the change meanwhile.
+        if is_committed
+            && group.linear(Instant::now() + STEP_MAX).await.is_ok()
+            && *group.raft().server_metrics().borrow_watched() == metrics
+        {
+            let retain = membership.voter_ids().any(|node| group.is_observer(node));
             let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
-            let finished = group.raft().change_membership(nothing, false);
+            let finished = group.raft().change_membership(nothing, retain);
             let finished = tokio::time::timeout(STEP_MAX, finished).await;
             if let Ok(Err(error)) = finished {
                 tracing::warn!(group = %group.id(), %error, "a change of voters is not finished yet");
@@ -218,7 +228,7 @@ async fn finish(group: Arc<Group>) {
 }
 
 /// Entries of the leader's log that `node` is not known to have.
-fn lag(group: &Group, node: u64) -> Option<u64> {
+pub(crate) fn lag(group: &Group, node: u64) -> Option<u64> {
     let status = group.status();
     let at = |node| {
         let mut members = status.members.iter();
@@ -231,7 +241,12 @@ fn group_node(group: &Group) -> u64 {
     *group.raft().node_id()
 }
 
-async fn remove(group: &Arc<Group>, node: u64) -> Result<(), GroupChangeError> {
+/// Removes a member. With `retain`, a voter stays as a learner.
+pub(crate) async fn remove(
+    group: &Arc<Group>,
+    node: u64,
+    retain: bool,
+) -> Result<(), GroupChangeError> {
     let (members, voters) = settled(group)?;
     if !members.contains_key(&node) {
         return Err(GroupChangeError::NothingToDo(ChangeError::NotFound(node)));
@@ -266,7 +281,7 @@ async fn remove(group: &Arc<Group>, node: u64) -> Result<(), GroupChangeError> {
         return Err(GroupChangeError::LeaderChanged);
     }
     let voter = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
-    Ok(propose(group, voter, false).await?)
+    Ok(propose(group, voter, retain).await?)
 }
 
 /// How many of `voters` answer. One that has just come back is given the time to answer its first
@@ -360,7 +375,7 @@ pub(crate) async fn transfer(
 /// and outlives the caller. It can fail between the steps while this node stays the leader, after a
 /// transfer that nobody took up. `finish` then completes it, because a half-done change would block
 /// all others until the next election.
-async fn propose(
+pub(crate) async fn propose(
     group: &Arc<Group>,
     change: ChangeMembers<u64, Member>,
     retain: bool,

@@ -131,6 +131,9 @@ impl MembershipView {
         if let Some(objection) = self.objections.last() {
             return Some(objection);
         }
+        if self.founding.list.len() == 1 {
+            return Some("this node has not joined its cluster yet".to_owned());
+        }
         let unheard: Vec<_> = self
             .founding
             .unheard()

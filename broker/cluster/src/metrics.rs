@@ -33,6 +33,7 @@ impl Collector for Metrics {
         groups(page, node)?;
         outboxes(page, node)?;
         peers(page, node)?;
+        placement(page, node)?;
         members(page, node)
     }
 }
@@ -138,34 +139,37 @@ fn groups(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     );
     page.one(family, node.waiters().waiting() as u64)?;
     for (family, value) in COUNTS {
-        let sample = |group: &Arc<Group>| ([("group", group.id().0)], value(group));
+        let sample = |group: Arc<Group>| ([("group", group.id().0)], value(&group));
         page.many(family, node.groups().map(sample))?;
     }
     for (family, value) in TIMES {
-        let sample = |group: &Arc<Group>| ([("group", group.id().0)], value(group).as_secs_f64());
+        let sample = |group: Arc<Group>| ([("group", group.id().0)], value(&group).as_secs_f64());
         page.many(family, node.groups().map(sample))?;
     }
     let family = time(
         "millrace_group_commit_seconds",
         "Time from the proposal of a batch of commands until it was committed and applied.",
     );
-    let sample = |group: &Arc<Group>| ([("group", group.id().0)], group.load().commits.read());
+    let sample = |group: Arc<Group>| ([("group", group.id().0)], group.load().commits.read());
     page.times(family, node.groups().map(sample))
 }
 
 /// The deliveries that wait to be carried to other groups.
 fn outboxes(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let outboxes = || {
-        let of_group = |group: &'_ Arc<Group>| {
-            let from = group.id().0;
-            let outboxes = group.view().outboxes.iter();
-            let outboxes = outboxes.map(|(to, outbox)| {
-                let labels = [("group", from), ("to", to.0)];
-                (labels, outbox.borrow().rows(), outbox.borrow().bytes)
-            });
-            outboxes.collect::<Vec<_>>()
+        let of_group = |group: Arc<Group>| {
+            let from = group.id();
+            let others = node.data_routes().iter().filter(move |to| to.id() != from);
+            others.map(move |to| {
+                let outbox = group.view().outbox(to.id());
+                (
+                    [("group", from.0), ("to", to.id().0)],
+                    outbox.rows(),
+                    outbox.bytes,
+                )
+            })
         };
-        node.data().iter().flat_map(of_group)
+        node.data().into_iter().flat_map(of_group)
     };
     let family = gauge(
         "millrace_outbox_deliveries",
@@ -232,4 +236,9 @@ fn members(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         last.map(lag).into_iter().flatten()
     });
     page.many(family, lags)
+}
+
+fn placement(page: &mut Page<'_>, node: &Node) -> fmt::Result {
+    let family = gauge("millrace_replicas", "Replicas of data groups on this node.");
+    page.one(family, node.data().len() as u64)
 }

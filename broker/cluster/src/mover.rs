@@ -25,6 +25,7 @@ use tokio::time::Instant;
 use crate::group::Group;
 use crate::node::Node;
 use crate::request::commit_once;
+use crate::route::Route;
 
 /// How long to wait after something could not be handed over.
 const RETRY: Duration = Duration::from_millis(100);
@@ -95,7 +96,7 @@ fn bound(node: &Node, home: &Group) -> Bound {
 /// they are.
 async fn let_leave(node: &Node, home: &Group, bound: Bound) -> Result<(), Unavailable> {
     for (revision, (to, queues)) in bound {
-        let to = node.group(to)?;
+        let to = node.route(to)?;
         let ask = home
             .applier()
             .call(|applier| Ok(applier.machine.ask_part(revision, queues)))?;
@@ -115,7 +116,7 @@ async fn hand_over(node: &Node, home: &Group, leaving: &[Departure]) -> Result<(
     let moves: BTreeSet<_> = leaving.iter().map(|it| it.revision).collect();
     for revision in moves {
         let first = leaving.iter().find(|it| it.revision == revision);
-        let to = node.group(first.expect("it is one of theirs").to)?;
+        let to = node.route(first.expect("it is one of theirs").to)?;
         let begin = home
             .applier()
             .call(|applier| Ok(applier.machine.begin_part(revision)))?;
@@ -131,7 +132,12 @@ async fn hand_over(node: &Node, home: &Group, leaving: &[Departure]) -> Result<(
 
 /// Tells group 0 how far a move is.
 async fn tell(node: &Node, command: CatalogCommand) -> Result<(), Unavailable> {
-    commit_once(node, node.meta(), Proposal::bare(Command::Catalog(command))).await?;
+    commit_once(
+        node,
+        node.meta_route(),
+        Proposal::bare(Command::Catalog(command)),
+    )
+    .await?;
     Ok(())
 }
 
@@ -151,7 +157,7 @@ fn begun(portion: &Portion) -> Vec<QueueId> {
 async fn hand_queue_over(
     node: &Node,
     home: &Group,
-    to: &Group,
+    to: &Route,
     queue: QueueId,
     mut taken: Taken,
 ) -> Result<(), Unavailable> {
@@ -174,7 +180,7 @@ async fn hand_queue_over(
 async fn take_over(
     node: &Node,
     home: &Group,
-    to: &Group,
+    to: &Route,
     portion: Portion,
 ) -> Result<Vec<Taken>, Unavailable> {
     let (revision, entries) = (portion.take_over.revision, portion.places.len() as u64);

@@ -1,5 +1,8 @@
 //! All groups of this node: what it does itself, for its own clients and for those of its peers.
 
+mod groups;
+mod storage;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,21 +15,26 @@ use millrace_model::{
     Answer, Catalog, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Refusal,
     Revision, Timestamp, Unavailable, limit,
 };
-use millrace_store::log::{Log, LogError};
+use millrace_store::log::Log;
 use millrace_store::spill::{Moved, Spiller};
-use millrace_store::tables::{Outside, TableOptions, TableStore};
+use millrace_store::tables::{Outside, TableStore};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::apply::View;
-use crate::group::Group;
+use crate::apply::{ApplyLane, View};
+use crate::fence::Fence;
+use crate::group::{Group, check_whole};
 use crate::leadership::Leader;
 use crate::membership::MembershipView;
 use crate::options::ClusterOptions;
 use crate::peer::peers::Peers;
 use crate::relay::Relay;
 use crate::returns::Unread;
+use crate::route::Route;
 use crate::waiters::{Waiters, WaitersByQueue};
 use crate::{catalog, platform, spill};
+
+pub(crate) use storage::open;
 
 /// The log, the tables and the groups of this node.
 pub(crate) struct Node {
@@ -34,7 +42,10 @@ pub(crate) struct Node {
     log: Arc<Log>,
     tables: TableStore,
     meta: Arc<Group>,
-    data: Vec<Arc<Group>>,
+    /// One for every possible group, by number.
+    routes: Vec<Arc<Route>>,
+    /// Counts the changes of this node's claims to lead groups.
+    pub(crate) claim_changes: watch::Sender<u64>,
     catalog: Arc<ArcSwap<Catalog>>,
     waiters: Arc<WaitersByQueue>,
     peers: Arc<Peers>,
@@ -54,7 +65,7 @@ pub(crate) struct PayloadUse {
 }
 
 impl Node {
-    /// Starts every group on an open log and open tables.
+    /// Starts group 0 on an open log and open tables. `hosting` starts the data groups.
     ///
     /// # Errors
     /// A [`Fault`] that says what is damaged or lost.
@@ -66,25 +77,27 @@ impl Node {
     ) -> Result<Self, Fault> {
         let catalog = Arc::new(ArcSwap::from_pointee(Catalog::default()));
         let waiters = Arc::new(WaitersByQueue::default());
-        let mut groups = Vec::new();
-        let data_groups = peers.membership.own.data_groups;
-        for id in (0..=data_groups).map(GroupId) {
-            let (waiters, catalog) = (Arc::clone(&waiters), Arc::clone(&catalog));
-            let view = Arc::new(View::new(waiters, catalog, others(id, data_groups)));
-            let peers = Arc::clone(&peers);
-            let group = Group::start(tables.group(id)?, &log, view, peers, &options).await?;
-            groups.push(Arc::new(group));
-        }
-        let handles = groups.iter().map(|group| group.applier().tables().clone());
-        let (handles, references) = (handles.collect(), millrace_machine::references as _);
+        let route = |id| {
+            let view = View::new(Arc::clone(&waiters), Arc::clone(&catalog));
+            Arc::new(Route::new(GroupId(id), view))
+        };
+        let routes: Vec<_> = (0..=limit::DATA_GROUPS_MAX).map(route).collect();
+        let (id, view) = (GroupId::CATALOG, Arc::clone(&routes[0].view));
+        let rows = tables.group(id)?;
+        check_whole(&rows, &log)?;
+        let (handles, references) = (vec![rows.handle()], millrace_machine::references as _);
         let spiller = Spiller::new(Arc::clone(&log), handles, references, options.spill);
-        let (meta, data) = (Arc::clone(&groups[0]), groups.split_off(1));
+        let lane = ApplyLane::open(id, rows, log.group(id), Arc::clone(&view))?;
+        let meta = Group::start(lane, Fence::default(), view, Arc::clone(&peers), &options);
+        let meta = Arc::new(meta.await?);
+        routes[0].set_replica(Some(Arc::clone(&meta)));
         Ok(Self {
             options,
             log,
             tables,
             meta,
-            data,
+            routes,
+            claim_changes: watch::Sender::new(0),
             catalog,
             waiters,
             relay: Relay::new(Arc::clone(&peers)),
@@ -118,11 +131,6 @@ impl Node {
     /// Group 0, which has the catalog.
     pub(crate) fn meta(&self) -> &Arc<Group> {
         &self.meta
-    }
-
-    /// The groups that have queues and topics.
-    pub(crate) fn data(&self) -> &[Arc<Group>] {
-        &self.data
     }
 
     /// The catalog, as applied here.
@@ -191,16 +199,6 @@ impl Node {
         self.membership().formats.apply(self.catalog().version)
     }
 
-    /// All groups, group 0 first.
-    pub(crate) fn groups(&self) -> impl Iterator<Item = &Arc<Group>> {
-        std::iter::once(&self.meta).chain(&self.data)
-    }
-
-    pub(crate) fn group(&self, id: GroupId) -> Result<&Arc<Group>, Unavailable> {
-        let found = self.groups().find(|group| group.id() == id);
-        found.ok_or_else(|| Unavailable::NotReady(format!("this node has no group {id}")))
-    }
-
     /// What the groups' rows refer to.
     pub(crate) fn payloads_used(&self) -> PayloadUse {
         let mut sum = PayloadUse::default();
@@ -241,7 +239,8 @@ impl Node {
             if changes_catalog && !matches!(outcome, Outcome::Refused(_)) {
                 let revision = self.catalog.load().revision;
                 // Boxed, to keep the future small for commands that do not change the catalog.
-                let adopted = catalog::adopted(&self.data, revision, self.options.commit_timeout);
+                let adopted =
+                    catalog::adopted(self.data_routes(), revision, self.options.commit_timeout);
                 Box::pin(adopted).await?;
             }
             Ok(outcome)
@@ -259,9 +258,9 @@ impl Node {
         receive: Receive,
         deadline: Instant,
     ) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
-        let group = self.group(group)?;
+        let group = &self.group(group)?;
         let _waiting = self.waiters.enter().ok_or(Unavailable::Overloaded)?;
-        let mut is_sure = group.leader() == Leader::Alone;
+        let mut is_sure = self.is_sole_voter(group.leader());
         let mut was_here = false;
         loop {
             if !group.is_leader() {
@@ -290,7 +289,7 @@ impl Node {
                         waiters.count(receive, &received);
                         return Ok(received);
                     }
-                    is_sure = group.leader() == Leader::Alone;
+                    is_sure = self.is_sole_voter(group.leader());
                 }
                 // Before answering "empty" or "no such queue", confirm that this node still leads
                 // and has applied everything. A receiver that goes to sleep skips this: a change of
@@ -387,13 +386,13 @@ impl Node {
         group: GroupId,
         places: &[PayloadRef],
     ) -> Result<Vec<Bytes>, Unavailable> {
-        read(self.sure(group).await?, places).await
+        read(&*self.sure(group).await?, places).await
     }
 
     /// The group, which this node surely leads.
-    async fn sure(&self, group: GroupId) -> Result<&Arc<Group>, Unavailable> {
+    pub(crate) async fn sure(&self, group: GroupId) -> Result<Arc<Group>, Unavailable> {
         let group = self.group(group)?;
-        if group.leader() != Leader::Alone {
+        if !self.is_sole_voter(group.leader()) {
             group.linear(self.commit_deadline()).await?;
         }
         Ok(group)
@@ -406,7 +405,8 @@ impl Node {
 
     /// Waits until the catalog applied here is of `revision` or later; for a while only.
     pub(crate) async fn catalog_at(&self, revision: Revision, patience: Duration) {
-        self.meta.stands_at(revision, patience).await;
+        let mut applied = self.meta.view().revision.subscribe();
+        let _ = tokio::time::timeout(patience, applied.wait_for(|it| *it >= revision)).await;
     }
 }
 
@@ -431,12 +431,6 @@ async fn read(group: &Group, places: &[PayloadRef]) -> Result<Vec<Bytes>, Unavai
     Ok(read?)
 }
 
-/// The data groups that `group` may have to carry something to: group 0 accepts no events.
-fn others(group: GroupId, data_groups: u32) -> impl Iterator<Item = GroupId> {
-    let others = (1..=data_groups).map(GroupId);
-    others.filter(move |other| group != GroupId::CATALOG && *other != group)
-}
-
 /// `QueueMoving` says that the queue was here during the receive: it has left or was deleted.
 /// `QueueNotFound` leaves open whether the caller's catalog was merely behind.
 fn gone(receive: Receive, was_here: bool) -> Refusal {
@@ -445,45 +439,4 @@ fn gone(receive: Receive, was_here: bool) -> Refusal {
     } else {
         Refusal::QueueNotFound(receive.queue.into())
     }
-}
-
-/// Opens log and tables; refuses when one of them is gone. `was_opened` says whether they were
-/// opened before: until then nothing was ever written for a group, and what is there was left by a
-/// first start that did not come to its end.
-pub(crate) fn open(
-    options: &ClusterOptions,
-    was_opened: bool,
-) -> Result<(Arc<Log>, TableStore), Fault> {
-    let log = Log::open(options.dir.join("log"), options.log.clone()).map_err(unopened)?;
-    let log = Arc::new(log);
-    let is_used = was_opened || !log.groups().is_empty();
-    let segments = Arc::clone(&log) as Arc<dyn millrace_store::refs::Segments>;
-    let (dir, table_options) = (options.dir.join("tables"), TableOptions::new(segments));
-    let tables = if is_used {
-        TableStore::open(dir, table_options)?
-    } else {
-        TableStore::create(dir, table_options)?
-    };
-    refuse_loss(&log, &tables)?;
-    Ok((log, tables))
-}
-
-fn unopened(error: LogError) -> Fault {
-    let context = "open the log";
-    match error {
-        LogError::Damage(_) | LogError::Lost(_) => Fault::damage(context, error),
-        other => Fault::new(context, other),
-    }
-}
-
-/// Refuses a directory that has lost its log or its tables. A log without tables is accepted only
-/// while no group has written to it: then there was nothing to lose.
-fn refuse_loss(log: &Log, tables: &TableStore) -> Result<(), Fault> {
-    let (lost, kept) = match (log.is_new(), tables.is_new()) {
-        (true, false) => ("log", "tables"),
-        (false, true) if !log.groups().is_empty() => ("tables", "log"),
-        _ => return Ok(()),
-    };
-    let reason = format!("the {lost} folder is empty, the {kept} folder is not");
-    Err(Fault::damage("open the data", reason))
 }

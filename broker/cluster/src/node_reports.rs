@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use millrace_machine::Outbox;
 use millrace_model::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::metric::{GroupFigures, NodeFigures, ReceiverFigures};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
@@ -75,7 +76,7 @@ pub(crate) async fn backtests(
 
 /// What this node tells of itself.
 pub(crate) async fn own_report(node: &Node) -> Report {
-    let groups: Vec<_> = node.groups().map(|group| group.status()).collect();
+    let groups = node.statuses();
     let certificates = node.options().certificates.as_ref();
     let ends = certificates.and_then(|certificates| certificates.first_end());
     let scores = node.options().scores.as_ref();
@@ -101,7 +102,7 @@ pub(crate) async fn own_report(node: &Node) -> Report {
         ..Report::default()
     };
     for group in node.groups().filter(|group| group.is_leader()) {
-        report.groups.push((group.id(), figures(group)));
+        report.groups.push((group.id(), figures(&group)));
         let subscriptions = |applier: &mut Applier| {
             let machine = &applier.machine;
             let followers = machine.cursors();
@@ -139,12 +140,12 @@ fn figures(group: &Group) -> GroupFigures {
     let status = group.status();
     let known = status.members.iter().map(|it| it.match_index.unwrap_or(0));
     let (last, least) = (known.clone().max(), known.min());
-    let outboxes = group.view().outboxes.values();
+    let outboxes = group.view().outboxes.borrow();
     GroupFigures {
         has_leader: 1,
         lag_entries: last.unwrap_or(0) - least.unwrap_or(0),
         waiting: group.load().waiting() as u64,
-        outbox: outboxes.map(|outbox| outbox.borrow().rows()).sum(),
+        outbox: outboxes.values().map(Outbox::rows).sum(),
         ..GroupFigures::default()
     }
 }
@@ -194,7 +195,7 @@ async fn all<T>(
     answers
 }
 
-async fn ask(node: &Node, member: u64, request: &Request) -> Option<Reply> {
+pub(crate) async fn ask(node: &Node, member: u64, request: &Request) -> Option<Reply> {
     if !node.peers().reaches(member) {
         return None;
     }

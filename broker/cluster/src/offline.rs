@@ -58,11 +58,13 @@ pub fn is_in_use(dir: &Path) -> bool {
 /// # Errors
 /// A [`Fault`] that says what is damaged, or that a node is running on the directory.
 pub fn check(options: &ClusterOptions) -> Result<Vec<GroupReport>, Fault> {
-    identity::check_format(&options.dir, options.format_version_max)?;
+    let stored = identity::stored(&options.dir, options.format_version_max)?;
+    let dropped = stored.map(|it| it.dropped).unwrap_or_default();
     // Makes nothing anew.
     let (log, tables) = node::open(options, true)?;
     let groups = log.groups().into_iter();
     groups
+        .filter(|group| dropped.get(group).is_none_or(|it| it.has_returned))
         .map(|group| {
             let entries = log.group(group);
             let tables = tables.group(group)?;

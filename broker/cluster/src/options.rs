@@ -24,14 +24,20 @@ pub struct ClusterOptions {
     /// The first members with their peer addresses, `HOST:PORT`; empty for a node alone. It counts
     /// at the first start; later the members are those that the cluster has agreed on.
     pub members: BTreeMap<u64, String>,
+    /// The peer address of a member through which a new node joins, after [`crate::enrol`].
+    /// `members` then has this node alone.
+    pub join: Option<String>,
+    /// The secrets that a joining node must share with the member that it contacts.
+    pub credentials: Option<Arc<dyn JoinCredentials>>,
+    /// The failure domain of this node.
+    pub zone: Option<String>,
     /// Where peers connect to. A node alone with no `members` does not listen.
     pub peer_listen: SocketAddr,
     /// Whether the connections between nodes are encrypted. Without it a node listens for peers on
     /// its own machine only.
     pub encryption: Encryption,
     /// How many data groups the cluster is created with; 1 when none is given, and at most
-    /// [`millrace_model::limit::DATA_GROUPS_MAX`]. Later it is what it was created with. One for
-    /// two cores is best.
+    /// [`millrace_model::limit::DATA_GROUPS_MAX`]. The layout can add more.
     pub data_groups: Option<u32>,
     /// Bytes of log bodies after which the tables are made durable and the log is purged up to
     /// there, 128 MiB. That much log stays on the disk in addition to the live data.
@@ -63,6 +69,12 @@ pub struct ClusterOptions {
     pub log: millrace_store::log::LogOptions,
 }
 
+/// Proves the possession of secrets without revealing them.
+pub trait JoinCredentials: std::fmt::Debug + Send + Sync {
+    /// One signature of `challenge` for each secret.
+    fn sign(&self, challenge: &[u8]) -> Vec<[u8; 32]>;
+}
+
 impl ClusterOptions {
     /// Node `node` with its data in `dir`, and defaults for all else.
     pub fn new(dir: impl Into<PathBuf>, node: u64) -> Self {
@@ -70,6 +82,9 @@ impl ClusterOptions {
             dir: dir.into(),
             node,
             members: BTreeMap::new(),
+            join: None,
+            credentials: None,
+            zone: None,
             peer_listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 7441)),
             encryption: Encryption::default(),
             data_groups: None,

@@ -1,16 +1,19 @@
 //! Relays deliveries from the outbox of one data group to another group. It runs on the leader of
 //! the source group.
 //!
-//! Each pair of groups has a relay task, which sleeps until its outbox has deliveries. It commits
+//! Each outbox has a relay, which sleeps until the outbox has deliveries. The relay commits
 //! them in the target group, and then removes them from the outbox. A step with an unknown outcome
 //! is repeated, and the target group ignores duplicates. So it does not matter which node relays,
 //! or that two do for a moment.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use millrace_machine::{Cargo, Outbox};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use millrace_machine::Cargo;
 use millrace_model::command::Delivered;
 use millrace_model::{Command, Fault, Outcome, Proposal, Refusal, Unavailable};
 use tokio::time::Instant;
@@ -18,6 +21,7 @@ use tokio::time::Instant;
 use crate::group::Group;
 use crate::node::Node;
 use crate::request::commit_once;
+use crate::route::Route;
 
 /// How long to wait after something could not be carried.
 const RETRY: Duration = Duration::from_millis(100);
@@ -28,14 +32,31 @@ const LOOK_AGAIN: Duration = Duration::from_secs(5);
 /// How long the other group may take to adopt the catalog before it is asked again.
 const ADOPT_MAX: Duration = Duration::from_secs(1);
 
-/// Carries from `home` to `to` for as long as both live. Sleeps while the outbox is empty.
-pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>, to: Arc<Group>) {
-    let Some(outbox) = home.view().outboxes.get(&to.id()) else {
-        return;
-    };
-    let mut outbox = outbox.subscribe();
+/// Runs a relay for each group to which `home` has ever delivered.
+pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
+    let mut outboxes = home.view().outboxes.subscribe();
+    let (mut targets, mut relays) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
-        if outbox.borrow_and_update().rows() == 0 {
+        for to in outboxes.borrow_and_update().keys() {
+            if let Some(route) = node.possible_routes().get(to.0 as usize)
+                && targets.insert(*to)
+            {
+                relays.push(relay(&node, &home, route));
+            }
+        }
+        tokio::select! {
+            _ = outboxes.changed() => {}
+            Some(()) = relays.next() => {}
+        }
+    }
+}
+
+/// Carries from `home` to `to` for as long as both live. Sleeps while the outbox is empty.
+async fn relay(node: &Node, home: &Group, to: &Route) {
+    let mut outbox = home.view().outboxes.subscribe();
+    loop {
+        outbox.mark_unchanged();
+        if home.view().outbox(to.id()).rows() == 0 {
             if outbox.changed().await.is_err() {
                 return;
             }
@@ -45,7 +66,7 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>, to: Arc<Group>) {
             let now = home.leader();
             let until = Instant::now() + LOOK_AGAIN;
             home.leadership().change(now, until).await;
-        } else if let Err(unavailable) = carry(&node, &home, &to).await {
+        } else if let Err(unavailable) = carry(node, home, to).await {
             tracing::debug!(
                 from = %home.id(), to = %to.id(), %unavailable,
                 "deliveries are not relayed yet"
@@ -57,13 +78,14 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>, to: Arc<Group>) {
 
 /// Carries until the outbox is empty. While one cargo is committed in `to`, the previous cargo is
 /// dropped from `home`.
-async fn carry(node: &Node, home: &Group, to: &Group) -> Result<(), Unavailable> {
-    let mut taken = outbox(home, to).first - 1;
+async fn carry(node: &Node, home: &Group, to: &Route) -> Result<(), Unavailable> {
+    let mut taken = home.view().outbox(to.id()).first - 1;
     loop {
+        resumed(node.route(home.id())?).await;
         let cargo = home
             .applier()
             .call(|applier| applier.machine.cargo(to.id(), taken))?;
-        let is_done = cargo.is_none() && outbox(home, to).first > taken;
+        let is_done = cargo.is_none() && home.view().outbox(to.id()).first > taken;
         if is_done {
             return Ok(());
         }
@@ -79,13 +101,17 @@ async fn carry(node: &Node, home: &Group, to: &Group) -> Result<(), Unavailable>
     }
 }
 
-fn outbox(home: &Group, to: &Group) -> Outbox {
-    let outbox = home.view().outboxes.get(&to.id());
-    outbox.map_or_else(Outbox::default, |outbox| *outbox.borrow())
+/// Waits while a backup has paused the relays. The pause expires if the backup's node fails.
+async fn resumed(home: &Route) {
+    let mut paused = home.relays_paused.subscribe();
+    let until = *paused.borrow();
+    if let Some(until) = until {
+        let _ = tokio::time::timeout_at(until, paused.wait_for(Option::is_none)).await;
+    }
 }
 
 /// Commits a cargo in `to`. Returns the last sequence that `to` has accepted.
-async fn deliver(node: &Node, home: &Group, to: &Group, cargo: Cargo) -> Result<u64, Unavailable> {
+async fn deliver(node: &Node, home: &Group, to: &Route, cargo: Cargo) -> Result<u64, Unavailable> {
     let (first, last, revision) = (cargo.deliver.first, cargo.last(), cargo.deliver.revision);
     let proposal = Proposal {
         payloads: home.payloads().read(&cargo.places)?,
@@ -121,8 +147,8 @@ async fn deliver(node: &Node, home: &Group, to: &Group, cargo: Cargo) -> Result<
 }
 
 /// Drops the deliveries up to `upto` from the outbox of `home`; `to` has accepted them.
-async fn forget(home: &Group, to: &Group, upto: u64) -> Result<(), Unavailable> {
-    if outbox(home, to).first > upto {
+async fn forget(home: &Group, to: &Route, upto: u64) -> Result<(), Unavailable> {
+    if home.view().outbox(to.id()).first > upto {
         return Ok(());
     }
     let delivered = Delivered { to: to.id(), upto };

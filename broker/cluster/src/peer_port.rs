@@ -19,7 +19,10 @@ use openraft::raft::AppendEntriesRequest;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
+use crate::backup::Exports;
+use crate::controller::Controller;
 use crate::group::Group;
+use crate::join;
 use crate::membership::handshake::{self, Hello, Purpose, Refused};
 use crate::node::Node;
 use crate::peer::message::{
@@ -29,23 +32,51 @@ use crate::peer::network::APPENDS_IN_FLIGHT_MAX;
 use crate::peer::snapshot::{Installed, SnapshotHead};
 use crate::receiving::{self, Arriving};
 use crate::state_machine::Raft;
-use crate::types::{Body, Entry, TypeConfig};
+use crate::types::{Body, Entry, TypeConfig, Vote};
 
 /// Lets members of the cluster in.
-pub(crate) struct PeerPort(pub(crate) Arc<Node>);
+#[derive(Clone)]
+pub(crate) struct PeerPort {
+    pub(crate) node: Arc<Node>,
+    pub(crate) controller: Arc<Controller>,
+    pub(crate) exports: Arc<Exports>,
+}
+
+/// A connection from a member, or from a node that wants to become one.
+pub(crate) enum Session {
+    Member(PeerHandler),
+    Applicant(join::Sponsor),
+}
+
+impl Handler for Session {
+    async fn take(&mut self, request: Request, requests: &mut Requests) -> io::Result<()> {
+        match self {
+            Self::Member(handler) => handler.take(request, requests).await,
+            Self::Applicant(sponsor) => sponsor.take(&request, requests),
+        }
+    }
+}
 
 impl Admission for PeerPort {
-    type Handler = PeerHandler;
+    type Handler = Session;
 
-    fn admit(&self, caller: &Caller, hello: &[u8]) -> Result<Admitted<PeerHandler>, String> {
-        let membership = self.0.membership();
+    fn admit(&self, caller: &Caller, hello: &[u8]) -> Result<Admitted<Session>, String> {
+        if hello.starts_with(join::HELLO) {
+            let sponsor = join::Sponsor::new(&self.node, &self.controller, caller);
+            return Ok(Admitted {
+                welcome: sponsor.challenge(),
+                handler: Some(Session::Applicant(sponsor)),
+            });
+        }
+        let membership = self.node.membership();
         let admitted = handshake::decode_hello(hello, &membership.formats.versions())
             .and_then(|hello| check_certificate(caller, hello))
             .and_then(|hello| Ok((membership.admit(&hello)?, hello)));
         match admitted {
             Ok((welcome, hello)) => Ok(Admitted {
                 welcome: handshake::encode_welcome(&welcome),
-                handler: (hello.purpose != Purpose::Greeting).then(|| PeerHandler::new(&self.0)),
+                handler: (hello.purpose != Purpose::Greeting)
+                    .then(|| Session::Member(PeerHandler::new(self))),
             }),
             Err(refused) => {
                 self.turned_away(caller.from, &refused.reason);
@@ -56,13 +87,13 @@ impl Admission for PeerPort {
 
     fn turned_away(&self, from: SocketAddr, reason: &str) {
         let sentence = format!("{}: {reason}", from.ip());
-        if self.0.membership().is_news(&sentence) {
+        if self.node.membership().is_news(&sentence) {
             tracing::warn!(%from, "rejected a peer: {reason}");
         }
     }
 
     fn trouble(&self, reason: &str) {
-        self.0.membership().object(0, reason);
+        self.node.membership().object(0, reason);
     }
 }
 
@@ -83,7 +114,7 @@ fn check_certificate(caller: &Caller, hello: Hello) -> Result<Hello, Refused> {
 
 /// Answers the requests of one peer over one connection.
 pub(crate) struct PeerHandler {
-    node: Arc<Node>,
+    port: Arc<PeerPort>,
     /// The stream of appends to each group.
     streams: BTreeMap<u32, Appends>,
     arriving: Arriving,
@@ -121,8 +152,8 @@ impl Handler for PeerHandler {
             Verb::Vote | Verb::PreVote => self.vote(id, verb, &body, requests)?,
             Verb::Transfer => self.transfer(id, &body, requests)?,
             Verb::Request => {
-                let node = Arc::clone(&self.node);
-                requests.spawn(id, async move { Ok(requests::answer(&node, body).await) });
+                let port = Arc::clone(&self.port);
+                requests.spawn(id, async move { Ok(requests::answer(&port, body).await) });
             }
             Verb::SnapshotBegin | Verb::SnapshotEnd => self.snapshot(id, verb, &body, requests)?,
             Verb::SnapshotChunk => {
@@ -137,32 +168,38 @@ impl Handler for PeerHandler {
     }
 }
 
+/// Whether a replica accepts messages from the leader with this vote.
+fn follows(vote: Vote) -> impl FnOnce(&Group) -> bool {
+    move |group| group.fence().admits_leader(vote.leader_id().term)
+}
+
 fn invalid(reason: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 impl PeerHandler {
-    fn new(node: &Arc<Node>) -> Self {
+    fn new(port: &PeerPort) -> Self {
         Self {
-            node: Arc::clone(node),
+            port: Arc::new(port.clone()),
             streams: BTreeMap::new(),
             arriving: Arriving::default(),
         }
     }
 
-    fn raft(&self, group: u32) -> Option<Raft> {
-        let group = self.node.group(GroupId(group)).ok()?;
-        Some(group.raft().clone())
-    }
-
-    /// The Raft instance of `group`. If there is no such group, fails request `id`.
-    fn raft_or_fail(&self, id: u64, group: u32, requests: &mut Requests) -> Option<Raft> {
-        let raft = self.raft(group);
-        if raft.is_none() {
-            let answer = failed(&format!("this node has no group {group}"));
-            requests.spawn(id, async { answer });
-        }
-        raft
+    /// The replica of `group`, if it `admits` the message. Otherwise fails request `id`.
+    fn replica(
+        &self,
+        (id, requests): (u64, &mut Requests),
+        group: u32,
+        admits: impl FnOnce(&Group) -> bool,
+    ) -> Option<Arc<Group>> {
+        let reason = match self.port.node.group(GroupId(group)) {
+            Ok(replica) if admits(&replica) => return Some(replica),
+            Ok(_) => format!("the message is for an earlier replica of group {group}"),
+            Err(_) => format!("this node has no group {group}"),
+        };
+        requests.spawn(id, async { Err(reason) });
+        None
     }
 
     /// Refuses entries that this node's log has no room for: Raft would treat the log's refusal as
@@ -172,7 +209,7 @@ impl PeerHandler {
         group: u32,
         request: &AppendEntriesRequest<TypeConfig>,
     ) -> io::Result<()> {
-        let Ok(group) = self.node.group(GroupId(group)) else {
+        let Ok(group) = self.port.node.group(GroupId(group)) else {
             return Ok(());
         };
         let most = group.log().body_bytes_max();
@@ -191,7 +228,8 @@ impl PeerHandler {
     fn append(&self, id: u64, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
         let (group, _, request) = message::open_append(body)?;
         self.check_sizes(group, &request)?;
-        if let Some(raft) = self.raft_or_fail(id, group, requests) {
+        if let Some(group) = self.replica((id, requests), group, follows(request.vote)) {
+            let raft = group.raft().clone();
             requests.spawn(id, async move {
                 let last = request.entries.last().map(|entry| entry.log_id);
                 let (previous, last) = (request.prev_log_id, last.or(request.prev_log_id));
@@ -209,11 +247,14 @@ impl PeerHandler {
 
     fn vote(&self, id: u64, verb: Verb, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
         let (question, _) = message::open::<VoteForward>(body)?;
-        if let Some(raft) = self.raft_or_fail(id, question.group, requests) {
+        let (group, request) = (question.group, question.request());
+        let admits = |group: &Group| group.fence().is_reached_by(request.last_log_id.as_ref());
+        if let Some(group) = self.replica((id, requests), group, admits) {
+            let raft = group.raft().clone();
             requests.spawn(id, async move {
                 let answered = match verb {
-                    Verb::Vote => raft.vote(question.request()).await,
-                    _ => raft.pre_vote(question.request()).await,
+                    Verb::Vote => raft.vote(request).await,
+                    _ => raft.pre_vote(request).await,
                 };
                 match answered {
                     Ok(response) => replied(&VoteAnswer::from(&response)),
@@ -226,7 +267,8 @@ impl PeerHandler {
 
     fn transfer(&self, id: u64, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
         let (question, _) = message::open::<TransferForward>(body)?;
-        if let Some(raft) = self.raft_or_fail(id, question.group, requests) {
+        if let Some(group) = self.replica((id, requests), question.group, Group::is_past_fence) {
+            let raft = group.raft().clone();
             requests.spawn(id, async move {
                 match raft.handle_transfer_leader(question.request()).await {
                     Ok(response) => replied(&TransferAnswer::from(&response)),
@@ -246,12 +288,11 @@ impl PeerHandler {
     ) -> io::Result<()> {
         let (head, _) = message::open::<SnapshotHead>(body)?;
         let arriving = Arc::clone(&self.arriving);
-        let group = self.node.group(GroupId(head.group)).cloned();
+        let Some(group) = self.replica((id, requests), head.group, follows(head.vote.into()))
+        else {
+            return Ok(());
+        };
         requests.spawn(id, async move {
-            let group = match group {
-                Ok(group) => group,
-                Err(unavailable) => return failed(&unavailable),
-            };
             if verb == Verb::SnapshotBegin {
                 return done(group.receiving().begin(&arriving, head.vote.term()).await);
             }
@@ -278,9 +319,10 @@ impl PeerHandler {
             .get(&group)
             .is_some_and(|known| known.stream == stream);
         if !is_known {
-            let Some(raft) = self.raft_or_fail(id, group, requests) else {
+            let Some(replica) = self.replica((id, requests), group, follows(request.vote)) else {
                 return Ok(());
             };
+            let raft = replica.raft().clone();
             let (appends, receiver) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
             requests.serve(|answers| append_in_order(raft, receiver, answers));
             self.streams.insert(group, Appends { stream, appends });

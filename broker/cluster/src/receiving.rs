@@ -1,6 +1,7 @@
 //! Snapshots that come in from other nodes: one at a time over a connection, and one at a time for
 //! a group.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -23,6 +24,7 @@ pub(crate) struct Receiving {
     applier: ApplyLane,
     /// In which term a snapshot was begun last, and over which connection.
     last: Mutex<Option<(u64, Weak<Slot>)>>,
+    is_closed: AtomicBool,
 }
 
 impl Receiving {
@@ -31,6 +33,16 @@ impl Receiving {
             group,
             applier,
             last: Mutex::default(),
+            is_closed: AtomicBool::new(false),
+        }
+    }
+
+    /// Discards an incomplete snapshot, and refuses further ones: the replica has stopped.
+    pub(crate) async fn abandon(&self) {
+        let mut last = self.last.lock().await;
+        self.is_closed.store(true, Ordering::Relaxed);
+        if let Some(slot) = last.take().and_then(|(_, slot)| slot.upgrade()) {
+            slot.lock().await.take_if(|(of, _)| *of == self.group);
         }
     }
 
@@ -43,6 +55,9 @@ impl Receiving {
     pub(crate) async fn begin(&self, arriving: &Arriving, term: u64) -> Result<(), Fault> {
         // Held to the end, so that two snapshots cannot begin at the same time.
         let mut last = self.last.lock().await;
+        if self.is_closed.load(Ordering::Relaxed) {
+            return Err(Fault::new("accept a snapshot", "the replica has stopped"));
+        }
         if let Some((former, other)) = last.take_if(|(former, _)| *former <= term)
             && let Some(other) = other.upgrade()
             && !Arc::ptr_eq(&other, arriving)

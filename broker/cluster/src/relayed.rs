@@ -2,28 +2,35 @@
 //!
 //! One fresh read brings this node's replica of the home group up to date. The rest is observed on
 //! the local replicas: a group takes in a delivery, and forwards it if its queue has left, within
-//! one log entry.
+//! one log entry. With balancing on, the leaders of the groups are asked instead.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures::future::try_join_all;
 use millrace_model::catalog::Queue;
 use millrace_model::ports::Relay;
 use millrace_model::{GroupId, Unavailable};
 
+use crate::forward::placement::{PlacementReply, PlacementRequest};
+use crate::group::Group;
 use crate::node::Node;
 use crate::request;
 
 /// See [`millrace_model::ReplicatedLog::relayed`].
 pub(crate) async fn wait(node: &Node, home: GroupId, relay: Relay) -> Result<(), Unavailable> {
-    if node.data().len() == 1 {
+    if node.data_routes().len() == 1 {
         return Ok(());
     }
     let arrived = async {
-        request::fresh(node, node.group(home)?).await?;
+        if !node.is_balanced() {
+            request::fresh(node, node.route(home)?).await?;
+        }
         match relay {
             Relay::To { direct, forwarded } => follow(node, home, &direct, forwarded).await,
-            Relay::All => flush_all(node, &node.data().iter().map(|it| it.id()).collect()).await,
+            Relay::All => {
+                flush_all(node, &node.data_routes().iter().map(|it| it.id()).collect()).await
+            }
         }
     };
     // The deliveries are committed, so no error may suggest that the request had no effect.
@@ -41,9 +48,7 @@ async fn follow(
     mut forwarded: Vec<Arc<Queue>>,
 ) -> Result<(), Unavailable> {
     let groups: BTreeSet<_> = direct.iter().map(|queue| queue.group).collect();
-    for to in &groups {
-        flush(node, home, *to).await?;
-    }
+    flush(node, home, &groups).await?;
     forwarded.extend(changed(node, &groups, direct).await?);
     while !forwarded.is_empty() {
         let mut groups = BTreeSet::from([home]);
@@ -61,26 +66,61 @@ async fn follow(
 /// one hop further, and its route passes no group twice, except the one in which it began.
 async fn flush_all(node: &Node, groups: &BTreeSet<GroupId>) -> Result<(), Unavailable> {
     for _ in 0..=groups.len() {
-        for from in groups {
-            for to in groups {
-                flush(node, *from, *to).await?;
-            }
-        }
+        try_join_all(groups.iter().map(|from| flush(node, *from, groups))).await?;
     }
     Ok(())
 }
 
-/// Waits until `to` has taken in all that is in the outbox of `from` now.
-async fn flush(node: &Node, from: GroupId, to: GroupId) -> Result<(), Unavailable> {
-    let Some(inbox) = node.group(to)?.view().inboxes.get(&from) else {
-        return Ok(());
-    };
-    // Read from the machine, since the view may lag behind the applied index for a moment.
-    let applier = node.group(from)?.applier();
-    let last = applier.ask(|applier| Ok(applier.machine.outbox(to).next - 1))?;
-    let mut inbox = inbox.subscribe();
-    let taken = inbox.wait_for(|taken| *taken >= last).await;
-    taken.map(drop).map_err(|_| Unavailable::OutcomeUnknown)
+/// Waits until the groups `to` have taken in all that is in the outboxes of `from` now.
+async fn flush(node: &Node, from: GroupId, to: &BTreeSet<GroupId>) -> Result<(), Unavailable> {
+    let to: Vec<_> = to.iter().copied().filter(|to| *to != from).collect();
+    if node.is_balanced() && !to.is_empty() {
+        let request = PlacementRequest::Flush {
+            group: from,
+            to: to.clone(),
+        };
+        let here = || flush_as_leader(node, from, &to);
+        return request::at_leader(node, node.route(from)?, request, here)
+            .await
+            .map(drop);
+    }
+    for to in to {
+        let last = last_sent(&*node.group(from)?, to)?;
+        let mut inboxes = node.group(to)?.view().inboxes.subscribe();
+        let taken = inboxes
+            .wait_for(|all| all.get(&from).copied().unwrap_or(0) >= last)
+            .await;
+        taken.map(drop).map_err(|_| Unavailable::OutcomeUnknown)?;
+    }
+    Ok(())
+}
+
+/// [`flush`] without replicas of the targets: a delivery leaves its outbox once it has arrived.
+pub(crate) async fn flush_as_leader(
+    node: &Node,
+    from: GroupId,
+    to: &[GroupId],
+) -> Result<PlacementReply, Unavailable> {
+    let (group, deadline) = (node.sure(from).await?, node.commit_deadline());
+    let lasts: Vec<_> = to
+        .iter()
+        .map(|to| last_sent(&group, *to))
+        .collect::<Result<_, _>>()?;
+    let mut outboxes = group.view().outboxes.subscribe();
+    for (to, last) in to.iter().zip(lasts) {
+        let left = outboxes.wait_for(|all| all.get(to).copied().unwrap_or_default().first > last);
+        if !matches!(tokio::time::timeout_at(deadline, left).await, Ok(Ok(_))) {
+            return Err(Unavailable::OutcomeUnknown);
+        }
+    }
+    Ok(PlacementReply::Done)
+}
+
+/// Reads the machine, since the view may lag behind the applied index for a moment.
+fn last_sent(from: &Group, to: GroupId) -> Result<u64, Unavailable> {
+    Ok(from
+        .applier()
+        .ask(|applier| Ok(applier.machine.outbox(to).next - 1))?)
 }
 
 /// The current form of those `queues` that the catalog has rewritten, as far as `groups` know it.
@@ -90,9 +130,12 @@ async fn changed(
     groups: &BTreeSet<GroupId>,
     queues: &[Arc<Queue>],
 ) -> Result<Vec<Arc<Queue>>, Unavailable> {
+    if node.is_balanced() {
+        request::fresh(node, node.meta_route()).await?;
+    }
     let mut revisions = node.meta().view().revision.subscribe();
     for group in groups {
-        let adopted = *node.group(*group)?.view().revision.borrow();
+        let adopted = *node.route(*group)?.view.revision.borrow();
         let known = revisions.wait_for(|revision| *revision >= adopted).await;
         known.map(drop).map_err(|_| Unavailable::OutcomeUnknown)?;
     }

@@ -43,7 +43,10 @@ fn note(node: &Node, is_removed: bool) {
         return;
     }
     for group in node.groups() {
-        group.raft().runtime_config().elect(!is_removed);
+        group
+            .raft()
+            .runtime_config()
+            .elect(!is_removed && group.is_past_fence());
     }
     if is_removed {
         tracing::warn!("this node was removed from the cluster");

@@ -12,11 +12,12 @@ use millrace_model::{
 };
 use tokio::time::Instant;
 
+use crate::forward::placement::{PlacementReply, PlacementRequest};
 use crate::forward::{self, Reply, Request};
-use crate::group::Group;
 use crate::leadership::Leader;
 use crate::node::Node;
 use crate::peer::message;
+use crate::route::Route;
 
 /// How long a request waits for a leader, or for another one than the node that said it does not
 /// lead. A planned change takes a tenth of it; without a majority a client is told fast.
@@ -41,7 +42,7 @@ pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// Those of `attempt`; [`Unavailable::NotReady`] when this node is in no cluster.
 pub(crate) async fn with_leader<T, F>(
     node: &Node,
-    group: &Group,
+    group: &Route,
     deadline: Instant,
     attempt: impl Fn(Option<u64>) -> F,
 ) -> Result<T, Unavailable>
@@ -77,6 +78,30 @@ where
     }
 }
 
+/// Sends an idempotent request to the leader of `group`, or runs `here` if this node leads.
+pub(crate) async fn at_leader<F>(
+    node: &Node,
+    group: &Route,
+    request: PlacementRequest,
+    here: impl Fn() -> F,
+) -> Result<PlacementReply, Unavailable>
+where
+    F: Future<Output = Result<PlacementReply, Unavailable>>,
+{
+    let deadline = node.commit_deadline();
+    let (request, here) = (&Request::Placement(request), &here);
+    let attempt = |leader| async move {
+        let Some(leader) = leader else {
+            return here().await;
+        };
+        match read_at(node, leader, group, request, deadline).await? {
+            (Reply::Placement(reply), _) => Ok(reply),
+            _ => Err(Unavailable::NoQuorum),
+        }
+    };
+    with_leader(node, group, deadline, attempt).await
+}
+
 /// What a client is told when there is no leader.
 fn no_leader(node: &Node) -> Unavailable {
     match node.membership().waits_for() {
@@ -94,11 +119,11 @@ pub(crate) fn commit(
     group: GroupId,
     proposal: Proposal,
 ) -> BoxFuture<'_, Result<Outcome, Unavailable>> {
-    let group = match node.group(group) {
+    let group = match node.route(group) {
         Ok(group) => group,
         Err(unavailable) => return Box::pin(async move { Err(unavailable) }),
     };
-    if group.leader() == Leader::Alone {
+    if node.is_sole_voter(group.leader()) {
         return Box::pin(node.commit_here(group.id(), proposal));
     }
     Box::pin(async move {
@@ -127,7 +152,7 @@ pub(crate) fn commit(
 /// As [`commit`].
 pub(crate) async fn commit_once(
     node: &Node,
-    group: &Group,
+    group: &Route,
     proposal: Proposal,
 ) -> Result<Outcome, Unavailable> {
     match group.leader().place()? {
@@ -140,7 +165,7 @@ pub(crate) async fn commit_once(
 async fn commit_at(
     node: &Node,
     leader: u64,
-    group: &Group,
+    group: &Route,
     proposal: &Proposal,
     deadline: Instant,
 ) -> Result<Outcome, Unavailable> {
@@ -159,7 +184,7 @@ async fn commit_at(
 
 /// After a stale plan: waits until this node's catalog or the group, whichever is behind, has
 /// caught up.
-async fn await_catalog(node: &Node, group: &Group, revision: Revision) {
+async fn await_catalog(node: &Node, group: &Route, revision: Revision) {
     let here = node.catalog().revision;
     if here < revision {
         node.catalog_at(revision, CATALOG_MAX).await;
@@ -179,8 +204,8 @@ pub(crate) async fn receive(
     wait: Duration,
 ) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
     let until = Instant::now() + wait;
-    let group = node.group(group)?;
-    if group.leader() == Leader::Alone {
+    let group = node.route(group)?;
+    if node.is_sole_voter(group.leader()) {
         return node.receive(group.id(), receive, until).await;
     }
     let deadline = until + RECEIVE_EXTRA;
@@ -224,7 +249,7 @@ async fn receive_at(
 async fn read_at(
     node: &Node,
     leader: u64,
-    group: &Group,
+    group: &Route,
     request: &Request,
     deadline: Instant,
 ) -> Result<(Reply, Bytes), Unavailable> {
@@ -243,15 +268,15 @@ pub(crate) async fn query(
     group: GroupId,
     query: Query,
 ) -> Result<Answer, Unavailable> {
-    let group = node.group(group)?;
+    let group = node.route(group)?;
     match &query {
-        Query::Audit => return group.query(query).await,
+        Query::Audit => return node.group(group.id())?.query(query).await,
         Query::Catalog => {
             fresh(node, group).await?;
-            return group.query(query).await;
+            return node.group(group.id())?.query(query).await;
         }
         // A component is named by its digest, so the local copy cannot be stale.
-        Query::Component(_) => match group.query(query.clone()).await? {
+        Query::Component(_) => match node.group(group.id())?.query(query.clone()).await? {
             Answer::Refused(_) => {}
             found => return Ok(found),
         },
@@ -286,7 +311,7 @@ pub(crate) async fn payloads(
     group: GroupId,
     places: &[PayloadRef],
 ) -> Result<Vec<Bytes>, Unavailable> {
-    let group = node.group(group)?;
+    let group = node.route(group)?;
     let deadline = node.commit_deadline();
     let mut events = Vec::with_capacity(places.len());
     for some in portions(places) {
@@ -314,14 +339,15 @@ pub(crate) async fn payloads(
 ///
 /// # Errors
 /// [`Unavailable`].
-pub(crate) async fn fresh(node: &Node, group: &Group) -> Result<(), Unavailable> {
+pub(crate) async fn fresh(node: &Node, group: &Route) -> Result<(), Unavailable> {
     if group.leader() == Leader::Alone {
         return Ok(());
     }
     let deadline = node.commit_deadline();
+    let replica = &node.group(group.id())?;
     let attempt = |leader| async move {
         let Some(leader) = leader else {
-            return group.linear(deadline).await;
+            return replica.linear(deadline).await;
         };
         let request = Request::ReadIndex { group: group.id() };
         match read_at(node, leader, group, &request, deadline).await? {
@@ -330,7 +356,7 @@ pub(crate) async fn fresh(node: &Node, group: &Group) -> Result<(), Unavailable>
         }
     };
     let index = with_leader(node, group, deadline, attempt).await?;
-    group.applied(index, deadline).await
+    replica.applied(index, deadline).await
 }
 
 /// Splits `places` so that the events of each part fit into one answer.

@@ -29,8 +29,8 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
         if kept(&group) == 0 || !group.is_leader() {
             continue;
         }
-        let lacking = match lacking(&node, &group).await {
-            Ok(0) => continue,
+        let (lacking, fullest) = match lacking(&node, &group).await {
+            Ok((0, _)) => continue,
             Ok(lacking) => lacking,
             Err(unavailable) => {
                 tracing::debug!(group = %group.id(), %unavailable, "cannot determine disk usage");
@@ -38,7 +38,7 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
             }
         };
         let before = kept(&group);
-        let all = node.data().iter().map(|group| kept(group)).sum();
+        let all = kept_on(&node, fullest);
         if let Err(unavailable) = give_way(&group, share(lacking, before, all)).await {
             tracing::debug!(group = %group.id(), %unavailable, "could not reduce topic retention");
         }
@@ -56,6 +56,16 @@ fn kept(group: &Group) -> u64 {
     group.view().kept_bytes.load(Ordering::Relaxed)
 }
 
+/// Bytes of events that topics keep in all groups on node `member`.
+fn kept_on(node: &Node, member: u64) -> u64 {
+    let catalog = node.catalog();
+    let held = node
+        .data_routes()
+        .iter()
+        .filter(|it| catalog.layout.assigns(it.id(), member) != Some(false));
+    held.map(|route| route.kept_bytes()).sum()
+}
+
 /// The part of `lacking` bytes that a group drops, if it keeps `own` of `all` kept bytes. All
 /// groups share the disk and look at it at the same time, so none drops all that is lacking.
 fn share(lacking: u64, own: u64, all: u64) -> u64 {
@@ -63,21 +73,24 @@ fn share(lacking: u64, own: u64, all: u64) -> u64 {
     u64::try_from(share).unwrap_or(lacking)
 }
 
-/// Bytes that the fullest disk of the group lacks. Members that do not answer do not count: they
-/// are asked again soon.
-async fn lacking(node: &Node, group: &Group) -> Result<u64, Unavailable> {
-    let (mut members, _) = group.members().await?;
-    members.remove(&node.options().node);
+/// Bytes that the fullest disk of the group lacks, and its node. Silent members do not count, nor
+/// do replicas that the controller is adding or removing.
+async fn lacking(node: &Node, group: &Group) -> Result<(u64, u64), Unavailable> {
+    let ((mut members, voters), own) = (group.members().await?, node.options().node);
+    if let Some(assigned) = node.catalog().layout.replicas.get(&group.id()) {
+        members = assigned & &voters;
+    }
+    members.remove(&own);
     let deadline = Instant::now() + ANSWER_MAX;
     let asked = members.into_iter().map(|member| async move {
         let request = Request::Room;
         match forward::ask(node.peers(), member, &request, Vec::new(), deadline).await {
-            Ok((Reply::Room { lacking }, _)) => lacking,
-            _ => 0,
+            Ok((Reply::Room { lacking }, _)) => (lacking, member),
+            _ => (0, member),
         }
     });
     let others = join_all(asked).await.into_iter().max();
-    Ok(node.log().lacking_bytes()?.max(others.unwrap_or(0)))
+    Ok((node.log().lacking_bytes()?, own).max(others.unwrap_or_default()))
 }
 
 /// Lets topics drop `bytes` of events, in steps. Drops less if subscriptions have yet to process

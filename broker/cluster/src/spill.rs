@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use millrace_model::Fault;
 use millrace_store::spill::Spiller;
+use millrace_store::tables::TableHandle;
 use tokio::time::Instant;
 
 use crate::platform;
@@ -45,6 +46,13 @@ fn round(spiller: &Shared) -> Result<(), Fault> {
     let mut spiller = lock(spiller);
     spiller.round()?;
     spiller.tidy(TIDY_SLACK_BYTES)
+}
+
+/// Adds the tables of a group, after the current round.
+pub(crate) async fn add(spiller: &Shared, tables: TableHandle) -> Result<(), Fault> {
+    let spiller = Arc::clone(spiller);
+    let added = platform::blocking(move || lock(&spiller).add(tables)).await;
+    added.map_err(|panic| Fault::new("open a group", panic))
 }
 
 /// Waits for the end of a round. With the tables closed there will be no further one.

@@ -13,9 +13,9 @@ use crate::group::Group;
 use crate::leadership::{Leader, leader};
 use crate::members;
 use crate::peer::peers::Peers;
+use crate::route::Route;
 use crate::state_machine::Raft;
 use crate::types::Member;
-use crate::waiters::WaitersByQueue;
 
 /// A leader that no majority has answered for this long refuses requests at once, until a majority
 /// answers again. The others stand for election at about the same time.
@@ -30,7 +30,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Keeps the group's leadership up to date, wakes those who wait here when it has gone elsewhere,
 /// and lets the members of group 0 be known to all connections, for as long as the group lives.
-pub(crate) async fn follow(group: Arc<Group>, peers: Arc<Peers>, waiters: Arc<WaitersByQueue>) {
+pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peers>) {
     let mut metrics = group.raft().server_metrics();
     let mut disk = OwnDisk::new();
     loop {
@@ -55,8 +55,9 @@ pub(crate) async fn follow(group: Arc<Group>, peers: Arc<Peers>, waiters: Arc<Wa
             note_members(&peers, members.collect());
         }
         if group.leadership().set(now) {
+            route.refresh();
             tracing::info!(group = %group.id(), leader = %now, term = seen.vote.leader_id().term, "leadership");
-            waiters.wake_all();
+            group.view().waiters.wake_all();
             if matches!(now, Leader::Here | Leader::Alone) {
                 members::take_over(&group);
                 let membership = &peers.membership;

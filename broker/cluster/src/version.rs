@@ -73,7 +73,7 @@ pub(crate) async fn raise_alone(node: &Node) {
     }
     let raised = async {
         consider(node, None, Duration::ZERO).await;
-        catalog::adopted(node.data(), node.catalog().revision, ADOPT_MAX).await
+        catalog::adopted(node.data_routes(), node.catalog().revision, ADOPT_MAX).await
     };
     if node.catalog().version < node.options().format_version_max {
         let _ = tokio::time::timeout(ADOPT_MAX, raised).await;

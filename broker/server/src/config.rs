@@ -4,6 +4,7 @@ mod address;
 mod args;
 mod file;
 mod home;
+mod join;
 mod mail;
 mod members;
 mod peer_files;
@@ -79,6 +80,12 @@ pub(crate) struct Config {
     pub(crate) allow_plaintext_peers: bool,
     /// The first members of the cluster; empty for a node alone. It counts at the first start.
     pub(crate) cluster: Members,
+    /// Peer address of a member through which this node joins, unless `cluster` lists the node.
+    pub(crate) join: Option<ListenAddress>,
+    /// Address at which the other nodes reach a node that joins; by default `peer_listen`.
+    pub(crate) advertise: Option<ListenAddress>,
+    /// Failure domain of this node.
+    pub(crate) zone: Option<String>,
     /// The newest format to read and write; lower than the broker's own to upgrade a cluster node
     /// by node and to keep the way back open. When none is given, the broker's own.
     pub(crate) format_version_max: Option<u16>,
@@ -204,6 +211,9 @@ impl Default for Config {
             peer_ca: None,
             allow_plaintext_peers: false,
             cluster: Members::default(),
+            join: None,
+            advertise: None,
+            zone: None,
             format_version_max: None,
             groups: None,
             threads: None,
@@ -263,7 +273,8 @@ impl Config {
         if self.node == 0 || self.node > i32::MAX as u64 {
             return Err(Usage::new("node: nodes are numbered from 1 to 2147483647"));
         }
-        if !self.cluster.is_empty() && !self.cluster.contains(self.node) {
+        self.validate_join()?;
+        if self.join.is_none() && !self.cluster.is_empty() && !self.cluster.contains(self.node) {
             return Err(Usage::new(format!(
                 "cluster: node {0} is not among its members: add {0}=HOST:PORT, or correct --node",
                 self.node

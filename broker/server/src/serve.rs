@@ -7,6 +7,7 @@ mod damage;
 mod filesystem;
 mod greeting;
 mod history;
+mod join;
 mod lifecycle;
 mod listeners;
 mod logging;
@@ -37,7 +38,7 @@ pub(crate) const COMPILE_PLUGIN: &str = "compile-plugin";
 /// # Errors
 /// When the configuration is wrong, the broker cannot start, or it had to stop by itself.
 pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
-    let config = Config::load(args)?;
+    let mut config = Config::load(args)?;
     let startup = apply::read(&config)?;
     // Before anything is written to a directory that is not ours to change.
     let newest = config
@@ -47,6 +48,7 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
         .map_err(|fault| damage::at_start(&config, &fault))?;
     permissions::restrict_new_files();
     let runtime = crate::runtime::start(config.threads)?;
+    runtime.block_on(join::enrol(&mut config, args.node, newest))?;
     let spans = Arc::new(SpanCounts::default());
     let traces = Traces::from_environment(
         config.node,

@@ -27,7 +27,7 @@ const SUMS_MAX: Duration = Duration::from_secs(1);
 /// same, so a new leader knows the past.
 pub struct Watcher {
     /// What the groups know of their queues and topics.
-    boards: Vec<Arc<Board>>,
+    boards: Box<dyn Fn() -> Vec<Arc<Board>> + Send + Sync>,
     /// What nodes tell each other: of other things, and what groups do not know of queues and
     /// topics.
     told: Arc<Board>,
@@ -43,9 +43,14 @@ impl Watcher {
     /// Reads the past from the data directory `dir`. A file that is damaged is dropped, with a
     /// warning: the past is worth less than the present. With `bytes_max` 0 nothing is remembered.
     ///
-    /// Each group has one of the `boards`; what nodes tell each other is on the board `told`.
+    /// `boards` returns the current board of each group; node reports are on the board `told`.
     #[must_use]
-    pub fn open(dir: &Path, bytes_max: usize, boards: Vec<Arc<Board>>, told: Arc<Board>) -> Self {
+    pub fn open(
+        dir: &Path,
+        bytes_max: usize,
+        boards: impl Fn() -> Vec<Arc<Board>> + Send + Sync + 'static,
+        told: Arc<Board>,
+    ) -> Self {
         let path = dir.join(FILE);
         let past = match bytes_max {
             0 => Past::new(0),
@@ -55,7 +60,7 @@ impl Watcher {
             }),
         };
         Self {
-            boards,
+            boards: Box::new(boards),
             told,
             past: Mutex::new(past),
             sums: Mutex::new(None),
@@ -129,7 +134,7 @@ impl Watcher {
         });
         // Two groups have a queue for a moment while the queue moves.
         let mut seen = BTreeSet::new();
-        for board in &self.boards {
+        for board in (self.boards)() {
             board.each(|thing, figures| {
                 if let Thing::Queue(id) = thing
                     && !seen.insert(id)
@@ -146,7 +151,7 @@ impl Watcher {
 
     /// What a group knows of a thing.
     fn known(&self, thing: Thing) -> Option<Vec<u64>> {
-        self.boards.iter().find_map(|it| it.get(thing))
+        (self.boards)().iter().find_map(|it| it.get(thing))
     }
 
     /// All queues and all topics together. One count serves all who ask within a second.
@@ -254,7 +259,12 @@ mod tests {
         nodes.write(queue, Some(&of_nodes));
         nodes.write(gone, Some(&of_nodes));
         let folder = tempfile::tempdir().expect("a folder");
-        let watcher = Watcher::open(folder.path(), 1 << 20, vec![board], told);
+        let watcher = Watcher::open(
+            folder.path(),
+            1 << 20,
+            move || vec![Arc::clone(&board)],
+            told,
+        );
         watcher.sample(1_800_000_000);
         let whole = QueueFigures {
             receivers,
@@ -294,7 +304,12 @@ mod tests {
         nodes.write(used, Some(&of_nodes));
         nodes.write(empty, Some(&of_nodes));
         let folder = tempfile::tempdir().expect("a folder");
-        let watcher = Watcher::open(folder.path(), 1 << 20, vec![board], told);
+        let watcher = Watcher::open(
+            folder.path(),
+            1 << 20,
+            move || vec![Arc::clone(&board)],
+            told,
+        );
         watcher.sample(1_800_000_000);
         for (topic, expected) in [(used, whole), (empty, of_nodes)] {
             for figures in [watcher.now(topic), watcher.last(topic)] {
@@ -322,7 +337,12 @@ mod tests {
             BoardWriter::new(Arc::clone(board)).write(Thing::Queue(QueueId(1)), Some(&figures));
         }
         let folder = tempfile::tempdir().expect("a folder");
-        let watcher = Watcher::open(folder.path(), 1 << 20, boards, Arc::default());
+        let watcher = Watcher::open(
+            folder.path(),
+            1 << 20,
+            move || boards.clone(),
+            Arc::default(),
+        );
         watcher.sample(1_800_000_000);
         for all in [watcher.now(Thing::Queues), watcher.last(Thing::Queues)] {
             let all = all.and_then(|all| QueueFigures::read(&all));
@@ -340,7 +360,12 @@ mod tests {
             let figures = QueueFigures::default();
             writer.write(Thing::Queue(QueueId(id)), Some(&figures));
         }
-        let watcher = Watcher::open(folder.path(), BYTES, vec![board], Arc::default());
+        let watcher = Watcher::open(
+            folder.path(),
+            BYTES,
+            move || vec![Arc::clone(&board)],
+            Arc::default(),
+        );
         watcher.sample(1_800_000_000);
         std::thread::scope(|scope| {
             for _ in 0..4 {

@@ -10,6 +10,7 @@ use millrace_model::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as 
 use millrace_model::board::Thing;
 use millrace_model::catalog::Moving;
 use millrace_model::command::{CatalogCommand, Delivered, Receive};
+use millrace_model::layout::{ClusterPlan, LayoutChange};
 use millrace_model::metric::Figures;
 use millrace_model::outcome::Taken;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
@@ -451,6 +452,10 @@ impl ClusterAdmin for MemoryLedger {
             }
         }
         Box::pin(async { Ok(Box::new(Nothing) as _) })
+    }
+
+    fn plan(&self, _: Option<LayoutChange>) -> BoxFuture<'_, Result<ClusterPlan, ChangeError>> {
+        Box::pin(async { Ok(ClusterPlan::default()) })
     }
 
     /// A node alone: it can add nobody, and hand over to nobody.

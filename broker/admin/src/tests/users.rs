@@ -91,6 +91,7 @@ const BODIES: &[(&str, &str)] = &[
     ("put_queue_policy", r#"{"statements": []}"#),
     ("put_topic_policy", r#"{"statements": []}"#),
     ("add_member", r#"{"node": 2, "address": "127.0.0.1:1"}"#),
+    ("set_balancing", "{}"),
     ("transfer_leadership", r#"{"node": 1}"#),
     ("move_queue", r#"{"queue": "work", "group": 1}"#),
 ];

@@ -35,6 +35,7 @@ pub fn restore(folder: &Path, options: &ClusterOptions) -> Result<Manifest, Back
     for group in &manifest.groups {
         let mut tables = tables.group(GroupId(group.group))?;
         fill(folder, &mut tables)?;
+        millrace_machine::forget_layout(&mut tables)?;
         found(&mut tables, (options.node, &own))?;
         check_whole(&tables, &log)?;
         if tables.id() == GroupId::CATALOG {

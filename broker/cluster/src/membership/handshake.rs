@@ -17,6 +17,8 @@ use crate::types::{ClusterId, Incarnation};
 
 /// Begins every hello.
 const MAGIC: [u8; 8] = *b"MILLRACE";
+/// The refusal of any other hello.
+pub(crate) const FOREIGN_HELLO: &str = "this is the peer port of a millrace node";
 
 /// The purpose of a connection. Each purpose has its own connection, so that one kind of traffic
 /// never waits behind another.
@@ -119,7 +121,7 @@ fn encode_hello(hello: &Hello) -> Bytes {
 pub(crate) fn decode_hello(body: &[u8], own: &Versions) -> Result<Hello, Refused> {
     let speaks = body.strip_prefix(&MAGIC).filter(|rest| rest.len() >= 4);
     let Some(mut rest) = speaks else {
-        return Err(Refused::new("this is the peer port of a millrace node"));
+        return Err(Refused::new(FOREIGN_HELLO));
     };
     let (oldest, newest) = (rest.get_u16_le(), rest.get_u16_le());
     check_versions(FormatVersion(oldest), FormatVersion(newest), own)?;

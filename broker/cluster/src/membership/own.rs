@@ -7,7 +7,7 @@ use millrace_model::{Fault, FormatVersion};
 use tokio::sync::watch;
 
 use super::lock;
-use crate::identity::IdentityFile;
+use crate::identity::{Identity, IdentityFile};
 use crate::platform;
 use crate::types::{ClusterId, Incarnation, Member};
 
@@ -15,7 +15,7 @@ use crate::types::{ClusterId, Incarnation, Member};
 pub(crate) struct Own {
     pub(crate) node: u64,
     pub(crate) incarnation: Incarnation,
-    /// How many data groups the cluster has, or is to have.
+    /// How many data groups the cluster is created with.
     pub(crate) data_groups: u32,
     /// Locked while it is written, which may take as long as its disk hangs.
     pub(super) identity: Mutex<IdentityFile>,
@@ -77,6 +77,16 @@ impl Own {
     /// The first members, if this node is one of them.
     pub(crate) fn founders(&self) -> BTreeMap<u64, Member> {
         lock(&self.identity).get().founders.clone()
+    }
+
+    /// A copy of the stored identity.
+    pub(crate) fn stored(&self) -> Identity {
+        lock(&self.identity).get().clone()
+    }
+
+    /// Changes the identity durably.
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Identity)) -> Result<(), Fault> {
+        self.write_down(|identity| identity.update(change))
     }
 
     pub(super) fn join(

@@ -9,19 +9,21 @@ use millrace_model::command::Receive;
 use millrace_model::{GroupId, Proposal, Unavailable, row};
 use tokio::time::Instant;
 
+use super::PeerPort;
+use crate::forward::placement::{PlacementReply, PlacementRequest};
 use crate::forward::{AnswerForm, Reply, Request};
 use crate::leadership::Leader;
 use crate::node::Node;
 use crate::peer::message::{self, cut, length};
-use crate::{node_reports, version};
+use crate::{backup, controller, hosting, leaders, mirror, node_reports, relayed, version};
 
 /// Longest wait of a forwarded receive, whatever the frame says.
 const WAIT_MAX: Duration = Duration::from_secs(millrace_model::limit::WAIT_SECONDS_MAX as u64);
 
 /// Does what a peer asks, if this node leads; the parts of the answer.
-pub(crate) async fn answer(node: &Node, body: Bytes) -> Vec<Bytes> {
+pub(crate) async fn answer(port: &PeerPort, body: Bytes) -> Vec<Bytes> {
     let answered = match message::open::<Request>(&body) {
-        Ok((request, follows)) => serve(node, request, follows).await,
+        Ok((request, follows)) => serve(port, request, follows).await,
         Err(error) => Err(Unavailable::NotReady(error.to_string())),
     };
     let (reply, follows) =
@@ -33,7 +35,8 @@ pub(crate) async fn answer(node: &Node, body: Bytes) -> Vec<Bytes> {
 
 type Served = Result<(Reply, Vec<Bytes>), Unavailable>;
 
-async fn serve(node: &Node, request: Request, follows: Bytes) -> Served {
+async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
+    let node = &*port.node;
     let bare = |reply| Ok((reply, Vec::new()));
     match request {
         Request::Commit { group, commands } => commit(node, group, commands, follows).await,
@@ -59,13 +62,15 @@ async fn serve(node: &Node, request: Request, follows: Bytes) -> Served {
         Request::Status { group } => bare(Reply::Status(node.group(group)?.status())),
         Request::Change { group, change } => {
             let group = leads(node, group)?.group(group)?;
-            let changed = version::change_members(node, group, change).await;
+            let changed = version::change_members(node, &group, change).await;
             bare(Reply::Changed(changed))
         }
         Request::Prepare { version } => {
             node.membership().formats.record(version)?;
             bare(Reply::Prepared)
         }
+        // Boxed, to keep the future small for forwarded events.
+        Request::Placement(request) => Box::pin(placement(port, request)).await,
         Request::Room => {
             let lacking = node.log().lacking_bytes()?;
             bare(Reply::Room { lacking })
@@ -80,6 +85,30 @@ async fn serve(node: &Node, request: Request, follows: Bytes) -> Served {
         }
         Request::Score(deployment) => bare(Reply::Score(node_reports::own_score(node, deployment))),
     }
+}
+
+async fn placement(port: &PeerPort, request: PlacementRequest) -> Served {
+    use PlacementRequest as R;
+    let (node, mut follows) = (&*port.node, Vec::new());
+    let reply = match request {
+        R::Claims { seen } => leaders::claims(node, seen).await,
+        R::Survey => PlacementReply::Survey(controller::survey(node).await),
+        R::Control(control) => port.controller.serve(control).await?,
+        R::Excludes { group, node: other } => hosting::excludes(node, group, other).await?,
+        R::Flush { group, to } => relayed::flush_as_leader(node, group, &to).await?,
+        R::Statistics { group, after } => mirror::page(leads(node, group)?.route(group)?, after),
+        R::PauseRelays { group, is_paused } => backup::pause_relays(node.route(group)?, is_paused),
+        R::OpenExport { group } => port.exports.open(node, group).await?,
+        R::ReadExport(id) => {
+            follows.extend(port.exports.read(id).await?);
+            PlacementReply::Done
+        }
+        R::CloseExport(id) => {
+            port.exports.close(id);
+            PlacementReply::Done
+        }
+    };
+    Ok((Reply::Placement(reply), follows))
 }
 
 /// The node, if it leads `group`.

@@ -91,7 +91,7 @@ async fn a_learner_gets_its_vote_although_the_only_voter_restarts() {
     options.members.clear();
     let first = Arc::new(Cluster::start(options).await.unwrap());
     rig.running.insert(1, Arc::clone(&first));
-    let has_two_voters = |group: &Arc<Group>| group.raft().voter_ids().count() == 2;
+    let has_two_voters = |group: Arc<Group>| group.raft().voter_ids().count() == 2;
     rig.wait("votes", || first.node.groups().all(has_two_voters))
         .await;
     drop(first);

@@ -150,8 +150,8 @@ pub(super) async fn settled(rig: &Rig) {
         let nodes = rig.running.values();
         let mut boxes = nodes.flat_map(|node| node.node.data());
         boxes.all(|group| {
-            let mut boxes = group.view().outboxes.values();
-            boxes.all(|outbox| outbox.borrow().rows() == 0)
+            let boxes = group.view().outboxes.borrow();
+            boxes.values().all(|outbox| outbox.rows() == 0)
         })
     })
     .await;
@@ -253,8 +253,9 @@ async fn leaders_that_were_asked_for_by_hand_are_left_alone() {
     let rig = Rig::with_groups(3, 3).await;
     let node = Arc::clone(&rig.running[&2].node);
     let could_hand_over = || {
-        let mut groups = node.data().iter();
-        groups.all(|group| group.is_leader() && !members::up_to_date(group).is_empty())
+        node.data()
+            .iter()
+            .all(|group| group.is_leader() && !members::up_to_date(group).is_empty())
     };
     // An election ends the operator's choice, which is then made again.
     let start = Instant::now();
@@ -356,8 +357,8 @@ async fn snapshots_of_two_groups_reach_a_node_at_once() {
     })
     .await;
     let is_mixed = |error: &str| error.contains("no transfer was started");
-    let sends = from
-        .data()
+    let groups = from.data();
+    let sends = groups
         .iter()
         .zip(&votes)
         .map(|(group, metrics)| async move {

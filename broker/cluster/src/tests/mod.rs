@@ -14,6 +14,7 @@ mod load;
 mod moves;
 mod nodes;
 mod piggyback;
+mod placement;
 mod polls;
 mod relay;
 mod rig;

@@ -164,7 +164,7 @@ async fn a_node_that_was_away_for_too_long_gets_a_snapshot_with_its_payloads() {
     let back = rig.start(away).await;
     rig.settle().await;
     rig.assert_equal().await;
-    let installed = &back.node.data()[0].view().installed.count;
+    let installed = &back.node.data_routes()[0].view.installed.count;
     assert!(installed.load(std::sync::atomic::Ordering::Relaxed) > 0);
     rig.transfer(away).await;
     let got = receive_some(&back, orders, 1).await;

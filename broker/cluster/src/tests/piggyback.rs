@@ -42,7 +42,8 @@ fn asleep(cluster: &Cluster, queue: QueueId) -> u64 {
 
 /// Batches proposed in the data group, and receives that went along.
 fn proposed(cluster: &Cluster) -> (u64, u64) {
-    let load = cluster.node.data()[0].load();
+    let group = &cluster.node.data()[0];
+    let load = group.load();
     let piggybacked = load.piggybacked.load(Ordering::Relaxed);
     (load.batches.load(Ordering::Relaxed), piggybacked)
 }

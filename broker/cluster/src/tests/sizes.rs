@@ -106,7 +106,8 @@ async fn a_poll_that_could_get_nothing_proposes_nothing() {
     }
     send(&cluster, full, some).await;
     let proposed = || {
-        let load = cluster.node.data()[0].load();
+        let group = &cluster.node.data()[0];
+        let load = group.load();
         load.proposed.load(Ordering::Relaxed)
     };
     let before = proposed();

@@ -34,7 +34,7 @@ impl Follower {
             Arc::new(WaitersByQueue::default()),
             Arc::new(ArcSwap::from_pointee(Catalog::default())),
         );
-        let view = Arc::new(View::new(waiters, catalog, std::iter::empty()));
+        let view = Arc::new(View::new(waiters, catalog));
         let rows = tables.group(GROUP).unwrap();
         crate::group::check_whole(&rows, &log).unwrap();
         let lane = ApplyLane::open(GROUP, rows, log.group(GROUP), view).unwrap();

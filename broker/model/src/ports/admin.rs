@@ -8,6 +8,7 @@ use super::status::Status;
 use crate::fault::Fault;
 use crate::future::BoxFuture;
 use crate::id::GroupId;
+use crate::layout::{ClusterPlan, LayoutChange};
 
 /// Operations on the cluster as a whole.
 pub trait ClusterAdmin: Send + Sync + 'static {
@@ -28,6 +29,14 @@ pub trait ClusterAdmin: Send + Sync + 'static {
     /// # Errors
     /// [`ChangeError`], whose variant shows whether a retry can help.
     fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>>;
+
+    /// Applies `change`, if any, and returns the controller's plan. Requires
+    /// [`crate::Feature::Layout`].
+    ///
+    /// # Errors
+    /// [`ChangeError`] if the change is refused, or group 0 has no leader.
+    fn plan(&self, change: Option<LayoutChange>)
+    -> BoxFuture<'_, Result<ClusterPlan, ChangeError>>;
 }
 
 /// A byte stream whose chunks are produced on demand.

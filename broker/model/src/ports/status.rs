@@ -53,7 +53,8 @@ pub struct GroupStatus {
 pub struct MemberStatus {
     /// The node.
     pub node: u64,
-    /// `leader`, `follower`, `learner` or `candidate`.
+    /// `leader`, `follower`, `learner`, `candidate`, or `observer` for a node that follows group 0
+    /// without a vote.
     pub state: String,
     /// Index of the last entry known to be on it; only the group's leader knows it.
     pub match_index: Option<u64>,

@@ -28,6 +28,15 @@ impl ListenAddress {
         }
     }
 
+    /// Whether another node could connect to this address as it is written.
+    pub(crate) fn is_specific(&self) -> bool {
+        let is_wildcard = self
+            .host
+            .parse::<std::net::IpAddr>()
+            .is_ok_and(|it| it.is_unspecified());
+        !self.host.is_empty() && !is_wildcard && !self.is_any_port()
+    }
+
     /// Whether the operating system chooses the port.
     pub(crate) fn is_any_port(&self) -> bool {
         self.port == 0

@@ -248,10 +248,27 @@ pub(crate) struct ServeArgs {
     /// Initial members of the cluster, as 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT
     ///
     /// Use the peer addresses, and give all members the same list; they can start in any order. The
-    /// list is used only at the first start. A node that joins later lists itself and some members,
-    /// and waits for `millrace cluster add`.
+    /// list is used only at the first start. Later nodes use --join.
     #[arg(long, value_name = "MEMBERS", setting(), help_heading = CLUSTER)]
     pub(crate) cluster: Option<Members>,
+
+    /// Join a running cluster through the peer address of any member [default: none]
+    ///
+    /// The node takes its number from its certificate or --node; otherwise the cluster picks one.
+    /// It needs the cluster's CA and one of its operator tokens, if the cluster uses them. Keep the
+    /// flag for restarts. A node that --cluster lists ignores it.
+    #[arg(long, value_name = "HOST:PORT", setting(), help_heading = CLUSTER)]
+    pub(crate) join: Option<ListenAddress>,
+
+    /// Address at which the other nodes reach a node that joins [default: --peer-listen]
+    #[arg(long, value_name = "HOST:PORT", setting(), help_heading = CLUSTER)]
+    pub(crate) advertise: Option<ListenAddress>,
+
+    /// Failure domain of this node, such as a rack or an availability zone [default: none]
+    ///
+    /// After `millrace cluster balance`, the replicas of each group are spread over the zones.
+    #[arg(long, value_name = "NAME", setting(), help_heading = CLUSTER)]
+    pub(crate) zone: Option<String>,
 
     /// Certificate of this node (PEM); enables TLS between nodes [default: none]
     ///
@@ -275,10 +292,10 @@ pub(crate) struct ServeArgs {
     #[arg(long, switch(), setting(), help_heading = CLUSTER)]
     pub(crate) allow_plaintext_peers: Option<bool>,
 
-    /// Number of data groups in a new cluster, 1 to 16 [default: 1]
+    /// Number of data groups in a new cluster, 1 to 32 [default: 1]
     ///
     /// Use the same number on all initial members; one group per two cores of a node works best. It
-    /// is used only at the first start.
+    /// is used only at the first start; `millrace cluster balance --groups N` adds more.
     #[arg(long, value_name = "N", setting(), help_heading = CLUSTER)]
     pub(crate) groups: Option<u32>,
 

@@ -14,8 +14,9 @@ use prometheus_client::registry::Registry;
 use crate::config::Config;
 
 /// Opens the history of the groups' figures, and of the nodes' reports on the board `told`.
-pub(super) fn open(config: &Config, cluster: &Cluster, told: &Arc<Board>) -> Arc<Watcher> {
-    let (bytes, boards) = (config.history_bytes_max, cluster.boards());
+pub(super) fn open(config: &Config, cluster: &Arc<Cluster>, told: &Arc<Board>) -> Arc<Watcher> {
+    let cluster = Arc::clone(cluster);
+    let (bytes, boards) = (config.history_bytes_max, move || cluster.boards());
     let watcher = Watcher::open(&config.data, bytes, boards, Arc::clone(told));
     Arc::new(watcher)
 }

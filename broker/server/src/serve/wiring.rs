@@ -58,6 +58,7 @@ pub(super) async fn run(
     options.backtests = Some(Arc::clone(&backtests) as _);
     let failing = Arc::clone(&options.failing_pushes);
     let tokens = tokens::load(&config, is_local)?;
+    options.credentials = tokens.clone().map(super::join::credentials);
     let providers = tokens::providers(&config)?;
     greeting::greet(&config, address)?;
     let cluster = tokio::select! {
@@ -148,6 +149,8 @@ fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<Clust
     options.usage = process::usage;
     options.members = config.cluster.addresses().clone();
     options.data_groups = config.groups;
+    options.join = config.join.as_ref().map(ToString::to_string);
+    options.zone.clone_from(&config.zone);
     options.peer_listen = resolve("peer_listen", &config.peer_listen)?;
     options.encryption = certificates.encryption(config.allow_plaintext_peers);
     options.certificates = Some(Arc::new(certificates.clone()));

@@ -2,9 +2,12 @@
 
 use std::sync::PoisonError;
 
+use millrace_model::layout::{BalancingUpdate, ClusterPlan, LayoutChange};
 use millrace_model::ports::{MemberChange, Status};
+use millrace_model::{Feature, limit};
 
 use crate::auth::access::{Action, Resource};
+use crate::catalog::pipeline::check_feature;
 use crate::{Admin, Principal, ServiceError};
 
 /// Longest address of a node, in bytes: the longest name of a host, and a port.
@@ -67,6 +70,39 @@ impl Admin<'_> {
         Ok(self.state.cluster.change_members(change).await?)
     }
 
+    /// Applies a change of the layout, if any, and returns the placement controller's plan.
+    ///
+    /// # Errors
+    /// `out_of_range`, `upgrade_first`, or the reason why the change is refused.
+    pub async fn plan(
+        self,
+        principal: Principal,
+        change: Option<LayoutChange>,
+    ) -> Result<ClusterPlan, ServiceError> {
+        let actions: &[Action] = match change {
+            None => &[],
+            // The controller adds and removes the members of groups.
+            Some(LayoutChange::Balance(_)) => &[Action::AddMember, Action::RemoveMember],
+            Some(LayoutChange::Drain(_)) => &[Action::RemoveMember],
+            Some(LayoutChange::CancelDrain(_)) => &[Action::AddMember],
+        };
+        for action in actions.iter().chain(&[Action::Get]) {
+            self.auth()
+                .authorize(principal, *action, Resource::Cluster)
+                .await?;
+        }
+        if let Some(LayoutChange::Balance(update)) = &change {
+            check_balancing(update)?;
+        }
+        check_feature(&self.context.log().catalog(), Feature::Layout, "placement")?;
+        for action in actions {
+            self.auth()
+                .audit(principal, *action, Resource::Cluster)
+                .await?;
+        }
+        Ok(self.state.cluster.plan(change).await?)
+    }
+
     /// Makes the node report that it is not ready for this reason, or ends that with `None`.
     /// Requests are still served.
     pub fn set_unready(self, reason: Option<&'static str>) {
@@ -84,4 +120,29 @@ fn check_address(address: &str) -> Result<(), ServiceError> {
     }
     let detail = "the address must be HOST:PORT, such as node4.example:7441";
     Err(ServiceError::problem("/address", "invalid_address", detail))
+}
+
+fn check_balancing(update: &BalancingUpdate) -> Result<(), ServiceError> {
+    if !matches!(update.replicas, None | Some(1 | 3 | 5)) {
+        return Err(ServiceError::problem(
+            "/replicas",
+            "out_of_range",
+            "must be 1, 3 or 5",
+        ));
+    }
+    let ranges = [
+        ("/groups", update.groups, 1..=limit::DATA_GROUPS_MAX),
+        (
+            "/dead_after_seconds",
+            update.dead_after_seconds,
+            limit::DEAD_AFTER_SECONDS,
+        ),
+    ];
+    for (field, value, range) in ranges {
+        if let Some(value) = value {
+            let (least, most) = range.into_inner();
+            ServiceError::check_range(field, u64::from(value), u64::from(least), u64::from(most))?;
+        }
+    }
+    Ok(())
 }

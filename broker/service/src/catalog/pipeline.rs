@@ -137,7 +137,11 @@ pub(crate) fn check_admission_format(catalog: &Catalog) -> Result<(), ServiceErr
     check_feature(catalog, Feature::AdmissionDeployments, what)
 }
 
-fn check_feature(catalog: &Catalog, feature: Feature, what: &str) -> Result<(), ServiceError> {
+pub(crate) fn check_feature(
+    catalog: &Catalog,
+    feature: Feature,
+    what: &str,
+) -> Result<(), ServiceError> {
     if catalog.has(feature) {
         return Ok(());
     }

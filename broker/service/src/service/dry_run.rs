@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::command::Receive;
+use millrace_model::layout::{ClusterPlan, LayoutChange};
 use millrace_model::ports::{
     CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
 };
@@ -142,6 +143,10 @@ impl ClusterAdmin for DryRunLog {
 
     fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
         refuse()
+    }
+
+    fn plan(&self, _: Option<LayoutChange>) -> BoxFuture<'_, Result<ClusterPlan, ChangeError>> {
+        Box::pin(ready(Err(ChangeError::Conflict(CATALOG_ONLY.to_owned()))))
     }
 
     fn change_members(&self, _: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {

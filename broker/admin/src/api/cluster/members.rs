@@ -56,7 +56,8 @@ pub(crate) struct Group {
 pub(crate) struct Member {
     /// The node.
     node: u64,
-    /// `leader`, `follower`, `learner` or `candidate`.
+    /// `leader`, `follower`, `learner`, `candidate`, or `observer` for a node that follows group 0
+    /// without a vote.
     state: String,
     /// Index of the last entry known to be replicated to it.
     match_index: Option<u64>,
@@ -129,15 +130,7 @@ pub(crate) async fn add(mut call: Call) -> Reply {
 
 /// Removes a node.
 pub(crate) async fn remove(call: Call) -> Reply {
-    let node = call.param("node").parse().ok();
-    let node = node.filter(|node| (1..=NODE_MAX).contains(node));
-    let node = node.ok_or_else(|| {
-        Failure::new(
-            "invalid_node",
-            "the node id must be a positive whole number",
-        )
-        .at("node")
-    })?;
+    let node = node_param(&call)?;
     change(&call, MemberChange::Remove { node }).await?;
     Ok(no_content())
 }
@@ -153,4 +146,16 @@ pub(crate) async fn transfer(mut call: Call) -> Reply {
 async fn change(call: &Call, change: MemberChange) -> Result<(), Failure> {
     let admin = call.service().admin();
     Ok(admin.change_members(call.principal, change).await?)
+}
+
+pub(super) fn node_param(call: &Call) -> Result<u64, Failure> {
+    let node = call.param("node").parse().ok();
+    let node = node.filter(|node| (1..=NODE_MAX).contains(node));
+    node.ok_or_else(|| {
+        Failure::new(
+            "invalid_node",
+            "the node id must be a positive whole number",
+        )
+        .at("node")
+    })
 }

@@ -1,0 +1,103 @@
+//! Snapshots that this node keeps open for the backups of any node.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::{Fault, GroupId, Unavailable, limit};
+use millrace_store::snapshot::Chunks;
+use tokio::time::Instant;
+
+use super::{marks, view};
+use crate::forward::placement::PlacementReply;
+use crate::node::Node;
+use crate::platform;
+
+/// Most open snapshots: four backups, if this node leads every group.
+const OPEN_MAX: usize = 4 * (limit::DATA_GROUPS_MAX as usize + 1);
+/// The log releases the segments of a snapshot after this time anyway.
+const AGE_MAX: Duration = Duration::from_secs(30 * 60);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The open snapshots. Ids are random, so a restart cannot mix them up.
+#[derive(Default)]
+pub(crate) struct Exports(Mutex<BTreeMap<u64, Export>>);
+
+struct Export {
+    began: Instant,
+    chunks: Chunks,
+    /// See [`crate::route::Route::readers`].
+    _reader: Arc<()>,
+}
+
+impl Exports {
+    /// Takes a snapshot of a group that this node leads, with everything that was acknowledged.
+    pub(crate) async fn open(
+        &self,
+        node: &Node,
+        group: GroupId,
+    ) -> Result<PlacementReply, Unavailable> {
+        if self.lock().len() >= OPEN_MAX {
+            return Err(Unavailable::Overloaded);
+        }
+        let reader = Arc::clone(&node.route(group)?.readers);
+        let group = node.sure(group).await?;
+        let taken = platform::blocking(move || {
+            // Flush first, so that little is left to do while the group is locked.
+            drop(group.applier().tables().snapshot(false)?);
+            group
+                .applier()
+                .call(|applier| Ok((marks(applier), view(&group)?)))
+        });
+        let (marks, view) = taken.await.map_err(failed)??;
+        let id = platform::uuid().as_u64_pair().1;
+        self.lock().insert(
+            id,
+            Export {
+                began: Instant::now(),
+                chunks: Arc::new(view).chunks(),
+                _reader: reader,
+            },
+        );
+        let node = node.options().node;
+        Ok(PlacementReply::Export { node, id, marks })
+    }
+
+    /// The next chunk. The snapshot is closed at its end, and after an error.
+    pub(crate) async fn read(&self, id: u64) -> Result<Option<Bytes>, Fault> {
+        let open = self.lock().remove(&id);
+        let mut export =
+            open.ok_or_else(|| failed("a snapshot has expired, or its node has restarted"))?;
+        let read = platform::blocking(move || (export.chunks.next(), export));
+        let (chunk, export) = read.await.map_err(failed)?;
+        if let Some(Ok(_)) = chunk {
+            self.lock().insert(id, export);
+        }
+        chunk.transpose()
+    }
+
+    pub(crate) fn close(&self, id: u64) {
+        self.lock().remove(&id);
+    }
+
+    pub(crate) fn close_all(&self) {
+        self.lock().clear();
+    }
+
+    /// Closes the snapshots of backups whose node has failed. Never ends.
+    pub(crate) async fn run_expiry(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(EXPIRY_INTERVAL).await;
+            self.lock().retain(|_, it| it.began.elapsed() < AGE_MAX);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Export>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn failed(reason: impl std::fmt::Display) -> Fault {
+    Fault::new("take a backup", reason)
+}

@@ -1,0 +1,76 @@
+//! Finds the groups of the cluster, and their replicas on this node.
+
+use std::sync::Arc;
+
+use millrace_model::ports::GroupStatus;
+use millrace_model::{GroupId, Unavailable};
+
+use super::Node;
+use crate::group::Group;
+use crate::leadership::Leader;
+use crate::route::Route;
+
+impl Node {
+    /// The replicas of data groups on this node.
+    pub(crate) fn data(&self) -> Vec<Arc<Group>> {
+        self.groups().skip(1).collect()
+    }
+
+    /// The routes to all open groups, group 0 first.
+    pub(crate) fn routes(&self) -> &[Arc<Route>] {
+        let grown = self.catalog.load().layout.data_groups();
+        &self.routes[..=grown.max(self.membership().own.data_groups) as usize]
+    }
+
+    /// The routes to the open data groups.
+    pub(crate) fn data_routes(&self) -> &[Arc<Route>] {
+        &self.routes()[1..]
+    }
+
+    /// The routes to all groups that may exist, even if the local catalog lacks them so far.
+    pub(crate) fn possible_routes(&self) -> &[Arc<Route>] {
+        &self.routes
+    }
+
+    pub(crate) fn meta_route(&self) -> &Arc<Route> {
+        &self.routes[0]
+    }
+
+    pub(crate) fn route(&self, id: GroupId) -> Result<&Arc<Route>, Unavailable> {
+        let may_exist = id.0 <= self.membership().own.data_groups || self.is_balanced();
+        let found = self.routes.get(id.0 as usize).filter(|_| may_exist);
+        found.ok_or_else(|| Unavailable::NotReady(format!("this node has no group {id}")))
+    }
+
+    /// Whether balancing is on, so that nodes hold only some of the groups.
+    pub(crate) fn is_balanced(&self) -> bool {
+        self.catalog.load().layout.balancing.is_some()
+    }
+
+    /// Waits until balancing is on.
+    pub(crate) async fn balanced(&self) {
+        let mut layouts = self.meta.view().layout.subscribe();
+        let _ = layouts.wait_for(|_| self.is_balanced()).await;
+    }
+
+    /// The status of all open groups, from local knowledge.
+    pub(crate) fn statuses(&self) -> Vec<GroupStatus> {
+        self.routes().iter().map(|route| route.status()).collect()
+    }
+
+    /// The replicas on this node, group 0 first.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = Arc<Group>> {
+        self.routes.iter().filter_map(|route| route.replica())
+    }
+
+    /// The local replica. Without one, the error makes the caller look for the leader again.
+    pub(crate) fn group(&self, id: GroupId) -> Result<Arc<Group>, Unavailable> {
+        self.route(id)?.replica().ok_or(Unavailable::NoQuorum)
+    }
+
+    /// Whether requests need neither retries nor a confirmed leader: this node is the only voter,
+    /// and no controller changes that.
+    pub(crate) fn is_sole_voter(&self, leader: Leader) -> bool {
+        leader == Leader::Alone && !self.is_balanced()
+    }
+}

@@ -1,0 +1,76 @@
+//! `serve --join`: completes the configuration with the settings of the cluster.
+
+use std::sync::Arc;
+
+use anyhow::anyhow;
+use millrace_cli::failure::Usage;
+use millrace_cluster::{Applicant, ClusterOptions, JoinCredentials};
+use millrace_model::FormatVersion;
+use millrace_trust::{PeerTls, Tokens};
+
+use super::listeners::resolve;
+use super::peers;
+use crate::config::Config;
+
+#[derive(Debug)]
+struct OperatorTokens(Arc<Tokens>);
+
+impl JoinCredentials for OperatorTokens {
+    fn sign(&self, challenge: &[u8]) -> Vec<[u8; 32]> {
+        self.0.sign(challenge)
+    }
+}
+
+pub(super) fn credentials(tokens: Arc<Tokens>) -> Arc<dyn JoinCredentials> {
+    Arc::new(OperatorTokens(tokens))
+}
+
+/// Sets the number and the groups of a node that joins, and makes `cluster` list it alone.
+pub(super) async fn enrol(
+    config: &mut Config,
+    flag: Option<u64>,
+    newest: FormatVersion,
+) -> anyhow::Result<()> {
+    let Some(member) = config.join.as_ref().map(ToString::to_string) else {
+        return Ok(());
+    };
+    // In a configuration file, the default number stands for none.
+    let mut node = flag.or(Some(config.node).filter(|it| *it != Config::default().node));
+    let mut options = ClusterOptions::new(&config.data, config.node);
+    options.peer_listen = resolve("peer_listen", &config.peer_listen)?;
+    options.encryption.allow_plaintext = config.allow_plaintext_peers;
+    if let Some(files) = config.peer_files()? {
+        let unusable = |why| anyhow!("peer_cert: {why}");
+        node = node.or(files.nodes().map_err(unusable)?.first().copied());
+        config.node = node.unwrap_or(config.node);
+        let tls = PeerTls::load(config.node, files).map_err(unusable)?;
+        options.encryption.guard = Some(peers::guard(Arc::new(tls)));
+    }
+    if config.cluster.contains(config.node) {
+        config.join = None;
+        return Ok(());
+    }
+    options.check_encryption().map_err(Usage::new)?;
+    let tokens = config
+        .operator_tokens
+        .as_deref()
+        .map(Tokens::load)
+        .transpose();
+    let tokens = tokens.map_err(|why| anyhow!("operator_tokens: {why}"))?;
+    let applicant = Applicant {
+        member,
+        node,
+        encryption: options.encryption,
+        credentials: tokens.map(Arc::new).map(credentials),
+        format_version_max: newest,
+    };
+    // The log starts later, because traces need the node number.
+    let on_wait = |reason: &str| eprintln!("cannot join yet, retrying for a minute: {reason}");
+    let enrolment = millrace_cluster::enrol(&config.data, applicant, on_wait).await?;
+    (config.node, config.groups) = (enrolment.node, Some(enrolment.data_groups));
+    let own = format!("{}={}", config.node, config.advertised());
+    config.cluster = own
+        .parse()
+        .map_err(|why| Usage::new(format!("advertise: {why}")))?;
+    Ok(())
+}
