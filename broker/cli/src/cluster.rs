@@ -1,5 +1,6 @@
 //! `millrace cluster …`
 
+mod placement;
 mod replace;
 
 use std::time::{Duration, Instant};
@@ -21,6 +22,24 @@ use crate::response::{Cluster, decode};
 pub(crate) enum ClusterVerb {
     /// Show the groups, their leaders and their members
     Status,
+    /// Show where the groups are placed, and what the controller would do next
+    ///
+    /// Changes nothing. While balancing is off, it shows what turning it on would do.
+    Plan {
+        /// Show the recent steps instead
+        #[arg(long)]
+        history: bool,
+    },
+    /// Turn balancing on, or change its settings
+    ///
+    /// The controller then keeps a fixed number of replicas of each data group, spreads them over
+    /// nodes and zones, and replaces those of dead nodes. Surplus replicas are deleted. Balancing
+    /// can be paused, but not turned off; preview it with `millrace cluster plan`.
+    Balance(placement::BalanceArgs),
+    /// Move all replicas off a node, and remove the node
+    ///
+    /// Requires balancing. Stop the node's broker afterwards.
+    Drain(placement::DrainArgs),
     /// Add a node that is waiting to join
     ///
     /// First start the node with an empty data directory, listing itself and some existing members
@@ -71,6 +90,9 @@ pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     match args.verb {
         ClusterVerb::Status => {}
+        ClusterVerb::Plan { history } => return placement::plan(&mut client, out, history).await,
+        ClusterVerb::Balance(args) => return placement::balance(&mut client, out, args).await,
+        ClusterVerb::Drain(args) => return placement::drain(&mut client, out, args).await,
         ClusterVerb::Add { member, wait } => add(&mut client, member, wait).await?,
         ClusterVerb::Remove { node } => {
             let endpoint = Endpoint::of(["v1", "cluster", "members", &node.to_string()]);
@@ -128,7 +150,7 @@ async fn take_in(client: &mut Client, (node, address): &(u64, String)) -> Result
     client.post(endpoint, &body).await.map(drop)
 }
 
-/// Waits until a new member votes in every group.
+/// Waits until a new member votes in every group that needs it.
 async fn join(client: &mut Client, node: u64, deadline: Instant) -> Result<()> {
     let poll = async || {
         let cluster: Cluster = decode(&show(client).await?)?;
@@ -146,7 +168,7 @@ async fn join(client: &mut Client, node: u64, deadline: Instant) -> Result<()> {
                 }
             }
         }
-        let votes = is_member && !is_learner;
+        let votes = is_member && !is_learner && placement::is_replicated(client).await?;
         Ok((votes, (!votes).then_some(progress)))
     };
     let wait = Wait {

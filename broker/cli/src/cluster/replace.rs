@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 
-use super::{join, take_in};
+use super::{join, show, take_in};
 use crate::address::member;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Usage, code};
+use crate::response::{Cluster, decode};
 
 /// The pause between two tries to remove or add the node.
 const TRY_EVERY: Duration = Duration::from_secs(1);
@@ -82,6 +83,10 @@ async fn add(client: &mut Client, member: &(u64, String), deadline: Instant) -> 
         let Err(error) = take_in(client, member).await else {
             return Ok(());
         };
+        // A node that starts with --join adds itself.
+        if is_told && code(&error) == "cluster_conflict" && is_member(client, member.0).await? {
+            return Ok(());
+        }
         let waits = code(&error) == "node_unreachable" || failure::may_pass(&error);
         if !waits || Instant::now() >= deadline {
             return Err(error);
@@ -92,6 +97,11 @@ async fn add(client: &mut Client, member: &(u64, String), deadline: Instant) -> 
         }
         tokio::time::sleep(TRY_EVERY).await;
     }
+}
+
+async fn is_member(client: &mut Client, node: u64) -> Result<bool> {
+    let cluster: Cluster = decode(&show(client).await?)?;
+    Ok(cluster.nodes.iter().any(|it| it.node == node))
 }
 
 /// Keeps a broker from starting on the directory; `None` when there is no log.
