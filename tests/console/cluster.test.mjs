@@ -170,3 +170,15 @@ test('a node is sick', async () => {
     await shows('Transferring leadership to node 1')
   })
 })
+
+test('the placement shows a silent node and the next steps, and can be resumed', async () => {
+  await ask('POST', '/v1/cluster/balancing', { paused: true, replicas: 1 })
+  await page.goto(`${server}/console/#/cluster`)
+  const placement = page.getByRole('region', { name: 'Placement' })
+  await placement.getByRole('row', { name: /Node 3.*silent/ }).waitFor()
+  await placement.getByText('the group has 3 replicas and needs 1').waitFor()
+  await button('Resume balancing').click()
+  await placement.getByText('Recent steps').waitFor()
+  const { balancing, history } = await ask('GET', '/v1/cluster/plan')
+  assert.deepEqual([balancing.paused, history.at(-1).step.from], [false, [3]])
+})

@@ -14,6 +14,7 @@
   import AddNode from './cluster/AddNode.svelte'
   import Move from './cluster/Move.svelte'
   import Nodes from './cluster/Nodes.svelte'
+  import Placement from './cluster/Placement.svelte'
 
   type Group = Schemas['Group']
 
@@ -82,6 +83,7 @@
     {@const nodes = cluster.nodes.map((one) => one.node)}
     <Nodes {cluster} {isSilent} onlead={lead} onleave={(node) => (leaving = node)} />
     {#if nodes.length > 1}
+      {#if cluster.format_version > 1}<Placement />{/if}
       <h2 class="title">{text.groups}</h2>
       <div class="panel scroll">
         <table class="list">
