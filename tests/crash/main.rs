@@ -19,6 +19,7 @@ mod first_start;
 mod flipped;
 mod flood;
 mod full;
+mod growth;
 mod kill;
 mod letters;
 mod lost_disk;

@@ -41,6 +41,7 @@ mod filters;
 mod first_minute;
 mod front;
 mod fuzz;
+mod growth;
 mod guards;
 mod history;
 mod hostile;

@@ -14,22 +14,33 @@ pub(crate) fn is_settled(scene: &Scene) -> bool {
         return false;
     }
     let audits = scene.audits.borrow();
-    let mut groups: BTreeMap<GroupId, Vec<&Audited>> = BTreeMap::new();
-    let members = scene.members.borrow();
-    for ((node, group), audited) in audits.iter() {
-        if !members.contains(node) {
-            continue;
-        }
-        groups.entry(*group).or_default().push(audited);
+    let (members, growth) = (scene.members.borrow(), scene.growth.borrow());
+    let mut holders = vec![members.clone(); scene.groups as usize + 1];
+    if growth.risk.is_some() {
+        let Some(plan) = growth.plan.as_ref().filter(|it| scene.is_placed(it)) else {
+            return false;
+        };
+        holders.truncate(1);
+        holders.extend(
+            plan.groups[1..]
+                .iter()
+                .map(|it| it.nodes.iter().copied().collect()),
+        );
     }
-    let alike = |audits: &Vec<&Audited>| {
-        let applied = audits
-            .iter()
-            .all(|audit| audit.applied == audits[0].applied);
-        let nothing = audits.iter().all(|audit| audit.under_way == 0);
-        applied && nothing && audits.len() == members.len()
-    };
-    groups.len() as u64 == u64::from(scene.groups) + 1 && groups.values().all(alike)
+    holders
+        .iter()
+        .zip((0..).map(GroupId))
+        .all(|(holders, group)| {
+            let found: BTreeMap<u64, &Audited> = members
+                .iter()
+                .filter_map(|node| Some((*node, audits.get(&(*node, group))?)))
+                .collect();
+            let applied = found.values().next().map(|it| it.applied);
+            found.keys().eq(holders)
+                && found
+                    .values()
+                    .all(|it| Some(it.applied) == applied && it.under_way == 0)
+        })
 }
 
 /// What does not hold, in words.
@@ -48,6 +59,7 @@ pub(crate) fn judge(scene: &Scene) -> Vec<String> {
         // Before all has come, nobody knows what dead letters held up, and what was handled.
         wrong.extend(scene.posted_out_of_turn());
         wrong.extend(scene.misfollowed());
+        wrong.extend(scene.misplaced());
     }
     wrong
 }

@@ -1,4 +1,4 @@
-//! The deterministic simulation: the real cluster, machine and store of three or five nodes in one
+//! The deterministic simulation: the real cluster, machine and store of three to nine nodes in one
 //! thread, over a simulated network, simulated disks and a simulated clock. One seed gives one run.
 //! `tests/sim/run` builds and calls it.
 //!
@@ -24,6 +24,8 @@ mod counter;
 mod endpoint;
 #[cfg(simulation)]
 mod followers;
+#[cfg(simulation)]
+mod growth;
 #[cfg(simulation)]
 mod handled;
 #[cfg(simulation)]

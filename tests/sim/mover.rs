@@ -21,7 +21,7 @@ const LOOK_MS: u64 = 6_000;
 
 impl Client {
     pub(crate) async fn move_queues(self) {
-        while self.phase() != Phase::Done && self.scene.groups > 1 {
+        while self.phase() != Phase::Done && self.scene.may_move() {
             pause(PAUSE_MS).await;
             if self.phase() == Phase::Load && self.catalog().is_some() {
                 self.move_one().await;

@@ -10,6 +10,7 @@ use millrace_store::simulation::{self, Loss};
 use turmoil::Sim;
 
 use crate::client::{below, percent};
+use crate::growth::Risk;
 use crate::node::{FULL_DISK_BYTES, host};
 use crate::scene::{Phase, Scene};
 use crate::schedules::POWER_MS;
@@ -70,6 +71,7 @@ impl Nemesis {
     /// Does what is due after one step of the simulation.
     pub(crate) fn step(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
         self.go_on(sim);
+        self.retire(sim);
         self.bury(sim, now_ms);
         self.empty(now_ms);
         self.heal(sim, now_ms);
@@ -179,6 +181,7 @@ impl Nemesis {
     fn harm(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
         self.faults += 1;
         let node = self.any();
+        self.grow(sim);
         match below(13) {
             12 if percent(20) => {
                 let all = self.hosts.clone();
@@ -211,6 +214,37 @@ impl Nemesis {
         }
     }
 
+    /// With balancing on, sometimes starts a node that joins, or destroys a disk.
+    fn grow(&mut self, sim: &mut Sim<'_>) {
+        let Some(risk) = self.scene.growth.borrow().risk else {
+            return;
+        };
+        let (node, is_intact) = (self.any(), self.scene.growth.borrow().dead.is_none());
+        if self.hosts.len() < 9 && percent(10) {
+            let new = self.scene.next_number.get();
+            self.scene.next_number.set(new + 1);
+            self.scene.tell(format!("node {new} joins"));
+            self.scene.growth.borrow_mut().joiners.insert(new);
+            self.hosts.insert(new);
+            crate::run::add_host(sim, &self.scene, new);
+        } else if risk == Risk::DeadDisk && is_intact && percent(20) && self.scene.may_lose(node) {
+            let mut growth = self.scene.growth.borrow_mut();
+            growth.dead = Some(node);
+            growth.gone.insert(node);
+        }
+    }
+
+    /// Shuts down the hosts of drained nodes and dead disks.
+    fn retire(&mut self, sim: &mut Sim<'_>) {
+        let gone = &self.scene.growth.borrow().gone & &self.hosts;
+        for node in gone {
+            self.scene.tell(format!("node {node} is gone"));
+            self.hosts.remove(&node);
+            self.down.remove(&node);
+            sim.crash(host(node).as_str());
+        }
+    }
+
     fn any(&self) -> u64 {
         let nodes = self.hosts.len() as u64;
         let at = usize::try_from(below(nodes)).unwrap();
@@ -221,6 +255,10 @@ impl Nemesis {
     fn replace(&mut self, sim: &mut Sim<'_>, node: u64) {
         let is_member = self.scene.members.borrow().contains(&node);
         if self.replacing.is_some() || !is_member || self.scene.change.borrow().is_some() {
+            return;
+        }
+        let risk = self.scene.growth.borrow().risk;
+        if risk.is_some_and(|it| it != Risk::Eviction || !self.scene.may_lose(node)) {
             return;
         }
         let new = self.scene.next_number.get();

@@ -13,6 +13,8 @@ use millrace_store::simulation;
 use prometheus_client::registry::Registry;
 
 use crate::client::Client;
+use crate::growth::{SPONSOR, zone};
+use crate::plant::Plant;
 use crate::scene::Scene;
 use crate::service;
 
@@ -47,6 +49,11 @@ pub(crate) fn host(node: u64) -> String {
 fn options(scene: &Scene, node: u64) -> ClusterOptions {
     let mut options = ClusterOptions::new(simulation::root(node), node);
     let mut members = scene.members.borrow().clone();
+    if scene.growth.borrow().joiners.contains(&node) {
+        options.join = Some(format!("{}:7441", host(SPONSOR)));
+        members.clear();
+    }
+    options.zone = (scene.plant.get() != Some(Plant::Zones)).then(|| zone(node));
     members.insert(node);
     options.members = members
         .into_iter()
@@ -112,6 +119,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         tokio::task::spawn_local(client().end_schedules()),
         tokio::task::spawn_local(client().change_followers()),
         tokio::task::spawn_local(client().correct_events()),
+        tokio::task::spawn_local(client().operate()),
     ];
     let (jobs, pushes) = supervise(&service);
     tokio::select! {

@@ -69,6 +69,12 @@ pub(crate) enum Plant {
     Early,
     /// A topic does not keep what a redo has made of its events.
     Redo,
+    /// Groups end with one replica.
+    Replicas,
+    /// The controller does not learn the zones.
+    Zones,
+    /// A node keeps a replica that has moved away.
+    Stray,
 }
 
 impl Plant {
@@ -107,6 +113,9 @@ impl Plant {
             Self::Replay,
             Self::Early,
             Self::Redo,
+            Self::Replicas,
+            Self::Zones,
+            Self::Stray,
         ];
         all.into_iter()
             .find(|plant| format!("{plant:?}").to_lowercase() == name)

@@ -222,7 +222,7 @@ impl Client {
             ServiceError::Refused(Refusal::Declined(declined)) => {
                 declined.code == "rejected_by_plugin"
             }
-            ServiceError::Refused(Refusal::QueueMoving(_)) => self.scene.groups > 1,
+            ServiceError::Refused(Refusal::QueueMoving(_)) => self.scene.may_move(),
             ServiceError::Unavailable(_) => return Some(true),
             _ => false,
         };

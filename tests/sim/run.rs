@@ -9,6 +9,7 @@ use turmoil::{Builder, Sim};
 
 use crate::client::below;
 use crate::endpoint::{self, ENDPOINT};
+use crate::growth::Risk;
 use crate::judge::{is_settled, judge};
 use crate::nemesis::Nemesis;
 use crate::node::{self, host};
@@ -58,12 +59,15 @@ pub(crate) fn main() -> ExitCode {
 /// Whether every promise was kept.
 fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     simulation::begin(seed);
-    let nodes = if below(4) == 0 { 5 } else { 3 };
+    let grows = seed.is_multiple_of(4)
+        || matches!(plant, Some(Plant::Replicas | Plant::Zones | Plant::Stray));
+    let nodes = if below(4) == 0 || grows { 5 } else { 3 };
     let groups = 1 + u32::try_from(below(3)).unwrap();
     let snapshot_bytes = [30 << 10, 200 << 10, 128 << 20][usize::try_from(below(3)).unwrap()];
     let latency = Duration::from_millis(1 + below(20));
     let scene = Scene::new(nodes, groups, snapshot_bytes, verbose);
     scene.plant.set(plant);
+    scene.growth.borrow_mut().risk = grows.then(Risk::random);
     scene.tell(format!(
         "{nodes} nodes, {groups} data groups, a snapshot each {snapshot_bytes} bytes, messages take up to {latency:?}"
     ));
@@ -171,10 +175,11 @@ fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mu
             } else if since > DRAIN_MS_MAX {
                 let audits = scene.audits.borrow().clone();
                 scene.report_wrong(format!(
-                    "not settled in time: {:?} left, awaited: {}, moving: {:?}, {audits:?}",
+                    "not settled in time: {:?} left, awaited: {}, moving: {:?}, {audits:?}, {:?}",
                     scene.left.get(),
                     scene.awaited(),
                     scene.moving.borrow(),
+                    scene.growth.borrow().plan,
                 ));
                 scene.phase.set(Phase::Done);
             }

@@ -14,6 +14,7 @@ use millrace_store::simulation;
 use millrace_tests::{Fact, History, Outcome};
 
 use crate::endpoint::Post;
+use crate::growth::Growth;
 use crate::handled::Followed;
 use crate::places::{MOVES, PAST, TWO};
 use crate::plant::Plant;
@@ -112,6 +113,7 @@ pub(crate) struct Scene {
     pub(crate) next_number: Cell<u64>,
     /// A change of the members that is to be made, until it is.
     pub(crate) change: RefCell<Option<MemberChange>>,
+    pub(crate) growth: RefCell<Growth>,
     pub(crate) snapshot_bytes: u64,
     pub(crate) phase: Cell<Phase>,
     pub(crate) history: History,
@@ -187,6 +189,7 @@ impl Scene {
             members: RefCell::new((1..=nodes).collect()),
             next_number: Cell::new(nodes + 1),
             change: RefCell::default(),
+            growth: RefCell::default(),
             snapshot_bytes,
             phase: Cell::new(Phase::Setup),
             history: History::default(),

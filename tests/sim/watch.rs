@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use millrace_model::Unavailable;
 use millrace_model::ports::{ChangeError, MemberChange};
 use millrace_model::{Answer, ClusterAdmin as _, GroupId, Query, ReplicatedLog as _};
 use prometheus_client::encoding::text::encode_registry;
@@ -12,6 +13,7 @@ use crate::client::{Client, below, name, pause};
 use crate::followers::FOLLOWERS;
 use crate::moves::list;
 use crate::places::{OTHERS, QUEUES};
+use crate::plant::Plant;
 use crate::scene::{Audited, Phase};
 
 /// Longest time from one audit of a node to the next.
@@ -86,6 +88,12 @@ impl Client {
                 let node = self.node;
                 let wrong = format!("node {node} cannot audit group {group}: {why}");
                 self.scene.report_wrong(wrong);
+            }
+            if matches!(answer, Err(Unavailable::NoQuorum))
+                && self.scene.plant.get() != Some(Plant::Stray)
+            {
+                // This node has no replica.
+                self.scene.audits.borrow_mut().remove(&(self.node, group));
             }
             if let Ok(Answer::Audit(audit)) = answer {
                 let audited = Audited {

@@ -112,20 +112,60 @@ impl Cluster {
     /// Starts a node on an empty directory, with a list of these first members. Waits for nothing.
     pub fn spawn_new(&mut self, node: u64, list: &[u64]) {
         let list: Vec<String> = list.iter().map(|node| self.member(*node)).collect();
-        let (host, list) = (self.host(node), list.join(","));
+        let mut broker = self.prepare(
+            node,
+            &["--node", &node.to_string(), "--cluster", &list.join(",")],
+        );
+        broker.spawn();
+        self.nodes.insert(node, broker);
+    }
+
+    /// A node that will join through `member` when it starts. It has the ports of `node`.
+    #[must_use]
+    pub fn applicant(&self, node: u64, member: u64) -> Broker {
+        let address = format!("{}:{}", self.host(member), PEER_PORTS + member);
+        let mut broker = self.prepare(node, &["--join", &address]);
+        broker.use_binary(millrace());
+        broker
+    }
+
+    /// Joins a node, which must get the number `node`, and waits until it is ready.
+    pub fn join(&mut self, node: u64, member: u64) {
+        let mut broker = self.applicant(node, member);
+        broker.spawn();
+        broker.get_ready();
+        self.nodes.insert(node, broker);
+    }
+
+    /// Waits until the controller has nothing left to do, and returns its plan.
+    #[track_caller]
+    pub fn wait_until_placed(&self, node: u64) -> Value {
+        self.wait("the end of all moves", |cluster| {
+            let plan = cluster.client(node).get("/v1/cluster/plan").json();
+            let none = Value::Array(Vec::new());
+            let is_settled = |it: &Value| {
+                it["leader"].is_u64() && it["joining"] == none && it["leaving"] == none
+            };
+            let is_decided = |it: &Value| it["health"] == "up" || it["health"] == "dead";
+            (plan["steps"] == none
+                && plan["groups"].as_array()?.iter().all(is_settled)
+                && plan["nodes"].as_array()?.iter().all(is_decided))
+            .then_some(plan)
+        })
+    }
+
+    fn prepare(&self, node: u64, membership: &[&str]) -> Broker {
+        let host = self.host(node);
         let listen = format!("{host}:{}", CLIENT_PORTS + node);
         let peer_listen = format!("{host}:{}", PEER_PORTS + node);
         let flags = [
-            "--node",
-            &node.to_string(),
             "--listen",
             &listen,
             "--peer-listen",
             &peer_listen,
-            "--cluster",
-            &list,
             "--allow-no-auth",
         ];
+        let flags = [&flags, membership].concat();
         // A slow sync causes an election, so `tests/run integration` names a folder in memory.
         let parent =
             std::env::var_os("CLUSTER_TMPDIR").map_or_else(std::env::temp_dir, PathBuf::from);
@@ -145,8 +185,7 @@ impl Cluster {
         for (variable, value) in self.setting.environment.get(&node).into_iter().flatten() {
             broker.set(variable, value);
         }
-        broker.spawn();
-        self.nodes.insert(node, broker);
+        broker
     }
 
     fn host(&self, node: u64) -> String {
