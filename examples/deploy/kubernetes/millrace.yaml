@@ -75,10 +75,12 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-            # The first members, and the pod itself: one that comes later waits for `millrace cluster add`.
+            # The first members. Later pods join through the first one.
             - name: MILLRACE_CLUSTER
               value: >-
-                1=millrace-1.millrace-peers:7441,2=millrace-2.millrace-peers:7441,3=millrace-3.millrace-peers:7441,$(MILLRACE_NODE)=millrace-$(MILLRACE_NODE).millrace-peers:7441
+                1=millrace-1.millrace-peers:7441,2=millrace-2.millrace-peers:7441,3=millrace-3.millrace-peers:7441
+            - {name: MILLRACE_JOIN, value: "millrace-1.millrace-peers:7441"}
+            - {name: MILLRACE_ADVERTISE, value: "millrace-$(MILLRACE_NODE).millrace-peers:7441"}
             - {name: MILLRACE_PEER_CA, value: /etc/millrace/ca.pem}
             - {name: MILLRACE_PEER_CERT, value: /etc/millrace/node-$(MILLRACE_NODE).pem}
             - {name: MILLRACE_PEER_KEY, value: /etc/millrace/node-$(MILLRACE_NODE)-key.pem}
