@@ -19,7 +19,7 @@ use crate::forward::{Reply, Request};
 use crate::node::Node;
 use crate::route::Route;
 use crate::types::Member;
-use crate::{node_reports, platform};
+use crate::{codec, node_reports, platform};
 
 const DEFAULT_REPLICAS: u32 = 3;
 const DEFAULT_DEAD_AFTER_SECONDS: u32 = 900;
@@ -235,7 +235,15 @@ pub(crate) async fn survey(node: &Node) -> NodeSurvey {
         let Some(group) = route.replica().filter(|it| it.is_leader()) else {
             continue;
         };
-        let metrics = group.raft().server_metrics().borrow_watched().clone();
+        let metrics = group.raft().metrics().borrow_watched().clone();
+        // Until it has committed in its own term, a leader's committed membership can be outdated,
+        // or empty in a new group.
+        if metrics
+            .last_applied
+            .is_none_or(|it| codec::to_log(&it).term < metrics.current_term)
+        {
+            continue;
+        }
         let committed = metrics.committed_membership_config.membership();
         let mut members = BTreeSet::new();
         for membership in [committed, metrics.membership_config.membership()] {
@@ -248,7 +256,7 @@ pub(crate) async fn survey(node: &Node) -> NodeSurvey {
         }
         let bytes = stored_bytes(route).await;
         let survey = GroupSurvey {
-            term: metrics.vote.leader_id().term,
+            term: metrics.current_term,
             voters: committed.voter_ids().collect(),
             members,
             is_pinned: group.is_wished(),

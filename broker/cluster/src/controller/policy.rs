@@ -45,7 +45,10 @@ pub(super) fn next_step(state: &State) -> Option<PlacementStep> {
 }
 
 fn cancel_move(state: &State) -> Option<PlacementStep> {
-    let mut moving = state.groups.iter().filter(|(_, it)| it.is_moving());
+    let mut moving = state
+        .groups
+        .iter()
+        .filter(|(_, it)| it.is_moving() && !it.voters.is_empty());
     moving.find_map(|(id, group)| {
         let joining: Vec<_> = group.nodes.difference(&group.voters).copied().collect();
         let reason = joining.iter().find_map(|node| {

@@ -294,3 +294,12 @@ fn a_low_disk_takes_a_lost_replica_if_no_other_can() {
     converge(&mut state);
     assert_eq!(replicas(&state, 4), 1);
 }
+
+#[test]
+fn a_new_group_keeps_its_nodes_if_a_founder_fails() {
+    let mut state = cluster(3, 1, 0);
+    state.settings.groups = 2;
+    state.start(&next_step(&state).unwrap());
+    node(&mut state, 3).health = NodeHealth::Silent;
+    assert_eq!(next_step(&state), None);
+}
