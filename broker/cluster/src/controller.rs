@@ -1,6 +1,6 @@
 //! The placement controller, which runs at the leader of group 0.
 //!
-//! It surveys the nodes, lets the pure `policy` choose a step, and commits the step as a new layout.
+//! It surveys the nodes, lets the pure `policy` choose a step, and commits it as a new layout.
 //! The groups' leaders (`reconcile`) and the nodes (`hosting`) then carry it out.
 
 mod edit;

@@ -114,13 +114,14 @@ impl Sponsor {
         if !version.has(Feature::Layout) {
             // A cluster that has just formed raises its format within moments.
             return Err(ChangeError::Unavailable(format!(
-                "the cluster is at format {version}: finish its upgrade, or use `millrace cluster add`"
+                "the cluster is at format {version}: finish its upgrade, or use \
+                 `millrace cluster add`"
             )));
         }
         if supported < version {
             return Err(ChangeError::Conflict(format!(
-                "the cluster is at format {version}, and the node supports up to {supported}: start \
-                 a newer broker"
+                "the cluster is at format {version}, and the node supports up to {supported}: \
+                 start a newer broker"
             )));
         }
         Ok(())
