@@ -93,10 +93,15 @@ const shows = (text) => page.getByText(text).first().waitFor()
 
 /** Opens a thing by its name. */
 async function find(name) {
+  // A fast typist presses Enter before the names have loaded.
+  let release
+  const typed = new Promise((done) => (release = done))
+  await page.route(/\/v1\/plugins\?/, (route) => typed.then(() => route.continue()), { times: 1 })
   await page.keyboard.press('/')
   await page.keyboard.type(name)
   await page.getByRole('option', { name }).first().waitFor()
   await page.keyboard.press('Enter')
+  release()
   await page.getByRole('heading', { name }).first().waitFor()
 }
 

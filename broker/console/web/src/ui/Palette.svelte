@@ -1,6 +1,6 @@
 <script lang="ts">
   // Finds a page, a thing by its name, or an event by its id, without the mouse.
-  import { onMount } from 'svelte'
+  import { onMount, untrack } from 'svelte'
 
   import { call } from '../api/client'
   import { SHOWN_MAX } from '../figures'
@@ -30,8 +30,12 @@
   /** Whether there are more names than the broker tells at once: then it looks for those that begin so. */
   let isCut = $state(false)
 
+  /** Whether Enter was pressed, and waits for the names. */
+  let isChosen = $state(false)
+
+  const prefix = $derived(isCut ? wanted.trim() : '')
   const names = live(async (signal) => {
-    const query = { limit: SHOWN_MAX, prefix: isCut ? wanted.trim() : '' }
+    const query = { limit: SHOWN_MAX, prefix }
     // Whoever may not list one kind still finds the others.
     const kinds = ['queues', 'topics', 'plugins'] as const
     const lists = await Promise.all(
@@ -50,7 +54,7 @@
         ),
       ),
     )
-    return lists.flat()
+    return { prefix: query.prefix, items: lists.flat() }
   }, ONCE)
 
   const places = $derived(
@@ -63,7 +67,7 @@
   const found = $derived.by(() => {
     const word = wanted.trim().toLowerCase()
     if (!word) return places
-    const all = [...(names.data ?? []), ...places].filter((one) =>
+    const all = [...(names.data?.items ?? []), ...places].filter((one) =>
       one.name.toLowerCase().includes(word),
     )
     // What begins so comes first, and then the shortest name: it is the closest.
@@ -75,11 +79,18 @@
 
   onMount(() => dialog.showModal())
 
+  // Before the names have loaded, any name would be taken for the id of an event.
+  $effect(() => {
+    if (!isChosen || (isEvent && names.data?.prefix !== prefix)) return
+    isChosen = false
+    void untrack(choose)
+  })
+
   function press(event: KeyboardEvent) {
     const last = found.length - (wanted.trim() ? 0 : 1)
     if (event.key === 'ArrowDown') at = Math.min(last, at + 1)
     else if (event.key === 'ArrowUp') at = Math.max(0, at - 1)
-    else if (event.key === 'Enter') void choose()
+    else if (event.key === 'Enter') isChosen = true
     else return
     event.preventDefault()
   }
@@ -139,7 +150,7 @@
       autocomplete="off"
       spellcheck="false"
       bind:value={wanted}
-      oninput={() => ((at = 0), (failure = ''))}
+      oninput={() => ((at = 0), (failure = ''), (isChosen = false))}
       onkeydown={press}
     />
   </div>
