@@ -21,8 +21,8 @@ use millrace_model::trial::{TrialRequest, Tried};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{
     Answer, BoxFuture, Catalog, Decision, Event, GroupId, Marks, Outcome, PayloadRef, Plan,
-    PlanRequest, Proposal, Query, Refusal, ReplicatedLog, Router, Timestamp, TopicId, Unavailable,
-    Watch,
+    PlanRequest, Proposal, Query, Refusal, ReplicatedLog, Revision, Router, Timestamp, TopicId,
+    Unavailable, Watch,
 };
 use millrace_service::{Clock, Entropy, Limits, Ports, Service};
 use millrace_store::simulation;
@@ -299,6 +299,14 @@ impl ReplicatedLog for Forgetful {
         messages: &'a mut [Message],
     ) -> BoxFuture<'a, Result<(), Unavailable>> {
         self.0.fill(group, messages)
+    }
+
+    fn adopted(
+        &self,
+        group: GroupId,
+        revision: Revision,
+    ) -> BoxFuture<'_, Result<(), Unavailable>> {
+        self.0.adopted(group, revision)
     }
 
     fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>> {

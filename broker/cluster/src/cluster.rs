@@ -18,7 +18,7 @@ use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::{
     Answer, BoxFuture, Catalog, ClusterAdmin, Fault, GroupId, NodeReports, Outcome, PayloadRef,
-    Proposal, Query, Refusal, ReplicatedLog, Tables, TopicId, Unavailable,
+    Proposal, Query, Refusal, ReplicatedLog, Revision, Tables, TopicId, Unavailable,
 };
 use millrace_transport::Listener;
 use prometheus_client::registry::Registry;
@@ -386,6 +386,14 @@ impl ReplicatedLog for Cluster {
 
     fn next_event(&self, group: GroupId, topic: TopicId, after: u64) -> BoxFuture<'_, ()> {
         Box::pin(arrivals::next_event(&self.node, group, topic, after))
+    }
+
+    fn adopted(
+        &self,
+        group: GroupId,
+        revision: Revision,
+    ) -> BoxFuture<'_, Result<(), Unavailable>> {
+        Box::pin(request::adopted(&self.node, group, revision))
     }
 
     fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>> {

@@ -359,6 +359,22 @@ pub(crate) async fn fresh(node: &Node, group: &Route) -> Result<(), Unavailable>
     replica.applied(index, deadline).await
 }
 
+/// See [`millrace_model::ReplicatedLog::adopted`].
+pub(crate) async fn adopted(
+    node: &Node,
+    group: GroupId,
+    revision: Revision,
+) -> Result<(), Unavailable> {
+    let (group, deadline) = (node.route(group)?, node.commit_deadline());
+    while *group.adopted.borrow() < revision {
+        if Instant::now() >= deadline || group.leader() == Leader::Unknown {
+            return Err(no_leader(node));
+        }
+        group.stands_at(revision, LEADER_MAX).await;
+    }
+    Ok(())
+}
+
 /// Splits `places` so that the events of each part fit into one answer.
 fn portions(places: &[PayloadRef]) -> Vec<&[PayloadRef]> {
     let mut bytes = 0;

@@ -11,6 +11,7 @@ use crate::catalog::{Catalog, Queue};
 use crate::command::{CatalogCommand, Receive};
 use crate::fault::Fault;
 use crate::future::BoxFuture;
+use crate::id::Revision;
 use crate::id::{GroupId, PayloadRef, TopicId};
 use crate::outcome::{Lease, Outcome};
 use crate::query::{Answer, Query};
@@ -128,6 +129,18 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     /// [`Unavailable`] when the group of the catalog has no leader, or this node does not catch up
     /// in time.
     fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>>;
+
+    /// Ready when `group` has adopted `revision`. The catalog shows a change a moment earlier.
+    ///
+    /// # Errors
+    /// [`Unavailable::NoQuorum`] when that takes too long.
+    fn adopted(
+        &self,
+        _group: GroupId,
+        _revision: Revision,
+    ) -> BoxFuture<'_, Result<(), Unavailable>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 
     /// The catalog as applied here, which may be behind on a node that does not lead. Cheap: for
     /// every request.

@@ -24,7 +24,7 @@ use millrace_model::subscription::PluginBinding;
 use millrace_model::trial::{TrialRequest, Tried};
 use millrace_model::{
     Account, Answer, BoxFuture, Catalog, Command, GroupId, NodeReports, Outcome, PayloadRef, Plan,
-    PlanRequest, PluginVersion, Proposal, Query, Refusal, ReplicatedLog, Router, TopicId,
+    PlanRequest, PluginVersion, Proposal, Query, Refusal, ReplicatedLog, Revision, Router, TopicId,
     Unavailable,
 };
 
@@ -220,6 +220,14 @@ impl ReplicatedLog for AccountScope {
 
     fn next_event(&self, group: GroupId, topic: TopicId, after: u64) -> BoxFuture<'_, ()> {
         self.log.next_event(group, topic, after)
+    }
+
+    fn adopted(
+        &self,
+        group: GroupId,
+        revision: Revision,
+    ) -> BoxFuture<'_, Result<(), Unavailable>> {
+        self.log.adopted(group, revision)
     }
 
     fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>> {

@@ -57,7 +57,7 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_for_topic(topic).await?;
         let topic = &lookup::topic(&catalog, topic)?.topic;
         let wanted = match wanted {
             EventSelection::From(sequence) => EventsWanted::From(sequence),

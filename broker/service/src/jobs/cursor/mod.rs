@@ -46,7 +46,7 @@ impl Jobs<'_> {
         self.auth()
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         check_run(found)?;
         Ok(self
@@ -73,7 +73,7 @@ impl Jobs<'_> {
             .authorize(principal, Action::Redrive, resource)
             .await?;
         ServiceError::check(order.from.problem("/from").into_iter().collect())?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         check_run(found)?;
         self.catalog()

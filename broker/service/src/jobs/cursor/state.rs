@@ -43,7 +43,7 @@ impl Jobs<'_> {
         self.auth()
             .authorize(principal, Action::Peek, resource)
             .await?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         super::check_run(found)?;
         let (cursor, _) = self
@@ -102,7 +102,7 @@ impl Jobs<'_> {
             let (place, most) = (format!("/items/{at}/value"), limit::STATE_VALUE_BYTES_MAX);
             ServiceError::check_range(&place, bytes as u64, 0, most as u64)?;
         }
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         super::check_run(found)?;
         check_not_migrating(&found.settings.config)?;

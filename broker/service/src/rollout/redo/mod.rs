@@ -136,7 +136,7 @@ impl Rollout<'_> {
         self.auth()
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         let question = Query::Redos(Some(found.id));
         let redos = self
@@ -162,7 +162,7 @@ impl Rollout<'_> {
         self.auth()
             .audit(principal, Action::Redrive, resource)
             .await?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         let stop = StopRedo {
             subscription: found.id,
