@@ -71,18 +71,10 @@ pub(crate) enum ClusterVerb {
         #[arg(long, value_name = "N")]
         group: Option<u32>,
     },
-    /// Move a queue to another data group without downtime
+    /// Move a queue or topic to another data group without downtime
     ///
-    /// Queues that share its dead-letter queue move with it.
-    Move {
-        /// Name of the queue
-        queue: String,
-        /// Number of the target group
-        group: u32,
-        /// Maximum time to wait for the move, in seconds; 0 returns immediately
-        #[arg(long, value_name = "S", default_value_t = 3_600)]
-        wait: u64,
-    },
+    /// Queues that share a dead-letter queue move together.
+    Move(moving::MoveArgs),
 }
 
 /// Runs a `cluster` command.
@@ -104,9 +96,7 @@ pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
             let endpoint = Endpoint::of(["v1", "cluster", "transfer"]);
             client.post(endpoint, &body.with("group", group)).await?;
         }
-        ClusterVerb::Move { queue, group, wait } => {
-            return moving::run(&mut client, out, &queue, group, wait).await;
-        }
+        ClusterVerb::Move(args) => return moving::run(&mut client, out, args).await,
     }
     status(&mut client, out).await
 }

@@ -1,8 +1,9 @@
-//! `millrace cluster move`: a queue moves to another data group.
+//! `millrace cluster move`: a queue or topic moves to another data group.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -17,24 +18,41 @@ struct Move {
     entries_left: Option<u64>,
 }
 
-/// Moves a queue and waits until it is there, for at most `wait` seconds; 0 does not wait.
-pub(crate) async fn run(
-    client: &mut Client,
-    out: Output,
-    queue: &str,
+#[derive(Debug, Args)]
+pub(crate) struct MoveArgs {
+    /// Name of the queue, or with --topic of the topic
+    queue: String,
+    /// Number of the target group
     group: u32,
+    /// Move the topic of this name, with its events and subscriptions
+    #[arg(long)]
+    topic: bool,
+    /// Maximum time to wait for the move, in seconds; 0 returns immediately
+    #[arg(long, value_name = "S", default_value_t = 3_600)]
     wait: u64,
-) -> Result<()> {
+}
+
+/// Starts a move, and waits for its end.
+pub(crate) async fn run(client: &mut Client, out: Output, args: MoveArgs) -> Result<()> {
+    let MoveArgs {
+        queue: name,
+        group,
+        wait,
+        ..
+    } = args;
+    let kind = if args.topic { "topic" } else { "queue" };
+    let (body, what) = (
+        json!({ kind: name, "group": group }),
+        format!("{kind} {name}"),
+    );
     let deadline = Instant::now() + Duration::from_secs(wait);
-    let json = follow(client, &json!({ "queue": queue, "group": group }), deadline).await?;
+    let json = follow(client, &body, deadline).await?;
     let Move { is_moving, .. } = decode(&json)?;
     if is_moving && wait > 0 {
-        bail!(
-            "queue {queue} is still moving to group {group}; run the same command to keep waiting"
-        );
+        bail!("{what} is still moving to group {group}; run the same command to keep waiting");
     }
     let state = if is_moving { "moving to" } else { "in" };
-    out.done(&format!("queue {queue} is {state} group {group}"), &json)
+    out.done(&format!("{what} is {state} group {group}"), &json)
 }
 
 /// Repeats the request until the move ends or `deadline` passes, and returns the last response.
@@ -82,7 +100,17 @@ mod tests {
         let server = Scripted::start(replies.collect()).await;
         let mut client = Client::new(&server.url).expect("a URL");
         let out = Output::new(OutputForm::Json);
-        let result = run(&mut client, out, "work", 2, wait).await;
+        let result = run(
+            &mut client,
+            out,
+            MoveArgs {
+                queue: "work".to_owned(),
+                group: 2,
+                topic: false,
+                wait,
+            },
+        )
+        .await;
         (result, server.requests().len())
     }
 

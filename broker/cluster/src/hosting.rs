@@ -21,7 +21,7 @@ use crate::route::Route;
 use crate::types::Member;
 use crate::{
     catalog, leaders, mover, outbox_relay, platform, purge, reconcile, request, room, spill,
-    succession, ticker,
+    succession, ticker, topic_mover,
 };
 
 const RETRY: Duration = Duration::from_millis(250);
@@ -215,6 +215,7 @@ impl Slot {
             tasks.spawn(room::run(own(), group()));
             tasks.spawn(outbox_relay::run(own(), group()));
             tasks.spawn(mover::run(own(), group()));
+            tasks.spawn(topic_mover::run(own(), group()));
             tasks.spawn(enable_elections(group()));
         }
     }

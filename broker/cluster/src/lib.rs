@@ -61,6 +61,7 @@ mod spill;
 mod state_machine;
 mod succession;
 mod ticker;
+mod topic_mover;
 mod types;
 mod version;
 mod waiters;

@@ -40,6 +40,7 @@ mod references;
 mod scan;
 mod state;
 mod sweep;
+mod topic_moves;
 mod topics;
 
 pub use catalog::layout::forget_layout;

@@ -23,6 +23,7 @@ use crate::redos::Redos;
 use crate::redrives::Redrives;
 use crate::state::State;
 use crate::sweep::Sweeps;
+use crate::topic_moves::TopicMoves;
 use crate::topics::Topics;
 
 /// The state machine of one group.
@@ -52,6 +53,7 @@ pub struct Machine<T: Tables + ?Sized> {
     pub(crate) outboxes: Outboxes,
     pub(crate) inboxes: Inboxes,
     pub(crate) moves: Moves,
+    pub(crate) topic_moves: TopicMoves,
     pub(crate) redrives: Redrives,
     pub(crate) redos: Redos,
     pub(crate) cursors: Cursors,
@@ -98,6 +100,7 @@ impl<T: Tables + 'static> Machine<T> {
             inboxes: Inboxes::open(&tables)?,
             redrives: Redrives::open(&tables)?,
             redos: Redos::open(&tables)?,
+            topic_moves: TopicMoves::open(&tables)?,
             state_gaps: StateGaps::default(),
             moves,
             cursors,
@@ -209,6 +212,7 @@ impl Machine<dyn Tables> {
         self.inboxes = Inboxes::open(&self.tables)?;
         self.redrives = Redrives::open(&self.tables)?;
         self.redos = Redos::open(&self.tables)?;
+        self.topic_moves = TopicMoves::open(&self.tables)?;
         self.state_gaps = StateGaps::default();
         Ok(())
     }
@@ -242,7 +246,7 @@ impl Machine<dyn Tables> {
             .parked
             .iter()
             .map(|(id, _)| (id, self.parked.count(id)));
-        counts.filter(|(_, count)| *count > 0)
+        counts.filter(|(id, count)| *count > 0 && !self.topic_moves.is_arriving(*id))
     }
 
     /// The topics that have figures.

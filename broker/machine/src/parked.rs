@@ -124,6 +124,32 @@ impl ParkedLists {
         sequence
     }
 
+    /// Continues the list that another group has stored as `value`, without its events so far.
+    pub(crate) fn continue_list(&mut self, id: SubscriptionId, value: &[u8]) -> Result<(), Fault> {
+        let List { tail, .. } = row::decode(List::NAME, value)?;
+        *self.touch(id) = List {
+            head: tail,
+            tail,
+            count: 0,
+        };
+        Ok(())
+    }
+
+    /// Adds one of those events under its old sequence.
+    pub(crate) fn take_over(
+        &mut self,
+        tables: &mut dyn Tables,
+        id: SubscriptionId,
+        sequence: u64,
+        parked: &Parked,
+    ) {
+        tables.insert(&keys::parked(id, sequence), row::encode(parked));
+        tables.retain(parked.payload, 1);
+        let list = self.touch(id);
+        list.head = list.head.min(sequence);
+        list.count += 1;
+    }
+
     /// A parked event, if it is there.
     pub(crate) fn event(
         &self,

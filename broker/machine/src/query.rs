@@ -19,6 +19,9 @@ impl Machine<dyn Tables> {
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
     pub fn query(&self, query: &Query) -> Result<Answer, Fault> {
+        if self.reads_moving_topic(query) {
+            return Ok(Answer::Refused(Refusal::TopicMoving));
+        }
         match query {
             Query::Catalog => Ok(Answer::Catalog(self.catalog())),
             Query::Component(digest) => Ok(match self.catalog.component(&self.tables, digest)? {

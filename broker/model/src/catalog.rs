@@ -1,11 +1,15 @@
 //! The catalog: topics, subscriptions, queues and plugins, as group 0 keeps them and all other
 //! rooms read them.
 
+mod movable;
 mod placement;
+mod queue;
 mod sizes;
 mod uses;
 
+pub use movable::Movable;
 pub use placement::Placement;
+pub use queue::{Moving, Queue};
 pub use sizes::{Size, Sizes};
 pub use uses::Uses;
 
@@ -26,7 +30,6 @@ use crate::encoding::json_text;
 use crate::id::{GroupId, KeyId, QueueId, Revision, SubscriptionId, TopicId};
 use crate::name::Name;
 use crate::plugin::PluginVersion;
-use crate::queue::QueueConfig;
 use crate::schedule::ScheduleConfig;
 use crate::subscription::SubscriptionConfig;
 use crate::time::Timestamp;
@@ -69,9 +72,21 @@ pub struct Topic {
     /// The recorded changes of its admission plugin, oldest first. See [`Topic::history`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deployments: Vec<Deployment>,
+    /// Set while it moves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving: Option<Moving>,
+    /// The groups that it has left, which forward late parked events.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left: Vec<GroupId>,
 }
 
 impl Topic {
+    /// The old group, while the topic's rows are being copied from there.
+    #[must_use]
+    pub fn arriving_from(&self) -> Option<GroupId> {
+        self.moving.filter(|it| it.leaves).map(|it| it.from)
+    }
+
     /// The deployments of its admission plugin, oldest first. Format 1 records none, so a plugin
     /// from then appears as a first deployment, at the topic's last change.
     #[must_use]
@@ -139,71 +154,6 @@ impl Subscription {
     #[must_use]
     pub fn is_follower(&self) -> bool {
         !self.settings.config.run.is_at_publish()
-    }
-}
-
-/// A queue of the catalog.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Queue {
-    /// Its id.
-    pub id: QueueId,
-    /// The data group that takes all requests: it holds the entries, or they come to it.
-    pub group: GroupId,
-    /// Its name.
-    pub name: Name,
-    /// Its configuration.
-    pub settings: Versioned<QueueConfig>,
-    /// Set while it moves.
-    pub moving: Option<Moving>,
-    /// Groups that it left: what reaches them late is sent on, so they are told when it is deleted.
-    pub left: Vec<GroupId>,
-    /// Its policy, if it has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub policy: Option<Arc<ResourcePolicy>>,
-}
-
-/// The move of a queue to another group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moving {
-    /// Where it comes from.
-    pub from: GroupId,
-    /// Where it goes.
-    pub to: GroupId,
-    /// The revision that began the move: its name.
-    pub revision: Revision,
-    /// Whether the handover has begun. Until then the old group serves the queue, and the new group
-    /// gets ready.
-    pub leaves: bool,
-}
-
-impl Queue {
-    /// The group that deliveries are sent to. During a move this is the old group, which forwards
-    /// them. So they arrive after the entries that it handed over, and never before the new group
-    /// knows how many entries there are.
-    #[must_use]
-    pub fn delivered_to(&self) -> GroupId {
-        self.moving.map_or(self.group, |moving| moving.from)
-    }
-
-    /// Whether the retention of the queue ends before a message with this delay is due.
-    #[must_use]
-    pub fn drops_before(&self, delay_ms: u64) -> bool {
-        let kept = self.settings.config.retention_seconds;
-        kept.is_some_and(|seconds| delay_ms >= seconds * 1_000)
-    }
-
-    /// Whether the queue takes what subscriptions of a topic bring. Topics of another account need
-    /// its policy for that; those of its own account must not be denied by name.
-    #[must_use]
-    pub fn takes_from(&self, topic: &Name) -> bool {
-        let deed = Deed::new(Action::Send, Resource::Queue(self.name.as_str()));
-        admits(self.policy.as_deref(), topic, deed)
-    }
-
-    /// The group that it will be in when it moves no more.
-    #[must_use]
-    pub fn target(&self) -> GroupId {
-        self.moving.map_or(self.group, |moving| moving.to)
     }
 }
 
@@ -445,6 +395,13 @@ impl Catalog {
     pub fn tended_queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
         let names = self.uses.tended();
         names.filter_map(|name| self.queues.get(name))
+    }
+
+    /// The queues with `transactions` in the account of a full name. Needs the whole catalog.
+    pub fn transaction_queues(&self, of: &Name) -> impl Iterator<Item = &Arc<Queue>> {
+        self.uses
+            .transactions_of(of.account())
+            .filter_map(|name| self.queues.get(name))
     }
 
     /// The configuration of an account; the default one has none.

@@ -191,6 +191,8 @@ pub enum Outcome {
     Closed(Option<crate::Timestamp>),
     /// How far a step of a redrive came.
     RedriveProgress(RedriveProgress),
+    /// What the target of a topic's move needs next.
+    TopicTaken(crate::command::TopicStage),
 }
 
 /// What came of one step of a rewind.

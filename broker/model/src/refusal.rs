@@ -164,6 +164,9 @@ pub enum Refusal {
     /// The subscription had no redo.
     #[error("the subscription has no redo")]
     RedoNotFound,
+    /// The request needs rows of a topic that are in another group, or on their way.
+    #[error("the topic is moving to another group: try again in a moment")]
+    TopicMoving,
 }
 
 /// How a refusal names a queue.
@@ -287,6 +290,7 @@ impl Refusal {
             Self::DefaultAccountOnly(_) => "default_account_only",
             Self::EventsNotStored(_) => "events_not_stored",
             Self::RedoRunning(_) => "redo_running",
+            Self::TopicMoving => "topic_moving",
             Self::RedoNotFound => "redo_not_found",
         }
     }

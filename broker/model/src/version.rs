@@ -105,6 +105,8 @@ pub enum Feature {
     AdmissionDeployments,
     /// The catalog has a layout: nodes join by themselves, and hold only some of the groups.
     Layout,
+    /// Topics move between groups.
+    TopicMoves,
 }
 
 impl Feature {
@@ -140,6 +142,7 @@ impl Feature {
             | Self::EmptyPipelines
             | Self::MixedTrials
             | Self::Layout
+            | Self::TopicMoves
             | Self::BoundedRewind => FormatVersion(2),
         }
     }

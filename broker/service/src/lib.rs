@@ -55,7 +55,7 @@ pub use base::shipped::{ShippedPlugin, ShippedPlugins, is_stored};
 pub use catalog::CatalogApi;
 pub use catalog::candidate::{PermissionReport, VersionInUse};
 pub use catalog::deployable::PluginTarget;
-pub use catalog::moves::QueuePlacement;
+pub use catalog::moves::MoveStatus;
 pub use catalog::plugins::{CheckedComponent, PluginList, PluginVersions, check_version};
 pub use catalog::queues::CountedQueue;
 pub use catalog::resource::{Change, NamedResource, Stored};

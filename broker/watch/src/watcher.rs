@@ -132,13 +132,11 @@ impl Watcher {
             Thing::Queue(_) | Thing::Topic(_) => drop(told.insert(thing, figures.to_vec())),
             _ => look(thing, figures),
         });
-        // Two groups have a queue for a moment while the queue moves.
+        // Two groups can have a queue or topic while it moves.
         let mut seen = BTreeSet::new();
         for board in (self.boards)() {
             board.each(|thing, figures| {
-                if let Thing::Queue(id) = thing
-                    && !seen.insert(id)
-                {
+                if !seen.insert(thing) {
                     return;
                 }
                 match told.get(&thing) {

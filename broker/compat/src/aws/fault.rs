@@ -187,6 +187,7 @@ impl From<ServiceError> for Fault {
             "no_quorum"
             | "not_ready"
             | "queue_moving"
+            | "topic_moving"
             | "storage_full"
             | "storage_fault"
             | "plugin_unavailable"

@@ -244,6 +244,7 @@ impl From<ServiceError> for Fault {
             "no_quorum"
             | "not_ready"
             | "queue_moving"
+            | "topic_moving"
             | "storage_full"
             | "plugin_unavailable"
             | "provider_unavailable"

@@ -195,7 +195,7 @@ pub const CODES: &[Code] = &[
     code(409, "events_not_stored", "A subscription runs from events that the topic would not retain.")
         .fix("`detail` gives the reason. The topic needs `retention_bytes`, and events from another topic are not retained."),
     code(409, "groups_differ", "A topic of a transaction is in a different data group than its queue, or would be after a move.")
-        .fix("Move the queue to the topic's group with `millrace cluster move QUEUE GROUP`. Topics in different groups need separate transactions. Before a move, finish the open transactions that name topics."),
+        .fix("Bring them into one group with `millrace cluster move`. Before a move, finish the open transactions that name topics."),
     code(409, "in_use", "The resource is in use by another resource.")
         .fix("`detail` names the other resource: change or delete it first."),
     code(409, "kinds_differ", "Two queues are of different kinds.")
@@ -204,7 +204,7 @@ pub const CODES: &[Code] = &[
         .fix("Delete unused resources."),
     code(409, "message_leased", "The message is leased to a consumer.")
         .fix("Wait until the lease ends, or acknowledge the message with its receipt."),
-    code(409, "move_in_progress", "The change is not possible while a queue is moving to another group.")
+    code(409, "move_in_progress", "The change is not possible while a queue or topic is moving to another group.")
         .fix("Wait for the move to finish: `millrace queue show NAME` shows `moving` until then."),
     code(409, "no_transactions", "Transactions are not enabled for the queue.")
         .fix("Set `transactions` on the queue."),
@@ -218,8 +218,8 @@ pub const CODES: &[Code] = &[
         .fix("Wait for the redrive to finish, or cancel it."),
     code(409, "rewind_off", "The queue does not retain acked messages.")
         .fix("Set `rewind_seconds` on the queue. Messages acked after that can be restored."),
-    code(409, "single_group", "The cluster has one data group, so no queue can move.")
-        .fix("No action is possible: the number of data groups is fixed when the cluster forms (`serve --groups`)."),
+    code(409, "single_group", "The cluster has one data group, so nothing can move.")
+        .fix("Add groups with `millrace cluster balance --groups N`."),
     code(409, "transaction_closed", "The transaction has already ended with the opposite outcome.")
         .fix("`detail` says whether the transaction was committed or rolled back. That cannot be changed."),
     code(409, "upgrade_first", "The request needs a newer format than the cluster has.")
@@ -334,6 +334,8 @@ pub const CODES: &[Code] = &[
         .fix("Give all nodes the same file with `serve --shared-secrets`."),
     code(503, "storage_fault", "The disk failed or holds damaged data; the node stops.")
         .fix("Check the node's log and disk. `millrace check DIR` audits the data of a stopped node."),
+    code(503, "topic_moving", "The topic is being moved to another group.")
+        .fix("Retry. Publishes pause briefly; retained events, parked events and plugin state are unavailable while they are copied."),
     code(504, "outcome_unknown", "It is unknown whether the request took effect.")
         .fix("Retry with the same `Idempotency-Key`, so that the request is applied only once."),
     code(507, "storage_full", "The disk is too full to accept events.")

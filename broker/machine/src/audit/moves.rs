@@ -6,6 +6,7 @@ use crate::keys;
 use crate::machine::Machine;
 use crate::moves::{Awaited, Moves, Onward};
 use crate::scan::{damaged, each_tagged};
+use crate::topic_moves::TopicMoves;
 
 impl Machine<dyn Tables> {
     /// Every queue is in one place, what leaves is as its rows say, and the rows of moves are as
@@ -41,6 +42,9 @@ impl Machine<dyn Tables> {
             if is_here || has_row.is_some() || awaited.from == self.group {
                 violations.push(format!("queue {id} is awaited and here"));
             }
+        }
+        if TopicMoves::open(&self.tables)? != self.topic_moves {
+            violations.push("the moves of topics differ from their rows".to_owned());
         }
         self.audit_coming(violations)
     }

@@ -74,16 +74,16 @@ impl Changing<'_> {
         if config.run.is_at_publish() {
             return;
         }
-        let group = route.topic.group;
+        let topic = &route.topic;
         if !before.is_some_and(Subscription::is_follower) {
             let change = Change::SubscriptionFollows {
                 id,
                 topic: route.topic.id,
                 start: config.start,
             };
-            self.tell(group, change);
+            self.tell_topic(topic, change);
         } else if old_state == OldState::Reset {
-            self.tell(group, Change::SubscriptionForgets { id });
+            self.tell_topic(topic, Change::SubscriptionForgets { id });
         }
         let before = before.map(|before| &before.settings.config);
         let is_same = |before: &SubscriptionConfig| {
@@ -94,11 +94,11 @@ impl Changing<'_> {
         }
         if before.is_some_and(|before| before.migration().is_some()) {
             let takes_over = old_state == OldState::Migrate && config.canary.is_none();
-            self.tell(group, Change::SubscriptionMigrated { id, takes_over });
+            self.tell_topic(topic, Change::SubscriptionMigrated { id, takes_over });
         }
         if config.migration().is_some() {
             let revision = settings.version;
-            self.tell(group, Change::SubscriptionMigrates { id, revision });
+            self.tell_topic(topic, Change::SubscriptionMigrates { id, revision });
         }
     }
 }

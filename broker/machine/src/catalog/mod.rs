@@ -18,6 +18,7 @@ mod resource_policy;
 mod schedule;
 mod subscription;
 mod topic;
+mod topic_move;
 mod trail;
 mod user;
 pub(crate) mod version;
@@ -164,6 +165,7 @@ impl Changing<'_> {
             C::StartAtVersion { to } => return self.start_at_version(to).map(Ok),
             C::SetLayout(layout) => self.set_layout(layout),
             C::MoveQueue { name, to } => self.move_queue(&name, to),
+            C::Move { resources, to } => self.move_all(&resources, to),
             C::Leave { revision } => Ok(self.leave(revision)),
             C::EndMove { revision } => Ok(self.end_move(revision)),
             C::PutSchedule {

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use millrace_model::catalog::{Moving, Placement, Queue};
+use millrace_model::catalog::{Movable, Moving, Placement, Queue};
 use millrace_model::command::Change;
 use millrace_model::{Catalog, GroupId, Name, Outcome, QueueConfig, Refusal, Revision, limit};
 
@@ -30,7 +30,32 @@ impl Changing<'_> {
         })
     }
 
-    fn begin(&mut self, name: &Name, to: GroupId) -> Result<(), Refusal> {
+    /// Begins all of these moves, or none.
+    pub(super) fn move_all(&mut self, resources: &[Movable], to: GroupId) -> Changed {
+        for resource in resources {
+            match (resource.place(self.catalog)?, resource) {
+                ((_, Some(it)), _) if it.to != to && (it.leaves || it.from != to) => {
+                    return Err(Refusal::MoveInProgress(format!(
+                        "{resource} is moving to group {}: wait for the move to finish",
+                        it.to
+                    )));
+                }
+                ((group, None), Movable::Queue(name)) if group != to => {
+                    self.movable_family(name)?;
+                }
+                _ => {}
+            }
+        }
+        for resource in resources {
+            match resource {
+                Movable::Topic(name) => self.move_topic(name, to),
+                Movable::Queue(name) => drop(self.move_queue(name, to)?),
+            }
+        }
+        Ok(Outcome::Adopted(self.state.revision))
+    }
+
+    fn movable_family(&self, name: &Name) -> Result<Vec<Arc<Queue>>, Refusal> {
         let family = family(self.catalog, name);
         if family.len() > limit::MOVE_QUEUES_MAX {
             let what = "queues linked by dead letters that move together";
@@ -40,6 +65,11 @@ impl Changing<'_> {
         let queues = family.iter().map(|name| self.queue(name));
         let queues = queues.collect::<Result<Vec<_>, _>>()?;
         queues.iter().try_for_each(|queue| settled(queue))?;
+        Ok(queues)
+    }
+
+    fn begin(&mut self, name: &Name, to: GroupId) -> Result<(), Refusal> {
+        let queues = self.movable_family(name)?;
         let revision = self.revise();
         for queue in &queues {
             let moving = Moving {
@@ -102,6 +132,7 @@ impl Changing<'_> {
 
     /// Queues leave: from here on their new group takes all requests.
     pub(super) fn leave(&mut self, of: Revision) -> Outcome {
+        self.topic_leaves(of);
         let mut queues = self.moving(of);
         queues.retain(|(_, moving)| !moving.leaves);
         if !queues.is_empty() {
@@ -127,6 +158,7 @@ impl Changing<'_> {
 
     /// All queues of a move are there: deliveries go to their new group from here on.
     pub(super) fn end_move(&mut self, of: Revision) -> Outcome {
+        self.end_topic_move(of);
         let mut queues = self.moving(of);
         queues.retain(|(_, moving)| moving.leaves);
         if !queues.is_empty() {

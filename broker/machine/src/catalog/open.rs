@@ -70,7 +70,7 @@ fn placement(topics: &ByName<TopicRoute>, queues: &ByName<Queue>) -> Placement {
     let mut placement = Placement::default();
     for route in topics.values() {
         let group = route.topic.group;
-        placement.add_topic(group);
+        placement.replace_topic(None, Some(&route.topic));
         for subscription in route.subscriptions.values() {
             placement.add_subscription(subscription.id, group);
         }

@@ -8,8 +8,8 @@ use millrace_model::command::{Change, Expect};
 use millrace_model::deployment::Cause;
 use millrace_model::subscription::{DestinationRef, PluginBinding};
 use millrace_model::{
-    Catalog, Feature, GroupId, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId,
-    limit, row,
+    Catalog, Feature, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId, limit,
+    row,
 };
 
 use super::account::Limited;
@@ -110,7 +110,7 @@ impl Changing<'_> {
         self.revise();
         let uses = &mut Arc::make_mut(self.catalog).uses;
         uses.remove_subscription(topic, config);
-        self.tell_deleted(route.topic.group, id);
+        self.tell_topic(&route.topic, Change::SubscriptionDeleted { id });
         self.remember(route.topic.id, subscription);
         self.tables.remove(&keys::subscription(route.topic.id, id));
         drop(route);
@@ -121,11 +121,6 @@ impl Changing<'_> {
         catalog.placement.remove_subscription(id);
         catalog.sizes.change(topic, |size| size.subscriptions -= 1);
         Ok(Outcome::Deleted)
-    }
-
-    /// Tells the group of a topic that a subscription is deleted.
-    pub(super) fn tell_deleted(&mut self, group: GroupId, id: SubscriptionId) {
-        self.tell(group, Change::SubscriptionDeleted { id });
     }
 
     fn route(&self, topic: &Name) -> Result<Arc<TopicRoute>, Refusal> {

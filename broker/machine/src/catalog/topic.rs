@@ -60,9 +60,11 @@ impl Changing<'_> {
             deployments: self.record_admission(present, &settings, cause),
             settings,
             policy: present.and_then(|topic| topic.policy.clone()),
+            moving: present.and_then(|topic| topic.moving),
+            left: present.map_or_else(Vec::new, |topic| topic.left.clone()),
         });
         if retention != kept {
-            self.tell(group, Change::TopicKeeps { id, retention });
+            self.tell_topic(&topic, Change::TopicKeeps { id, retention });
         }
         let key = keys::numbered(keys::TOPIC, id.0);
         self.tables.put(&key, row::encode_json(&*topic));
@@ -140,16 +142,18 @@ impl Changing<'_> {
         for subscription in route.subscriptions.values() {
             let id = subscription.id;
             self.tables.remove(&keys::subscription(topic.id, id));
-            self.tell_deleted(topic.group, id);
+            self.tell_topic(topic, Change::SubscriptionDeleted { id });
             self.remember(topic.id, subscription);
         }
         self.tables
             .remove(&keys::numbered(keys::ROUTED, topic.id.0));
         self.tables.remove(&keys::numbered(keys::TOPIC, topic.id.0));
-        self.tell(topic.group, Change::TopicDeleted { id: topic.id });
+        for group in topic.left.iter().chain([&topic.group]) {
+            self.tell(*group, Change::TopicDeleted { id: topic.id });
+        }
         let catalog = Arc::make_mut(self.catalog);
         catalog.topics.remove(name);
-        catalog.placement.remove_topic(topic.group);
+        catalog.placement.replace_topic(Some(topic), None);
         catalog.uses.remove_topic(&topic.settings.config);
         catalog.sizes.change(name, |size| {
             size.topics -= 1;

@@ -93,7 +93,7 @@ pub(crate) fn queue(delivery: &Delivery) -> CarriedTo {
     }
 }
 
-fn list(park: &Park) -> CarriedTo {
+pub(super) fn list(park: &Park) -> CarriedTo {
     CarriedTo::Parked {
         subscription: park.subscription,
         code: park.code.clone(),

@@ -23,7 +23,7 @@ impl Machine<dyn Tables> {
         Ok(Outcome::Adopted(self.state.revision))
     }
 
-    fn change(&mut self, change: Change) -> Result<(), Fault> {
+    pub(super) fn change(&mut self, change: Change) -> Result<(), Fault> {
         match change {
             Change::Queue {
                 id,
@@ -61,7 +61,16 @@ impl Machine<dyn Tables> {
                 let dead = self.topics.keep(id, retention);
                 self.sweeps.kept(&mut self.tables, id, dead);
             }
+            Change::TopicLeaves {
+                id,
+                subscriptions,
+                to,
+                revision,
+            } => self.topic_leaves(id, subscriptions, to, revision),
+            Change::TopicLeft { id } => self.topic_left(id),
+            Change::OfMovingTopic { id, change } => self.change_moving_topic(id, *change)?,
             Change::TopicDeleted { id } => {
+                self.end_topic_move(id)?;
                 let dead = self.topics.remove(&mut self.tables, id);
                 self.sweeps.kept(&mut self.tables, id, dead);
             }
@@ -106,7 +115,7 @@ impl Machine<dyn Tables> {
 
     /// Drops what is parked for a deleted subscription, and notes that it is gone: something may be
     /// under way to its list, even from a topic that was deleted before.
-    fn drop_parked(&mut self, id: SubscriptionId) {
+    pub(super) fn drop_parked(&mut self, id: SubscriptionId) {
         if let Some(dead) = self.parked.delete(&mut self.tables, id) {
             self.sweeps.parked(&mut self.tables, id, dead);
         }

@@ -261,6 +261,9 @@ impl Machine<dyn Tables> {
     /// Moves cursors forward past the events that these topics have dropped.
     pub(crate) fn pass_dropped(&mut self, topics: &[TopicId]) -> Result<(), Fault> {
         for topic in topics {
+            if self.topic_moves.arrival(*topic).is_some() {
+                continue;
+            }
             for id in self.topics.late(*topic) {
                 let cursor = self.cursors.get(id);
                 let mut cursor = cursor.expect("a topic knows its cursors").clone();
@@ -274,7 +277,10 @@ impl Machine<dyn Tables> {
     /// The subscriptions that run over events of topics of this group, with the last event of each
     /// topic.
     pub fn cursors(&self) -> impl Iterator<Item = (SubscriptionId, &Cursor, u64)> {
-        let cursors = self.cursors.iter();
+        let cursors = self
+            .cursors
+            .iter()
+            .filter(|(id, _)| !self.topic_moves.is_arriving(*id));
         cursors.map(|(id, cursor)| (id, cursor, self.topics.last(cursor.topic)))
     }
 }

@@ -28,8 +28,9 @@ mod state;
 mod take_in;
 mod take_over;
 mod tick;
+mod topic_move;
 
-use millrace_model::{Command, Fault, Outcome, PayloadRef, Tables};
+use millrace_model::{Command, Fault, Outcome, PayloadRef, Refusal, Tables};
 
 pub use hand_over::{Departure, Portion};
 
@@ -43,6 +44,9 @@ impl Machine<dyn Tables> {
         places: &[PayloadRef],
         body: &[u8],
     ) -> Result<Outcome, Fault> {
+        if self.needs_moving_topic(&command) {
+            return Ok(Outcome::Refused(Refusal::TopicMoving));
+        }
         Ok(match command {
             Command::Catalog(command) => return self.run_catalog(command, places, body),
             Command::Adopt(adopt) => return self.adopt(adopt),
@@ -67,6 +71,7 @@ impl Machine<dyn Tables> {
             Command::Deliver(deliver) => return self.take_in(deliver, places),
             Command::Delivered(delivered) => return self.delivered(&delivered),
             Command::TakeOver(take_over) => return self.take_over(take_over, places),
+            Command::TakeTopic(part) => return self.take_topic(part, places),
             Command::GiveWay { bytes } => return self.give_way(bytes),
             Command::Advance(advance) => return self.advance(&advance, places),
             Command::Replay(replay) => return self.replay(&replay),

@@ -110,7 +110,10 @@ impl Machine<dyn Tables> {
 
     /// The last redo of a subscription, or all redos that run.
     pub(crate) fn last_redos(&self, of: Option<SubscriptionId>) -> Vec<(SubscriptionId, RedoTask)> {
-        let all = self.redos.iter();
+        let all = self
+            .redos
+            .iter()
+            .filter(|(id, _)| self.topic_moves.phase_of(*id).is_none());
         let wanted = all.filter_map(|(id, last)| match of {
             Some(of) => last.0.clone().filter(|_| of == id).map(|task| (id, task)),
             None => last.running().map(|task| (id, task.clone())),

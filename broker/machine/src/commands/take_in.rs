@@ -4,11 +4,13 @@ use millrace_model::command::{Carried, CarriedTo, Deliver, Park};
 use millrace_model::totals::Entrance;
 use millrace_model::{Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Tables, Timestamp};
 
+use super::across;
 use super::payloads::place;
 use crate::keys;
 use crate::machine::Machine;
 use crate::parked::Parked;
 use crate::queue::Arrival;
+use crate::topic_moves::Phase;
 
 impl Machine<dyn Tables> {
     /// Takes in the deliveries that another group accepted. Skips those taken in before, and takes
@@ -46,7 +48,10 @@ impl Machine<dyn Tables> {
     fn must_wait(&self, source: GroupId, to: &CarriedTo) -> bool {
         match to {
             CarriedTo::Queue { queue, .. } => self.moves.awaited_from(*queue) == Some(source),
-            CarriedTo::Parked { .. } => false,
+            CarriedTo::Parked { subscription, .. } => {
+                let phase = self.topic_moves.phase_of(*subscription);
+                phase.is_some_and(|it| it.onward().is_none() && !it.accepts_events())
+            }
         }
     }
 
@@ -123,6 +128,11 @@ impl Machine<dyn Tables> {
         park: &Park,
         payload: PayloadRef,
     ) -> Result<bool, Fault> {
+        let phase = self.topic_moves.phase_of(park.subscription);
+        if let Some(group) = phase.and_then(Phase::onward) {
+            self.send_on(group, payload, at, across::list(park));
+            return Ok(true);
+        }
         let gone = keys::numbered(keys::GONE, park.subscription.0);
         if self.tables.get(&gone)?.is_some() {
             return Ok(false);

@@ -9,6 +9,7 @@ mod read;
 mod retention;
 mod row;
 mod run;
+mod take_over;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

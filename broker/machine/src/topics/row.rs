@@ -48,6 +48,13 @@ impl Kept {
         }
     }
 
+    /// Points the row to copies of its events, which are in one log entry.
+    pub(super) fn relocate(&mut self, places: &[PayloadRef]) {
+        for (event, place) in self.events.iter_mut().zip(places) {
+            (self.index, event.offset) = (place.index, place.offset);
+        }
+    }
+
     /// Whether the next event needs another row.
     pub(super) fn is_full(&self) -> bool {
         let items = self.runs.iter().map(Run::items);

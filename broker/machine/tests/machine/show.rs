@@ -115,6 +115,7 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
             format!("policy of {name} {} version {version}", made(*created))
         }
         Outcome::Key { key } => format!("key {} of {}", key.id, key.user),
+        Outcome::TopicTaken(stage) => format!("topic needs {stage:?}"),
         Outcome::Deleted => "deleted".to_owned(),
         Outcome::Adopted(revision) => format!("adopted {revision}"),
         Outcome::Accepted(events) => return events.iter().map(accepted).collect(),
@@ -399,6 +400,9 @@ fn group_of(group: GroupId) -> String {
 pub(crate) fn news(news: &Adopt) -> Vec<String> {
     let mut lines = vec![format!("revision {}", news.revision)];
     lines.extend(news.changes.iter().map(|change| match change {
+        Change::TopicLeaves { .. } | Change::TopicLeft { .. } | Change::OfMovingTopic { .. } => {
+            format!("{change:?}")
+        }
         Change::Queue {
             id,
             name,

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::Topic;
 use super::{Moving, SharedMap};
 use crate::id::{GroupId, QueueId, Revision, SubscriptionId};
+use crate::name::Name;
 
 /// Which data group each queue and subscription is in, and how many topics and queues each group
 /// has. It is derived from the topics and queues, for lookups by id.
@@ -17,6 +19,8 @@ pub struct Placement {
     load: BTreeMap<GroupId, u64>,
     /// Queues that move, by the revision that began it.
     moves: SharedMap<(Revision, QueueId), Moving>,
+    /// Topics that move, by the revision that began it.
+    topic_moves: SharedMap<Revision, Name>,
 }
 
 impl Placement {
@@ -31,6 +35,30 @@ impl Placement {
             *load = load.saturating_sub(1);
         }
         self.load.retain(|_, load| *load > 0);
+    }
+
+    /// Replaces what is noted of a topic. A moving topic counts in both of its groups.
+    pub fn replace_topic(&mut self, before: Option<&Topic>, after: Option<&Topic>) {
+        if let Some(topic) = before {
+            self.remove_topic(topic.moving.map_or(topic.group, |it| it.from));
+            if let Some(moving) = topic.moving {
+                self.remove_topic(moving.to);
+                self.topic_moves.remove(&moving.revision);
+            }
+        }
+        if let Some(topic) = after {
+            self.add_topic(topic.moving.map_or(topic.group, |it| it.from));
+            if let Some(moving) = topic.moving {
+                self.add_topic(moving.to);
+                self.topic_moves.insert(moving.revision, topic.name.clone());
+            }
+        }
+    }
+
+    /// The full names of the moving topics, by the revisions that began their moves.
+    #[must_use]
+    pub fn topic_moves(&self) -> &SharedMap<Revision, Name> {
+        &self.topic_moves
     }
 
     /// Notes a new queue.

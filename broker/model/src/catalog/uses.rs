@@ -1,6 +1,7 @@
 //! [`Uses`]: which queues and topics of the catalog others refer to.
 
 use super::SharedMap;
+use crate::account::Account;
 use crate::name::Name;
 use crate::queue::QueueConfig;
 use crate::subscription::{DestinationRef, PluginBinding, SubscriptionConfig};
@@ -26,6 +27,8 @@ pub struct Uses {
     tended: SharedMap<Name, u64>,
     /// The queues with capital letters in their names, by the lower-case name.
     capital: Ties,
+    /// The queues with `transactions`, by account.
+    transactions: SharedMap<(Option<Account>, Name), u64>,
 }
 
 /// The names of what refers to a name, and by how many references. All in one map: one for each
@@ -110,6 +113,9 @@ impl Uses {
         if config.is_tended() {
             add(&mut self.tended, name.clone());
         }
+        if config.transactions.is_some() {
+            add(&mut self.transactions, (name.account(), name.clone()));
+        }
         let small = name.in_small_letters();
         if small != *name {
             self.capital.add(&small, name);
@@ -124,6 +130,9 @@ impl Uses {
         if config.is_tended() {
             remove(&mut self.tended, name);
         }
+        if config.transactions.is_some() {
+            remove(&mut self.transactions, &(name.account(), name.clone()));
+        }
         let small = name.in_small_letters();
         if small != *name {
             self.capital.remove(&small, name);
@@ -133,6 +142,12 @@ impl Uses {
     /// The queues for which the broker does something by itself ([`QueueConfig::is_tended`]).
     pub fn tended(&self) -> impl Iterator<Item = &Name> {
         self.tended.keys()
+    }
+
+    /// The queues with `transactions` in an account.
+    pub(super) fn transactions_of(&self, account: Option<Account>) -> impl Iterator<Item = &Name> {
+        let keys = self.transactions.range((account, Name::before_all())..);
+        keys.map_while(move |((owner, name), _)| (*owner == account).then_some(name))
     }
 
     /// The queues whose names have capital letters and are `small` in lower case.

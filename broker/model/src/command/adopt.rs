@@ -132,4 +132,27 @@ pub enum Change {
         /// The format version. A lower one than the group's changes nothing.
         version: FormatVersion,
     },
+    /// A topic changes its group. Both groups get this: one freezes it, the other awaits it.
+    TopicLeaves {
+        /// The topic.
+        id: TopicId,
+        /// Its subscriptions.
+        subscriptions: Vec<SubscriptionId>,
+        /// The new group.
+        to: GroupId,
+        /// The revision that began the move.
+        revision: Revision,
+    },
+    /// A topic was handed over: its rows here are deleted.
+    TopicLeft {
+        /// The topic.
+        id: TopicId,
+    },
+    /// A change that takes effect once the rows that it needs have arrived.
+    OfMovingTopic {
+        /// The topic.
+        id: TopicId,
+        /// The change of the topic, or of one of its subscriptions.
+        change: Box<Change>,
+    },
 }

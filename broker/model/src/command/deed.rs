@@ -24,6 +24,7 @@ impl CatalogCommand {
             C::PutPlugin { version } => (Action::Put, Resource::Plugin(version.name.as_str())),
             C::DeletePlugin { name, .. } => (Action::Delete, Resource::Plugin(name.as_str())),
             C::MoveQueue { name, .. } => (Action::MoveQueue, Resource::Queue(name.as_str())),
+            C::Move { resources, .. } => (Action::MoveQueue, resources.first()?.resource()),
             C::PutSchedule { name, .. } => (Action::Put, Resource::Schedule(name.as_str())),
             C::DeleteSchedule { name, .. } => (Action::Delete, Resource::Schedule(name.as_str())),
             C::PutAlarm { name, .. } => (Action::Put, Resource::Alarm(name.as_str())),

@@ -345,6 +345,7 @@ impl Names for CatalogCommand {
             | C::RaiseVersion { .. }
             | C::StartAtVersion { .. }
             | C::SetLayout(_)
+            | C::Move { .. }
             | C::Leave { .. }
             | C::EndMove { .. }
             | C::NoteAlarm(_)

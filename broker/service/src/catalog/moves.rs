@@ -1,14 +1,15 @@
-//! Moves a queue to another data group, together with the queues that dead-letter rules link to it.
+//! Moves topics and queues to other data groups.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::catalog::Queue;
+use millrace_model::catalog::{Movable, Moving, Queue};
 use millrace_model::command::CatalogCommand;
 use millrace_model::queue::QueueCounters;
-use millrace_model::{GroupId, Name, Query};
+use millrace_model::{Catalog, Feature, GroupId, Name, Proposal, Query};
 use tokio::time::Instant;
 
+use super::pipeline::check_feature;
 use crate::auth::access::{Action, Resource};
 use crate::base::backoff::wait;
 use crate::base::lookup;
@@ -18,11 +19,15 @@ use crate::{CatalogApi, Principal, Put, ServiceError};
 /// How long the request that begins to move a queue of transactions waits for its arrival.
 const ARRIVAL_MAX: Duration = Duration::from_secs(20);
 
-/// Where a queue is, or how its move stands.
+/// Where a resource is, or how its move stands.
 #[derive(Debug)]
-pub struct QueuePlacement {
-    /// The queue.
-    pub queue: Arc<Queue>,
+pub struct MoveStatus {
+    /// The resource, by its full name.
+    pub resource: Movable,
+    /// Its move, while that is in progress.
+    pub moving: Option<Moving>,
+    /// The group that it is in, or moves to.
+    pub group: GroupId,
     /// The queues that move together, this one included; none when the queue does not move.
     pub together: Vec<Arc<Queue>>,
     /// How many of their entries are not there yet, if that can be told.
@@ -30,53 +35,98 @@ pub struct QueuePlacement {
 }
 
 impl CatalogApi<'_> {
-    /// Moves a queue to a data group. The same request again asks how the move stands.
+    /// Moves a resource to a data group. The same request again asks how the move stands.
     ///
     /// # Errors
-    /// `queue_not_found`, `single_group`, `unknown_group`, `move_in_progress`, `groups_differ` if
-    /// an open transaction needs the present group, or an availability error.
-    pub async fn move_queue(
+    /// `queue_not_found`, `topic_not_found`, `single_group`, `unknown_group`, `move_in_progress`,
+    /// `groups_differ` if an open transaction needs the present group, or an availability error.
+    pub async fn move_resource(
         self,
         principal: Principal,
-        name: Name,
+        resource: Movable,
         to: GroupId,
-    ) -> Result<QueuePlacement, ServiceError> {
+    ) -> Result<MoveStatus, ServiceError> {
         self.auth()
             .authorize(principal, Action::MoveQueue, Resource::Cluster)
             .await?;
         // The cluster is that of all accounts.
-        let name = name.full(self.context.account());
-        let context = self.context.unscoped();
-        self.with(&context).move_named(principal, name, to).await
+        let (resource, context) = (
+            resource.full(self.context.account()),
+            self.context.unscoped(),
+        );
+        let (api, mut catalog) = (self.with(&context), context.fresh().await?);
+        let (group, moving) = resource.place(&catalog)?;
+        if moving.map_or(group, |it| it.to) != to {
+            api.check_target(to)?;
+            api.start_move(principal, &catalog, &resource, to).await?;
+            catalog = context.fresh().await?;
+        }
+        api.move_status(&catalog, resource).await
     }
 
-    async fn move_named(
+    async fn start_move(
         self,
         principal: Principal,
-        name: Name,
+        catalog: &Catalog,
+        resource: &Movable,
         to: GroupId,
-    ) -> Result<QueuePlacement, ServiceError> {
-        let mut catalog = self.context.fresh().await?;
-        let before = lookup::queue(&catalog, name.as_str())?;
-        if before.target() != to {
-            self.check_target(to)?;
-            match transaction_queue(&catalog, before) {
-                Some(open) => self.move_with(principal, &name, to, open).await?,
-                None => self.begin_move(principal, &name, to).await?,
-            }
-            catalog = self.context.fresh().await?;
+    ) -> Result<(), ServiceError> {
+        if let Movable::Queue(name) = resource {
+            return match transaction_queue(catalog, lookup::queue(catalog, name.as_str())?) {
+                Some(open) => self.move_with(principal, name, to, open).await,
+                None => self.begin_move(principal, name, to).await,
+            };
         }
-        let queue = Arc::clone(lookup::queue(&catalog, name.as_str())?);
-        let moves_along = |it: &&Arc<Queue>| it.moving.is_some() && it.moving == queue.moving;
-        let together = catalog.queues.values().filter(moves_along);
-        let together: Vec<_> = together.cloned().collect();
-        let mut entries_left = Some(0_u64);
+        check_feature(catalog, Feature::TopicMoves, "moving a topic")?;
+        let (group, _) = resource.place(catalog)?;
+        if matches!(resource, Movable::Topic(_)) && group != to {
+            let queues: Vec<_> = catalog
+                .transaction_queues(resource.name())
+                .filter(|it| it.group == group)
+                .collect();
+            for queue in queues {
+                self.messaging().check_may_leave(queue, group).await?;
+            }
+        }
+        self.commit_move(principal, vec![resource.clone()], to)
+            .await
+    }
+
+    pub(super) async fn commit_move(
+        self,
+        principal: Principal,
+        resources: Vec<Movable>,
+        to: GroupId,
+    ) -> Result<(), ServiceError> {
+        let command = self
+            .auth()
+            .by(principal, CatalogCommand::Move { resources, to });
+        Ok(self
+            .context
+            .commit_any(GroupId::CATALOG, Proposal::bare(command), |_| Some(()))
+            .await??)
+    }
+
+    async fn move_status(
+        self,
+        catalog: &Catalog,
+        resource: Movable,
+    ) -> Result<MoveStatus, ServiceError> {
+        let (group, moving) = resource.place(catalog)?;
+        let ids = moving
+            .iter()
+            .flat_map(|it| catalog.placement.moving(it.revision));
+        let mut together: Vec<_> = ids.filter_map(|id| catalog.queue(id).cloned()).collect();
+        together.sort_by(|one, other| one.name.cmp(&other.name));
+        let mut entries_left = (moving.is_none() || !together.is_empty()).then_some(0_u64);
         for queue in &together {
             let more = self.entries_left(queue).await;
             entries_left = entries_left.zip(more).map(|(left, more)| left + more);
         }
-        Ok(QueuePlacement {
-            queue,
+        Ok(MoveStatus {
+            resource,
+            moving,
+            group: moving.map_or(group, |it| it.to),
             together,
             entries_left,
         })
@@ -141,8 +191,8 @@ impl CatalogApi<'_> {
     fn check_target(self, to: GroupId) -> Result<(), ServiceError> {
         let groups = self.context.log().data_groups();
         if groups.len() < 2 {
-            let detail = "queues cannot move in a cluster with one data group: create the cluster \
-                          with --groups 2 or more";
+            let detail = "nothing can move in a cluster with one data group: add groups with \
+                          `millrace cluster balance --groups N`";
             return Err(ServiceError::problem("", "single_group", detail));
         }
         if !groups.contains(&to) {

@@ -13,7 +13,7 @@ use futures::future::join_all;
 use millrace_model::catalog::{Queue, Subscription, Topic, TopicRoute};
 use millrace_model::query::ParkedEvent;
 use millrace_model::queue::QueueCounters;
-use millrace_model::{Catalog, GroupId, Query, limit};
+use millrace_model::{Catalog, GroupId, Query, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::context::commit::GroupResult;
@@ -67,7 +67,12 @@ impl CatalogApi<'_> {
         self.auth()
             .authorize(principal, Action::Get, Resource::Topic(&all))
             .await?;
-        let count = |topic: Arc<Topic>| async move { Ok(Ok(self.events_of(&topic).await?)) };
+        let count = |topic: Arc<Topic>| async move {
+            if topic.arriving_from().is_some() {
+                return Ok(Err(Refusal::TopicMoving));
+            }
+            Ok(Ok(self.events_of(&topic).await?))
+        };
         Ok(each(topics, |topic| topic.group, count).await)
     }
 

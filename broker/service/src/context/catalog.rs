@@ -23,16 +23,6 @@ impl Context {
         Ok(self.log().catalog())
     }
 
-    /// A fresh catalog that the group of `topic` agrees with, for requests about the topic's
-    /// events, cursors, plugin state and parked lists.
-    pub(crate) async fn fresh_for_topic(&self, topic: &str) -> Result<Arc<Catalog>, ServiceError> {
-        let catalog = self.fresh().await?;
-        if let Some(route) = catalog.topics.get(topic) {
-            self.log().adopted(route.topic.group, route.since).await?;
-        }
-        Ok(catalog)
-    }
-
     /// This node's copy of the catalog, which is enough for commands that a group checks again. If
     /// `is_there` fails, a fresh catalog: the thing may have been created through another node.
     pub(crate) async fn catalog_with(

@@ -56,14 +56,17 @@ impl Context {
         if self.log().data_groups().len() == 1 {
             return Ok(());
         }
-        let relay = {
-            let (catalog, home) = (self.full_catalog(), topic.group);
-            let queues = reachable(&catalog, &topic.name.full(self.account()));
-            let has_stayed = |queue: &Queue| queue.moving.is_none() && queue.left.is_empty();
-            relay(home, queues.into_iter().map(|it| (it, has_stayed(it))))
-        };
-        if let Some(relay) = relay {
-            self.log().relayed(topic.group, relay).await?;
+        // The deliveries wait in the group that the topic was in at the time.
+        for home in topic.left.iter().copied().chain([topic.group]) {
+            let relay = {
+                let catalog = self.full_catalog();
+                let queues = reachable(&catalog, &topic.name.full(self.account()));
+                let has_stayed = |queue: &Queue| queue.moving.is_none() && queue.left.is_empty();
+                relay(home, queues.into_iter().map(|it| (it, has_stayed(it))))
+            };
+            if let Some(relay) = relay {
+                self.log().relayed(home, relay).await?;
+            }
         }
         Ok(())
     }

@@ -90,7 +90,10 @@ impl Context {
             };
             let may_be_elsewhere = matches!(
                 refusal,
-                Refusal::QueueMoving(_) | Refusal::QueueNotFound(_) | Refusal::StalePlan(_)
+                Refusal::QueueMoving(_)
+                    | Refusal::QueueNotFound(_)
+                    | Refusal::StalePlan(_)
+                    | Refusal::TopicMoving
             );
             if begun.elapsed() >= MOVE_MAX {
                 // The attempt was a long poll, not a wait for the move: reset the deadline.

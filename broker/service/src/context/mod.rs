@@ -6,6 +6,7 @@ pub(crate) mod fifo_order;
 pub(crate) mod idempotency;
 pub(crate) mod leadership;
 pub(crate) mod locate;
+mod moves;
 pub(crate) mod part;
 mod plugins;
 mod scope;

@@ -205,7 +205,8 @@ impl Messaging<'_> {
         events: &[ImportEntry<ParkedState>],
     ) -> Result<ImportResult, ServiceError> {
         self.may_import_parked(principal, list).await?;
-        let catalog = self.check_import(origin, events).await?;
+        self.check_import(origin, events).await?;
+        let catalog = self.context.fresh_for_topic(list.topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, list.topic, list.subscription)?;
         let id = subscription.id;
         let draft = Draft::new(events, |_, state, payload| {

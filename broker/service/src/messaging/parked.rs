@@ -156,7 +156,7 @@ impl Messaging<'_> {
         self.auth()
             .authorize_audited(principal, Action::Discard, list.resource())
             .await?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_for_topic(list.topic).await?;
         let (route, subscription) = list.find(&catalog)?;
         let (group, id) = (route.topic.group, subscription.id);
         let found = self.find_parked(group, id, wanted, limit::REDRIVE_MESSAGES_MAX);
@@ -205,7 +205,7 @@ impl Messaging<'_> {
         self.auth()
             .authorize_audited(principal, Action::Discard, list.resource())
             .await?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_for_topic(list.topic).await?;
         let (route, subscription) = list.find(&catalog)?;
         let discard = Discard {
             subscription: subscription.id,
@@ -241,7 +241,7 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Peek, list.resource())
             .await?;
-        let catalog = self.context.fresh().await?;
+        let catalog = self.context.fresh_for_topic(list.topic).await?;
         let (route, subscription) = list.find(&catalog)?;
         let found = self.read_parked(route.topic.group, subscription.id, wanted, limit);
         let mut found = found.await?;
@@ -376,7 +376,7 @@ impl Messaging<'_> {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let catalog = self.context.fresh().await?;
+            let catalog = self.context.fresh_for_topic(list.topic).await?;
             let (route, subscription) = list.find(&catalog)?;
             let target = self.context.topic_target(&route.topic, key);
             if let Some(record) = self.context.earlier_record(target).await? {

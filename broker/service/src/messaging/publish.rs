@@ -239,9 +239,14 @@ impl Messaging<'_> {
             return Ok(None);
         };
         let scope = KeyScope::Topic(topic.id);
-        let results = self
+        let mut results = self
             .earlier_results(topic.group, scope, key, false)
             .await??;
+        if results.is_none()
+            && let Some(from) = topic.arriving_from()
+        {
+            results = self.earlier_results(from, scope, key, false).await??;
+        }
         if results.is_some() {
             Box::pin(self.context.await_repeated_publish(topic)).await?;
         }

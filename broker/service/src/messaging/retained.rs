@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_model::catalog::{Topic, TopicRoute};
 use millrace_model::cursor::Start;
 use millrace_model::query::{EventsWanted, KeptEvent, KeptEvents};
-use millrace_model::{Query, Timestamp, Unavailable};
+use millrace_model::{GroupId, Query, Refusal, Timestamp, Unavailable};
 use serde::Deserialize;
 use tokio::time::Instant;
 
@@ -83,12 +83,30 @@ impl Messaging<'_> {
         wanted: EventsWanted,
         limit: u32,
     ) -> Result<KeptEvents, ServiceError> {
+        Ok(self.located_page(topic, wanted, limit).await?.1)
+    }
+
+    /// The page with the group that has its events. Follows the topic if it has moved.
+    async fn located_page(
+        self,
+        topic: &Topic,
+        wanted: EventsWanted,
+        limit: u32,
+    ) -> Result<(GroupId, KeptEvents), ServiceError> {
         let query = Query::Events {
             topic: topic.id,
             wanted,
             limit,
         };
-        Ok(self.context.read(topic.group, query).await??)
+        if topic.arriving_from().is_none() {
+            match self.context.read(topic.group, query.clone()).await? {
+                Err(Refusal::TopicMoving) => {}
+                page => return Ok((topic.group, page?)),
+            }
+        }
+        let catalog = Box::pin(self.context.fresh_for_topic(topic.name.as_str())).await?;
+        let group = lookup::topic(&catalog, topic.name.as_str())?.topic.group;
+        Ok((group, self.context.read(group, query).await??))
     }
 
     /// The newest events that a topic keeps, up to `count` of them, oldest first.
@@ -156,8 +174,8 @@ impl Messaging<'_> {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let page = self.retained_page(topic, wanted, limit).await?;
-            match self.with_events(topic, wanted, page).await {
+            let (group, page) = self.located_page(topic, wanted, limit).await?;
+            match self.with_events(group, wanted, page).await {
                 // The topic may have dropped some of them meanwhile.
                 Err(ServiceError::Unavailable(Unavailable::Fault(_))) if attempt < ATTEMPTS_MAX => {
                 }
@@ -169,7 +187,7 @@ impl Messaging<'_> {
     /// Reads the events of a page.
     async fn with_events(
         self,
-        topic: &Topic,
+        group: GroupId,
         wanted: EventsWanted,
         page: KeptEvents,
     ) -> Result<Listed<KeptEvent>, ServiceError> {
@@ -185,7 +203,7 @@ impl Messaging<'_> {
                 next.and(last)
             }
         };
-        let listed = self.listed(topic.group, events, |it| it.payload, next);
+        let listed = self.listed(group, events, |it| it.payload, next);
         listed.await
     }
 

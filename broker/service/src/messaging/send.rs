@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::Send;
+use millrace_model::command::{EventOptions, Send};
 use millrace_model::{
     DeduplicationKey, Event, Feature, KeyScope, Marks, Proposal, QueueKind, Stamp,
 };
@@ -128,10 +128,7 @@ impl Sending<'_> {
         let known = DeduplicationRules::of_queue(config);
         let passed = &self.request.passed.events;
         let events: Vec<_> = passed.iter().map(|it| self.options.of(it, known)).collect();
-        if queue.moving.is_some_and(|it| it.leaves)
-            && events.iter().any(|options| options.once.is_some())
-        {
-            // Their ids may still be on the way to the new group.
+        if queue.moving.is_some() && !Box::pin(self.ids_have_arrived(&queue, &events)).await? {
             return Ok(Err(moving(queue.name.as_str())));
         }
         let command = Send {
@@ -146,6 +143,22 @@ impl Sending<'_> {
             Ok(accepted) => Ok(Ok(results(pending, accepted, key.is_some())?)),
             Err(refusal) => Ok(Err(refusal)),
         }
+    }
+
+    /// Whether none of the events has a deduplication id that is still on its way to the queue.
+    async fn ids_have_arrived(
+        &self,
+        queue: &Queue,
+        events: &[EventOptions],
+    ) -> Result<bool, ServiceError> {
+        let Some(moving) = queue.moving.filter(|it| it.leaves) else {
+            return Ok(true);
+        };
+        let keys = events.iter().filter_map(|it| Some(it.once?.key)).collect();
+        self.messaging
+            .context
+            .keys_have_arrived((moving.from, moving.to), KeyScope::Queue(queue.id), keys)
+            .await
     }
 
     /// The earlier results of the request, in the two cases where the command cannot find them. A

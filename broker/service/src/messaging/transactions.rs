@@ -300,6 +300,9 @@ fn unless_arriving(queue: &Queue, refusal: Refusal) -> Refusal {
 
 /// The refusal of a topic outside `group`, which is that of the transaction's queue.
 fn groups_differ(topic: &Topic, home: &Queue, group: GroupId) -> ServiceError {
+    if topic.moving.is_some_and(|it| it.to == home.target()) {
+        return Refusal::TopicMoving.into();
+    }
     let detail = format!(
         "topic {} is in group {}, but queue {} is in group {group}: move the queue with `millrace \
          cluster move`",

@@ -286,6 +286,8 @@ impl World {
 fn new_route(topic: &str, number: u32) -> TopicRoute {
     let config = serde_json::from_value(json!({})).unwrap();
     let topic = Topic {
+        moving: None,
+        left: Vec::new(),
         id: TopicId(number),
         group: GroupId::DATA,
         name: name(topic),

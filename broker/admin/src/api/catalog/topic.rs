@@ -20,6 +20,7 @@ use crate::api::reply::Reply;
 
 impl Kind for TopicConfig {
     const NAME: &'static str = "Topic";
+    const PLACED: bool = true;
     const GUARDED: bool = true;
 
     fn counters() -> Option<Shape> {

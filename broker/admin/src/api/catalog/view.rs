@@ -40,13 +40,13 @@ pub(crate) struct View<'a, T: Clone> {
     /// Of subscriptions in the list of those of all topics.
     #[serde(skip_serializing_if = "Option::is_none")]
     topic: Option<&'a Name>,
-    /// Of queues: the data group.
+    /// Of queues and topics: the data group.
     #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<u32>,
     /// Of queues: the fields that the first release always showed.
     #[serde(flatten)]
     first_fields: Option<ShownQueueFields>,
-    /// Of queues that move.
+    /// Of queues and topics that move.
     #[serde(skip_serializing_if = "Option::is_none")]
     moving: Option<MoveView>,
     /// Of schedules: when the next event is published.
@@ -121,6 +121,8 @@ impl<'a> View<'a, TopicConfig> {
     pub(crate) fn of_topic(topic: &'a Topic) -> Self {
         let mut view = Self::new(&topic.name, &topic.settings);
         view.has_policy = topic.policy.is_some();
+        view.group = Some(topic.group.0);
+        view.moving = topic.moving.map(MoveView::new);
         view
     }
 }
@@ -143,6 +145,8 @@ pub(crate) trait Kind: ToSchema + Clone {
     const NAME: &'static str;
     /// Whether it belongs to a data group.
     const PLACED: bool = false;
+    /// Further fields that only responses have.
+    const OWN_FIELDS: &'static [&'static str] = &[];
     /// Whether it can have a policy of its own.
     const GUARDED: bool = false;
     /// Whether it belongs to a topic.
@@ -164,10 +168,11 @@ pub(crate) trait Kind: ToSchema + Clone {
 
     /// The fields that a response adds to the configuration. A `PUT` may repeat them.
     fn read_only() -> Vec<&'static str> {
-        let fields: [(bool, &[&str]); 6] = [
+        let fields: [(bool, &[&str]); 7] = [
             (true, &["name", "version", "created_at", "updated_at"]),
             (Self::counters().is_some(), &["counters"]),
-            (Self::PLACED, &["group", "moving", "fifo"]),
+            (Self::PLACED, &["group", "moving"]),
+            (true, Self::OWN_FIELDS),
             (Self::GUARDED, &["has_policy"]),
             (Self::HAS_TOPIC, &["topic"]),
             (Self::TIMED, &["next_at"]),

@@ -1,22 +1,26 @@
-//! `POST /v1/cluster/move`: a queue moves to another data group, with all that dead letters tie to
-//! it.
+//! `POST /v1/cluster/move`: a queue or topic moves to another data group.
 
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
-use millrace_model::catalog::Queue;
+use millrace_model::catalog::{Movable, Moving, Queue};
 use millrace_model::{GroupId, Name};
+use millrace_service::ServiceError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::api::reply::Reply;
 
-/// A queue and the group to move it to.
+/// A queue or a topic, and the group to move it to.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MoveBody {
     /// The queue.
-    queue: Name,
+    #[schema(nullable = false)]
+    queue: Option<Name>,
+    /// The topic, instead of a queue.
+    #[schema(nullable = false)]
+    topic: Option<Name>,
     /// The data group, from 1.
     #[schema(minimum = 1)]
     #[serde(deserialize_with = "millrace_model::whole::number")]
@@ -27,7 +31,13 @@ pub(crate) struct MoveBody {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct MoveAnswer<'a> {
     /// The queue.
-    queue: &'a Name,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    queue: Option<&'a Name>,
+    /// The topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    topic: Option<&'a Name>,
     /// The group that it moves to, or is in.
     group: u32,
     /// Whether the move is in progress.
@@ -44,7 +54,7 @@ pub(crate) struct MoveAnswer<'a> {
     entries_left: Option<u64>,
 }
 
-/// A move of the queue that is in progress.
+/// A move that is in progress.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct MoveView {
     /// The source group.
@@ -59,12 +69,15 @@ pub(crate) struct MoveView {
 impl MoveView {
     /// The move of a queue, if it moves.
     pub(crate) fn of(queue: &Queue) -> Option<Self> {
-        let moving = queue.moving?;
-        Some(Self {
+        queue.moving.map(Self::new)
+    }
+
+    pub(crate) fn new(moving: Moving) -> Self {
+        Self {
             from: moving.from.0,
             to: moving.to.0,
             entries_left: None,
-        })
+        }
     }
 
     /// The same, with what is left.
@@ -74,18 +87,43 @@ impl MoveView {
     }
 }
 
-/// Moves a queue: 202 while it is on the way, 200 when it is there.
+/// Moves a resource: 202 while it is on the way, 200 when it is there.
 pub(crate) async fn start(mut call: Call) -> Reply {
-    let MoveBody { queue, group } = json::body(&mut call).await?;
+    let body: MoveBody = json::body(&mut call).await?;
+    let resource = match (body.queue, body.topic) {
+        (Some(queue), None) => Movable::Queue(queue),
+        (None, Some(topic)) => Movable::Topic(topic),
+        (None, None) => {
+            return Err(ServiceError::problem(
+                "/queue",
+                "missing_field",
+                "specify `queue` or `topic`",
+            )
+            .into());
+        }
+        _ => {
+            return Err(ServiceError::problem(
+                "/topic",
+                "conflicting_settings",
+                "specify either a queue or a topic",
+            )
+            .into());
+        }
+    };
     let catalog = call.service().catalog();
-    let placed = catalog.move_queue(call.principal, queue, GroupId(group));
-    let placed = placed.await?;
-    let queue = &placed.queue;
+    let placed = catalog
+        .move_resource(call.principal, resource, GroupId(body.group))
+        .await?;
+    let (name, is_topic) = (
+        placed.resource.name(),
+        matches!(placed.resource, Movable::Topic(_)),
+    );
     let answer = MoveAnswer {
-        queue: &queue.name,
-        group: queue.target().0,
-        is_moving: queue.moving.is_some(),
-        from: queue.moving.map(|moving| moving.from.0),
+        queue: (!is_topic).then_some(name),
+        topic: is_topic.then_some(name),
+        group: placed.group.0,
+        is_moving: placed.moving.is_some(),
+        from: placed.moving.map(|moving| moving.from.0),
         queues: placed.together.iter().map(|queue| &queue.name).collect(),
         entries_left: placed.entries_left,
     };

@@ -81,6 +81,7 @@ impl Naive {
             Command::StartRedrive(start) => self.start_redrive(start),
             Command::StopRedrive(stop) => self.stop_redrive(*stop),
             Command::TakeOver(_)
+            | Command::TakeTopic(_)
             | Command::Import(_)
             | Command::Keyed(_)
             | Command::Close(_)
@@ -159,6 +160,9 @@ impl Naive {
                 self.format = *version;
             }
             Change::QueueLeaves { .. }
+            | Change::TopicLeaves { .. }
+            | Change::TopicLeft { .. }
+            | Change::OfMovingTopic { .. }
             | Change::QueueAwaited { .. }
             | Change::QueueStays { .. }
             | Change::QueueLeft { .. } => panic!("the model knows nothing of moves"),

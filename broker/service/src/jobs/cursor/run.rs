@@ -243,7 +243,11 @@ fn rest(obstacle: Option<&Obstacle>) -> Option<Duration> {
 /// another deployment nor lost in the middle of one.
 fn wanted(leadership: &Leadership) -> BTreeMap<(SubscriptionId, Revision), Target> {
     let mut wanted = BTreeMap::new();
-    let routes = leadership.catalog.topics.values();
+    let routes = leadership
+        .catalog
+        .topics
+        .values()
+        .filter(|it| it.topic.arriving_from().is_none());
     for route in routes.filter(|route| leadership.groups.contains(&route.topic.group)) {
         for follower in route.followers() {
             let (config, version) = (&follower.settings.config, follower.settings.version);

@@ -4,16 +4,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
-use millrace_model::command::{EventOptions, Publish, Routed};
+use millrace_model::command::{EventOptions, Paired, Publish, Routed};
 use millrace_model::router::Plan;
 use millrace_model::trace::SPANS;
-use millrace_model::{Proposal, Refusal, limit};
+use millrace_model::{GroupId, KeyScope, Proposal, Refusal, limit};
+use tokio::time::Instant;
 use tracing::{Instrument as _, info_span};
 
 use super::results::{PendingResult, deduplication, pending, refused, results};
 use super::{EventResult, Request, Slot, size};
 use crate::base::backoff::wait;
 use crate::base::{lookup, spans};
+use crate::context::commit::GroupResult;
+use crate::context::locate::MOVE_MAX;
 use crate::messaging::cross_group;
 use crate::messaging::event::{DeduplicationRules, outlives};
 use crate::messaging::retained::id_crc;
@@ -46,16 +49,22 @@ impl Publishing<'_> {
         if results.iter().any(|event| event.result.is_ok()) {
             return Ok(results);
         }
-        let recalled = self
-            .messaging
-            .earlier_publish(self.topic, self.options)
-            .await?;
+        if self.options.deduplication.is_none() {
+            return Ok(results);
+        }
+        // The topic may have moved since this node last heard of it.
+        let catalog = self.messaging.context.fresh().await?;
+        let topic = catalog
+            .topics
+            .get(&self.topic.name)
+            .map_or(self.topic, |it| &it.topic);
+        let recalled = self.messaging.earlier_publish(topic, self.options).await?;
         Ok(recalled.unwrap_or(results))
     }
 
     async fn commit(&self, permit: &mut Permit) -> Result<Vec<EventResult>, ServiceError> {
         let (name, body_bytes) = (self.topic.name.as_str(), permit.bytes());
-        let mut attempt = 0;
+        let (mut attempt, mut move_deadline) = (0, None);
         loop {
             attempt += 1;
             let is_there = |catalog: &Catalog| catalog.topics.contains_key(name);
@@ -82,17 +91,55 @@ impl Publishing<'_> {
                 return refused(pending);
             }
             let group = route.topic.group;
-            let answered = self.messaging.context.commit(group, proposal);
-            match answered.instrument(spans::commit(group)).await? {
+            let context = self.messaging.context;
+            let answered = match route.topic.arriving_from() {
+                Some(from) => Box::pin(self.commit_arriving((from, group), proposal)).await?,
+                None => {
+                    context
+                        .commit(group, proposal)
+                        .instrument(spans::commit(group))
+                        .await?
+                }
+            };
+            match answered {
                 Ok(accepted) => {
                     return results(pending, accepted, self.options.deduplication.is_some());
                 }
                 Err(Refusal::StalePlan(_)) if attempt < limit::PLAN_ATTEMPTS_MAX => {
                     wait(attempt).await;
                 }
+                Err(Refusal::TopicMoving)
+                    if Instant::now()
+                        < *move_deadline.get_or_insert_with(|| Instant::now() + MOVE_MAX) =>
+                {
+                    // A long wait must leave attempts for the revision that ends the move.
+                    attempt = attempt.min(limit::PLAN_ATTEMPTS_MAX / 2);
+                    wait(attempt).await;
+                }
                 Err(refusal) => return Err(refusal.into()),
             }
         }
+    }
+
+    /// Commits in the new group of a moving topic, unless a key of the request is still under way.
+    async fn commit_arriving(
+        &self,
+        groups: (GroupId, GroupId),
+        proposal: Proposal<Publish>,
+    ) -> GroupResult<<Publish as Paired>::Outcome> {
+        let (context, publish) = (self.messaging.context, &proposal.command);
+        let ids = publish
+            .events
+            .iter()
+            .filter_map(|it| Some(it.options.once?.key));
+        let keys = ids.chain(self.options.deduplication).collect();
+        if !context
+            .keys_have_arrived(groups, KeyScope::Topic(publish.topic), keys)
+            .await?
+        {
+            return Ok(Err(Refusal::TopicMoving));
+        }
+        context.commit(groups.1, proposal).await
     }
 
     /// The request after the topic's admission plugin has run; `None` if the topic has none. Each

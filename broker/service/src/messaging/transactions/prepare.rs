@@ -194,7 +194,7 @@ fn check_groups(topics: &[Arc<TopicRoute>], home: &Queue) -> Result<(), ServiceE
     if let Some(other) = topics.find(|topic| topic.group != first.group) {
         let detail = format!(
             "topic {} is in group {}, and topic {} in group {}: all topics of a transaction must \
-             be in one group, and topics cannot move",
+             be in one group (see `millrace cluster move --topic`)",
             first.name, first.group, other.name, other.group
         );
         return Err(ServiceError::problem("", "groups_differ", detail));

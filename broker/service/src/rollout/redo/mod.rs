@@ -83,6 +83,7 @@ impl Rollout<'_> {
             self.catalog().authorize_candidates(principal, with).await?;
         }
         ServiceError::check(order.from.problem("/from").into_iter().collect())?;
+        self.context.fresh_for_topic(topic).await?;
         let catalog = self.context.fresh_with_shipped().await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         if with.is_some() {

@@ -1,0 +1,105 @@
+//! Topics of the catalog that move to another group, by the same three revisions as queues.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::{Moving, Topic};
+use millrace_model::command::Change;
+use millrace_model::{GroupId, Name, Revision, row};
+
+use super::Changing;
+use crate::keys;
+
+impl Changing<'_> {
+    /// Begins, confirms or cancels a move that the caller has checked.
+    pub(super) fn move_topic(&mut self, name: &Name, to: GroupId) {
+        let mut topic = Topic::clone(&self.catalog.topics[name].topic);
+        let from = topic.group;
+        if topic.moving.map_or(from, |it| it.to) != to {
+            let revision = self.revise();
+            topic.moving = (from != to).then_some(Moving {
+                from,
+                to,
+                revision,
+                leaves: false,
+            });
+            self.replace_topic(topic);
+        }
+    }
+
+    pub(super) fn topic_leaves(&mut self, revision: Revision) {
+        let Some((mut topic, moving)) = self.moving_topic(revision).filter(|(_, it)| !it.leaves)
+        else {
+            return;
+        };
+        self.revise();
+        // The new group must not follow a plan before it knows that the topic is coming.
+        self.change_route(&topic.name, |_| {});
+        let catalog = Arc::make_mut(self.catalog);
+        let subscriptions: Vec<_> = catalog.topics[&topic.name]
+            .subscriptions
+            .values()
+            .map(|it| it.id)
+            .collect();
+        for id in &subscriptions {
+            catalog.placement.remove_subscription(*id);
+            catalog.placement.add_subscription(*id, moving.to);
+        }
+        let change = Change::TopicLeaves {
+            id: topic.id,
+            subscriptions,
+            to: moving.to,
+            revision,
+        };
+        self.tell(moving.from, change.clone());
+        self.tell(moving.to, change);
+        topic.group = moving.to;
+        topic.moving = Some(Moving {
+            leaves: true,
+            ..moving
+        });
+        topic.left.retain(|it| *it != moving.to);
+        topic.left.push(moving.from);
+        self.replace_topic(topic);
+    }
+
+    pub(super) fn end_topic_move(&mut self, revision: Revision) {
+        if let Some((topic, moving)) = self.moving_topic(revision).filter(|(_, it)| it.leaves) {
+            self.revise();
+            self.tell(moving.from, Change::TopicLeft { id: topic.id });
+            self.replace_topic(Topic {
+                moving: None,
+                ..topic
+            });
+        }
+    }
+
+    /// Adds a change of a topic, or of one of its subscriptions, to the news for its group.
+    pub(super) fn tell_topic(&mut self, topic: &Topic, mut change: Change) {
+        if topic.arriving_from().is_some() {
+            change = Change::OfMovingTopic {
+                id: topic.id,
+                change: Box::new(change),
+            };
+        }
+        self.tell(topic.group, change);
+    }
+
+    fn moving_topic(&self, revision: Revision) -> Option<(Topic, Moving)> {
+        let name = self.catalog.placement.topic_moves().get(&revision)?;
+        let topic = &self.catalog.topics[name].topic;
+        Some((Topic::clone(topic), topic.moving?))
+    }
+
+    fn replace_topic(&mut self, topic: Topic) {
+        self.tables.put(
+            &keys::numbered(keys::TOPIC, topic.id.0),
+            row::encode_json(&topic),
+        );
+        let catalog = Arc::make_mut(self.catalog);
+        let route = catalog.topics.get_mut(&topic.name).expect("it was found");
+        catalog
+            .placement
+            .replace_topic(Some(&route.topic), Some(&topic));
+        Arc::make_mut(route).topic = Arc::new(topic);
+    }
+}

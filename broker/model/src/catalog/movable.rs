@@ -1,0 +1,76 @@
+//! The resources that move between groups.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Catalog, Moving};
+use crate::access::Resource;
+use crate::account::Account;
+use crate::id::GroupId;
+use crate::name::Name;
+use crate::refusal::Refusal;
+
+/// A resource that lives in one data group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Movable {
+    /// A topic with its subscriptions.
+    Topic(Name),
+    /// A queue.
+    Queue(Name),
+}
+
+impl Movable {
+    /// The name of the topic or queue.
+    #[must_use]
+    pub fn name(&self) -> &Name {
+        let (Self::Topic(name) | Self::Queue(name)) = self;
+        name
+    }
+
+    /// The same resource under the full form of the name that it has in `account`.
+    #[must_use]
+    pub fn full(mut self, account: Account) -> Self {
+        let (Self::Topic(name) | Self::Queue(name)) = &mut self;
+        *name = name.full(account);
+        self
+    }
+
+    /// The resource as policies name it.
+    #[must_use]
+    pub fn resource(&self) -> Resource<'_> {
+        match self {
+            Self::Topic(name) => Resource::Topic(name.as_str()),
+            _ => Resource::Queue(self.name().as_str()),
+        }
+    }
+
+    /// The group that serves it, and its move.
+    ///
+    /// # Errors
+    /// The catalog does not have the resource.
+    pub fn place(&self, catalog: &Catalog) -> Result<(GroupId, Option<Moving>), Refusal> {
+        let name = self.name();
+        if let Self::Topic(_) = self {
+            let route = catalog
+                .topics
+                .get(name)
+                .ok_or_else(|| Refusal::TopicNotFound(name.to_string()))?;
+            return Ok((route.topic.group, route.topic.moving));
+        }
+        let queue = catalog
+            .queues
+            .get(name)
+            .ok_or_else(|| Refusal::QueueNotFound(name.into()))?;
+        Ok((queue.group, queue.moving))
+    }
+}
+
+impl fmt::Display for Movable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Topic(name) => write!(f, "topic {name}"),
+            Self::Queue(name) => write!(f, "queue {name}"),
+        }
+    }
+}

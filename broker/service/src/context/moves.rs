@@ -1,0 +1,53 @@
+//! Requests that meet a topic or queue while it moves.
+
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+use millrace_model::{Catalog, DeduplicationKey, GroupId, KeyScope, Refusal};
+use tokio::time::Instant;
+
+use super::Context;
+use super::locate::MOVE_MAX;
+use crate::base::backoff::wait;
+use crate::base::error::ServiceError;
+
+impl Context {
+    /// A fresh catalog that the group of `topic` agrees with, for requests about the topic's
+    /// events, cursors, plugin state and parked lists. Waits while those are being copied.
+    pub(crate) async fn fresh_for_topic(&self, topic: &str) -> Result<Arc<Catalog>, ServiceError> {
+        let (until, mut attempt) = (Instant::now() + MOVE_MAX, 0);
+        loop {
+            let catalog = self.fresh().await?;
+            let Some(route) = catalog.topics.get(topic) else {
+                return Ok(catalog);
+            };
+            if route.topic.arriving_from().is_none() {
+                self.log().adopted(route.topic.group, route.since).await?;
+                return Ok(catalog);
+            }
+            if Instant::now() >= until {
+                return Err(Refusal::TopicMoving.into());
+            }
+            attempt += 1;
+            wait(attempt).await;
+        }
+    }
+
+    /// Whether the new group of a moving resource can decide on these keys: the old group has
+    /// frozen it, and knows none that the new one lacks.
+    pub(crate) async fn keys_have_arrived(
+        &self,
+        (from, to): (GroupId, GroupId),
+        scope: KeyScope,
+        keys: Vec<DeduplicationKey>,
+    ) -> Result<bool, ServiceError> {
+        let checks = keys.into_iter().map(|key| async move {
+            Ok::<_, ServiceError>(match self.results_of_key(from, scope, key, true).await? {
+                Ok(None) => true,
+                Err(Refusal::TopicMoving | Refusal::QueueMoving(_)) => false,
+                old => old == self.results_of_key(to, scope, key, false).await?,
+            })
+        });
+        Ok(!try_join_all(checks).await?.contains(&false))
+    }
+}
