@@ -153,6 +153,7 @@ fn supervise(service: &Service) -> (Supervisor, Supervisor) {
     jobs.spawn("access_lease", service.clone(), renewal);
     service.jobs().run_schedules(&jobs);
     service.jobs().run_cursors(&jobs);
+    service.jobs().run_handovers(&jobs);
     service.rollout().run_redos(&jobs);
     let pushes = Supervisor::new(service.context(), registry).without_restarts();
     Pusher::new(service, &Outgoing::default(), Arc::default(), registry).run(&pushes);

@@ -21,8 +21,8 @@ use millrace_model::trial::{TrialRequest, Tried};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{
     Answer, BoxFuture, Catalog, Decision, Event, GroupId, Marks, Outcome, PayloadRef, Plan,
-    PlanRequest, Proposal, Query, Refusal, ReplicatedLog, Revision, Router, Timestamp, TopicId,
-    Unavailable, Watch,
+    PlanRequest, Proposal, Query, QueueId, Refusal, ReplicatedLog, Revision, Router, Timestamp,
+    TopicId, Unavailable, Watch,
 };
 use millrace_service::{Clock, Entropy, Limits, Ports, Service};
 use millrace_store::simulation;
@@ -183,6 +183,7 @@ pub(crate) fn delivery(request: &PlanRequest, queue: &str, payload: u32) -> Deli
         payload,
         delay_ms: None,
         marks: Marks::default(),
+        partition: None,
     }
 }
 
@@ -262,6 +263,15 @@ impl ReplicatedLog for Forgetful {
         wait: Duration,
     ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
         self.0.receive(group, receive, wait)
+    }
+
+    fn ready(
+        &self,
+        group: GroupId,
+        queue: QueueId,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<Result<bool, Refusal>, Unavailable>> {
+        self.0.ready(group, queue, wait)
     }
 
     fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {

@@ -27,6 +27,9 @@ pub(crate) struct MoveArgs {
     /// Move the topic of this name, with its events and subscriptions
     #[arg(long)]
     topic: bool,
+    /// Move this partition of the queue [default: 0]
+    #[arg(long, value_name = "N", conflicts_with = "topic")]
+    partition: Option<u32>,
     /// Maximum time to wait for the move, in seconds; 0 returns immediately
     #[arg(long, value_name = "S", default_value_t = 3_600)]
     wait: u64,
@@ -41,10 +44,14 @@ pub(crate) async fn run(client: &mut Client, out: Output, args: MoveArgs) -> Res
         ..
     } = args;
     let kind = if args.topic { "topic" } else { "queue" };
-    let (body, what) = (
+    let (mut body, mut what) = (
         json!({ kind: name, "group": group }),
         format!("{kind} {name}"),
     );
+    if let Some(index) = args.partition {
+        body["partition"] = index.into();
+        what = format!("partition {index} of {what}");
+    }
     let deadline = Instant::now() + Duration::from_secs(wait);
     let json = follow(client, &body, deadline).await?;
     let Move { is_moving, .. } = decode(&json)?;
@@ -107,6 +114,7 @@ mod tests {
                 queue: "work".to_owned(),
                 group: 2,
                 topic: false,
+                partition: None,
                 wait,
             },
         )

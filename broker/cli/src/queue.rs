@@ -105,6 +105,12 @@ pub(crate) struct QueueConfig {
     /// Maximum event size, in bytes
     #[arg(long, value_name = "N")]
     max_message_bytes: Option<u64>,
+    /// Spread the queue over this many data groups, up to 32; cannot be lowered
+    #[arg(long, value_name = "N")]
+    partitions: Option<u32>,
+    /// Let the controller add partitions to a busy queue, up to this number
+    #[arg(long, value_name = "N")]
+    max_partitions: Option<u32>,
     /// Maximum number of events in the queue
     #[arg(long, value_name = "N")]
     max_entries: Option<u64>,
@@ -177,6 +183,8 @@ impl Resource for QueueConfig {
             "delay_seconds",
             "wait_seconds",
             "max_message_bytes",
+            "partitions",
+            "max_partitions",
             "max_entries",
             "max_bytes",
             "overflow",

@@ -1,24 +1,22 @@
 //! The node as the other rooms see it: any node takes any request, wherever the group is led.
 
+mod log;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::{join_all, select_all};
-use millrace_machine::Machine;
 use millrace_model::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::board::Board;
-use millrace_model::command::Receive;
 use millrace_model::layout::{ClusterPlan, LayoutChange};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{
-    ByNode, CatalogCopy, ChangeError, MemberChange, Message, NodeFormats, Pieces, Relay, Status,
+    ByNode, CatalogCopy, ChangeError, MemberChange, NodeFormats, Pieces, Status,
 };
 use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::{
-    Answer, BoxFuture, Catalog, ClusterAdmin, Fault, GroupId, NodeReports, Outcome, PayloadRef,
-    Proposal, Query, Refusal, ReplicatedLog, Revision, Tables, TopicId, Unavailable,
+    BoxFuture, ClusterAdmin, Fault, NodeReports, ReplicatedLog, Tables, Unavailable,
 };
 use millrace_transport::Listener;
 use prometheus_client::registry::Registry;
@@ -39,8 +37,8 @@ use crate::options::ClusterOptions;
 use crate::peer::peers::Peers;
 use crate::peer_port::PeerPort;
 use crate::{
-    arrivals, balance, catalog, change, formation, join, leaders, mirror, node_reports, relayed,
-    removed, request, spill, version,
+    balance, catalog, change, formation, join, leaders, mirror, node_reports, removed, spill,
+    version,
 };
 
 /// Longest time that a leader that stops takes to hand over one group.
@@ -335,98 +333,6 @@ async fn hand_over(group: Arc<Group>) {
         && group.is_leader()
     {
         tracing::warn!(group = %group.id(), to, %error, "leadership transfer failed");
-    }
-}
-
-impl ReplicatedLog for Cluster {
-    fn commit(
-        &self,
-        group: GroupId,
-        proposal: Proposal,
-    ) -> BoxFuture<'_, Result<Outcome, Unavailable>> {
-        request::commit(&self.node, group, proposal)
-    }
-
-    fn relayed(&self, home: GroupId, relay: Relay) -> BoxFuture<'_, Result<(), Unavailable>> {
-        Box::pin(relayed::wait(&self.node, home, relay))
-    }
-
-    fn receive(
-        &self,
-        group: GroupId,
-        receive: Receive,
-        wait: Duration,
-    ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
-        Box::pin(request::receive(&self.node, group, receive, wait))
-    }
-
-    fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
-        Box::pin(request::query(&self.node, group, query))
-    }
-
-    fn look(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
-        Box::pin(async move {
-            match self.node.group(group) {
-                // With balancing on, a follower may be empty or removed.
-                Ok(local) if local.is_leader() || !self.node.is_balanced() => {
-                    local.query(query).await
-                }
-                _ => self.query(group, query).await,
-            }
-        })
-    }
-
-    fn payloads(
-        &self,
-        group: GroupId,
-        places: Vec<PayloadRef>,
-    ) -> BoxFuture<'_, Result<Vec<Bytes>, Unavailable>> {
-        Box::pin(async move { request::payloads(&self.node, group, &places).await })
-    }
-
-    fn next_event(&self, group: GroupId, topic: TopicId, after: u64) -> BoxFuture<'_, ()> {
-        Box::pin(arrivals::next_event(&self.node, group, topic, after))
-    }
-
-    fn adopted(
-        &self,
-        group: GroupId,
-        revision: Revision,
-    ) -> BoxFuture<'_, Result<(), Unavailable>> {
-        Box::pin(request::adopted(&self.node, group, revision))
-    }
-
-    fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>> {
-        Box::pin(request::fresh(&self.node, self.node.meta_route()))
-    }
-
-    fn catalog(&self) -> Arc<Catalog> {
-        self.node.catalog()
-    }
-
-    fn copy_catalog(&self) -> Box<dyn CatalogCopy> {
-        Machine::<dyn Tables>::copy_catalog(self.node.catalog())
-    }
-
-    fn data_groups(&self) -> Vec<GroupId> {
-        self.node
-            .data_routes()
-            .iter()
-            .map(|group| group.id())
-            .collect()
-    }
-
-    fn status(&self) -> Status {
-        let groups = self.node.statuses();
-        Status {
-            node: self.membership.own.node,
-            reasons: self.node.reasons(&groups),
-            is_removed: self.membership.members.is_removed(),
-            storage_full: self.node.is_full(),
-            groups,
-            version: self.catalog().version,
-            nodes: Vec::new(),
-        }
     }
 }
 

@@ -16,6 +16,7 @@ use millrace_model::command::Receive;
 use millrace_model::cursor::Cursor;
 use millrace_model::decision::Decisions;
 use millrace_model::outcome::{Accepted, Lease};
+use millrace_model::partition::Handover;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{GroupStatus, Message};
 use millrace_model::query::{KeptEvents, MadeEvents, ParkedEvent, Peeked};
@@ -142,6 +143,7 @@ pub(crate) enum AnswerForm {
     State(Vec<state::Entry>),
     Redos(Vec<(SubscriptionId, RedoTask)>),
     Made(MadeEvents),
+    Handover(Handover),
 }
 
 /// The wire form of `Unavailable`.
@@ -210,6 +212,7 @@ impl AnswerForm {
             Answer::State(entries) => Self::State(entries),
             Answer::Redos(redos) => Self::Redos(redos),
             Answer::Made(made) => Self::Made(made),
+            Answer::Handover(position) => Self::Handover(position),
             Answer::Catalog(_) | Answer::Audit(_) => return None,
         })
     }
@@ -236,6 +239,7 @@ impl From<AnswerForm> for Answer {
             AnswerForm::State(entries) => Self::State(entries),
             AnswerForm::Redos(redos) => Self::Redos(redos),
             AnswerForm::Made(made) => Self::Made(made),
+            AnswerForm::Handover(position) => Self::Handover(position),
         }
     }
 }

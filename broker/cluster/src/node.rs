@@ -65,6 +65,9 @@ pub(crate) struct PayloadUse {
 }
 
 impl Node {
+    /// Ends a receive of zero messages, which only watches its queue, when entries are ready.
+    pub(crate) const HAS_ENTRIES: Refusal = Refusal::MessageLeased(0);
+
     /// Starts group 0 on an open log and open tables. `hosting` starts the data groups.
     ///
     /// # Errors
@@ -268,6 +271,9 @@ impl Node {
             }
             let waiters = self.waiters.get(group.id(), receive.queue);
             was_here |= waiters.is_some();
+            if receive.max == 0 && waiters.as_ref().is_some_and(|it| it.free() > 0) {
+                return Ok(Err(Self::HAS_ENTRIES));
+            }
             if let Some(waiters) = &waiters
                 && let Some(claim) = waiters.claim(receive.max)
             {
@@ -318,6 +324,10 @@ impl Node {
         deadline: Instant,
     ) -> Result<Option<Result<Vec<Message>, Refusal>>, Unavailable> {
         let stay = || group.is_leader() && !self.waiters.is_closed();
+        if receive.max == 0 {
+            Box::pin(waiters.watch(deadline, stay)).await;
+            return Ok(None);
+        }
         let returns = group.returns();
         let Some(answered) = waiters.sleep(receive, deadline, stay, returns).await else {
             return Ok(None);

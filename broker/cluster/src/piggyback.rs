@@ -102,6 +102,7 @@ mod tests {
             payload: 0,
             delay_ms,
             marks: millrace_model::Marks::default(),
+            partition: None,
         };
         let event = Routed {
             payloads: 1,
@@ -141,6 +142,7 @@ mod tests {
 
     fn send(queue: QueueId, delay_ms: Option<u64>) -> Proposal {
         let command = Command::Send(Send {
+            partitions: None,
             queue,
             deduplication: None,
             events: vec![

@@ -52,7 +52,10 @@ async fn follow(
     forwarded.extend(changed(node, &groups, direct).await?);
     while !forwarded.is_empty() {
         let mut groups = BTreeSet::from([home]);
-        for queue in &forwarded {
+        // A partition can pass a delivery on to another one.
+        let catalog = node.catalog();
+        let wholes = forwarded.iter().filter_map(|it| catalog.whole_queue(it.id));
+        for queue in wholes.chain(&forwarded).flat_map(|it| it.partitions()) {
             groups.extend([queue.delivered_to(), queue.target()]);
             groups.extend(&queue.left);
         }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use millrace_model::command::Receive;
 use millrace_model::ports::Message;
 use millrace_model::{
-    Answer, BoxFuture, Command, GroupId, Outcome, PayloadRef, Proposal, Query, Refusal, Revision,
-    Unavailable,
+    Answer, BoxFuture, Command, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId, Refusal,
+    Revision, Unavailable,
 };
 use tokio::time::Instant;
 
@@ -217,6 +217,26 @@ pub(crate) async fn receive(
     };
     // Boxed, to keep the future small for a node alone.
     Box::pin(with_leader(node, group, deadline, attempt)).await
+}
+
+/// See [`millrace_model::ReplicatedLog::ready`].
+pub(crate) async fn ready(
+    node: &Node,
+    group: GroupId,
+    queue: QueueId,
+    wait: Duration,
+) -> Result<Result<bool, Refusal>, Unavailable> {
+    let probe = Receive {
+        queue,
+        max: 0,
+        visibility_ms: None,
+        nonce: 0,
+    };
+    Ok(match receive(node, group, probe, wait).await? {
+        Ok(_) => Ok(false),
+        Err(Node::HAS_ENTRIES) => Ok(true),
+        Err(refusal) => Err(refusal),
+    })
 }
 
 async fn receive_at(

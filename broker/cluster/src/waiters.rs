@@ -5,14 +5,14 @@ mod sleepers;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use millrace_machine::Receivable;
 use millrace_model::command::Receive;
 use millrace_model::metric::ReceiverFigures;
 use millrace_model::ports::Message;
 use millrace_model::{GroupId, QueueId, Refusal, limit};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
 use calls::Calls;
@@ -44,6 +44,9 @@ pub(crate) struct Waiters {
     /// Set when the queue is gone.
     gone: AtomicBool,
     wake: Notify,
+    /// Each request that only watches the queue holds a receiver. All of them are woken at once,
+    /// because a watcher may take its messages from another partition.
+    watchers: OnceLock<watch::Sender<()>>,
 }
 
 /// What one receive under way will take.
@@ -95,7 +98,9 @@ impl Waiters {
 
     /// Counts a finished receive. A refused receive is not counted.
     pub(crate) fn count(&self, receive: Receive, received: &Result<Vec<Message>, Refusal>) {
-        if let Ok(messages) = received {
+        if let Ok(messages) = received
+            && receive.max > 0
+        {
             self.calls.count(receive.max, messages.is_empty());
         }
     }
@@ -136,6 +141,38 @@ impl Waiters {
         self.get_up(place).await
     }
 
+    /// Like [`Self::sleep`], for a request that leases nothing.
+    pub(crate) async fn watch(&self, deadline: Instant, stay: impl Fn() -> bool) {
+        let mut changes = self
+            .watchers
+            .get_or_init(watch::Sender::default)
+            .subscribe();
+        // Pairs with the store of `receivable`, so that one side sees the other.
+        std::sync::atomic::fence(Ordering::SeqCst);
+        if self.free() == 0 && !self.is_gone() && stay() {
+            let _ = timeout_at(deadline, changes.changed()).await;
+        }
+    }
+
+    fn wake_watchers(&self) {
+        if let Some(watchers) = self.watchers.get() {
+            watchers.send_replace(());
+        }
+    }
+
+    fn wake_all(&self) {
+        self.wake.notify_waiters();
+        self.wake_watchers();
+    }
+
+    fn waiting(&self) -> u64 {
+        self.sleepers.count()
+            + self
+                .watchers
+                .get()
+                .map_or(0, |it| it.receiver_count() as u64)
+    }
+
     async fn get_up(&self, mut place: Place<'_>) -> Option<Answered> {
         if place.withdraw() {
             return None;
@@ -156,7 +193,7 @@ impl Waiters {
         self.sleepers.count()
     }
 
-    fn free(&self) -> u64 {
+    pub(crate) fn free(&self) -> u64 {
         self.receivable
             .load(Ordering::SeqCst)
             .saturating_sub(self.claimed.load(Ordering::SeqCst))
@@ -171,6 +208,9 @@ impl Waiters {
 
     /// Wakes as many sleepers as there are entries to claim; each of them takes at least one.
     fn wake(&self) {
+        if self.free() > 0 {
+            self.wake_watchers();
+        }
         for _ in 0..self.free().min(self.sleepers.count()) {
             self.wake.notify_one();
         }
@@ -178,7 +218,7 @@ impl Waiters {
 
     fn close(&self) {
         self.gone.store(true, Ordering::SeqCst);
-        self.wake.notify_waiters();
+        self.wake_all();
     }
 }
 
@@ -224,7 +264,7 @@ impl WaitersByQueue {
     pub(crate) fn figures(&self) -> BTreeMap<QueueId, ReceiverFigures> {
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         used.retain(|_, waiters| !waiters.is_gone());
-        let figures = |it: &Waiters| it.calls.figures(it.sleepers.count(), it.free());
+        let figures = |it: &Waiters| it.calls.figures(it.waiting(), it.free());
         used.iter()
             .map(|(queue, it)| (*queue, figures(it)))
             .collect()
@@ -286,7 +326,7 @@ impl WaitersByQueue {
     pub(crate) fn wake_all(&self) {
         let queues = self.lock();
         let waiters = queues.values().flatten();
-        waiters.for_each(|waiters| waiters.wake.notify_waiters());
+        waiters.for_each(|waiters| waiters.wake_all());
     }
 
     /// Counts one more long poll; `None` when there are too many already.

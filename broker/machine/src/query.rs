@@ -107,6 +107,7 @@ impl Machine<dyn Tables> {
             } => self.state((*subscription, *step), *of_next, wanted),
             Query::Redos(of) => Ok(Answer::Redos(self.last_redos(*of))),
             Query::Made(wanted) => Ok(Answer::Made(self.topics.made(&self.tables, wanted)?)),
+            Query::Handover { queue, count, from } => self.handover(*queue, *count, *from),
             Query::Audit => {
                 let (digest, rows) = self.digest()?;
                 Ok(Answer::Audit(Audit {

@@ -145,7 +145,7 @@ impl Queues {
         let (to, letter) = if self.get(dead.to).is_some() {
             (dead.to, Some(dead.letter))
         } else {
-            (dead.letter.queue, None)
+            (dead.from, None)
         };
         let arrival = Arrival {
             payload: dead.payload,

@@ -233,12 +233,14 @@ mod tests {
             deduplication: None,
             events: vec![delayed, EventOptions::default()],
             marks: vec![],
+            partitions: None,
         });
         let delivery = Delivery {
             queue: QueueId(1),
             payload: 1,
             delay_ms: None,
             marks: crate::Marks::default(),
+            partition: None,
         };
         let routed = Routed {
             payloads: 2,
@@ -302,6 +304,7 @@ mod tests {
             payload,
             delay_ms,
             marks: crate::Marks::default(),
+            partition: None,
         })
     }
 
@@ -373,6 +376,7 @@ mod tests {
                     payload: 0,
                     delay_ms: None,
                     marks: crate::Marks::default(),
+                    partition: None,
                 }],
                 parked: vec![],
                 options: EventOptions::default(),

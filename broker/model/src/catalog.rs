@@ -9,7 +9,7 @@ mod uses;
 
 pub use movable::Movable;
 pub use placement::Placement;
-pub use queue::{Moving, Queue};
+pub use queue::{Moving, Partitioning, Queue};
 pub use sizes::{Size, Sizes};
 pub use uses::Uses;
 
@@ -380,9 +380,21 @@ impl Catalog {
         Some(&policy?.settings.config)
     }
 
-    /// The queue with this id.
+    /// The queue or partition with this id.
     #[must_use]
     pub fn queue(&self, id: QueueId) -> Option<&Arc<Queue>> {
+        let whole = self.whole_queue(id)?;
+        whole
+            .partitioning
+            .others
+            .iter()
+            .find(|it| it.id == id)
+            .or(Some(whole))
+    }
+
+    /// The queue that has this id, or a partition with it.
+    #[must_use]
+    pub fn whole_queue(&self, id: QueueId) -> Option<&Arc<Queue>> {
         let name = self.queue_names.get(&id)?;
         match &self.whole {
             Some(whole) => self.queues.get(&name.short(whole.account)),

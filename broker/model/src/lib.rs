@@ -37,6 +37,7 @@ pub mod name;
 pub mod notification;
 pub mod outcome;
 pub mod output;
+pub mod partition;
 pub mod pipeline;
 pub mod plugin;
 pub mod plugin_log;

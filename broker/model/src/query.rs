@@ -11,6 +11,7 @@ use crate::id::{
 };
 use crate::letter::Letter;
 use crate::outcome::{Accepted, Lease};
+use crate::partition::Handover;
 use crate::queue::QueueCounters;
 use crate::receipt::Receipt;
 use crate::redo::RedoTask;
@@ -125,6 +126,15 @@ pub enum Query {
     Redos(Option<SubscriptionId>),
     /// The deliveries that a subscription made of events that its topic keeps.
     Made(MadeWanted),
+    /// Continues the search for keys that a partition has yet to hand over.
+    Handover {
+        /// The partition.
+        queue: QueueId,
+        /// The partition count that its group must have adopted.
+        count: u32,
+        /// Where to continue.
+        from: Handover,
+    },
 }
 
 /// Asks for the deliveries that a subscription made of a range of events.
@@ -224,6 +234,8 @@ pub enum Answer {
     Redos(Vec<(SubscriptionId, RedoTask)>),
     /// What a subscription made of events.
     Made(MadeEvents),
+    /// How far that search has come.
+    Handover(Handover),
 }
 
 /// The deliveries that a subscription made of some of the events that its topic keeps.

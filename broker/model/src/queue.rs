@@ -1,6 +1,7 @@
 //! Queues: where entries wait for consumers.
 
 mod counters;
+mod problems;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -9,7 +10,6 @@ use crate::kind::QueueKind;
 use crate::labels::Labels;
 use crate::limit;
 use crate::name::Name;
-use crate::problem::{Problem, out_of_range};
 use crate::push::Push;
 use crate::transaction::Transactions;
 
@@ -117,6 +117,16 @@ pub struct QueueConfig {
     /// The endpoint to which the queue pushes its messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push: Option<Box<Push>>,
+    /// Spreads the queue over this many data groups. Can be raised, but not lowered. Default: 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, maximum = 32)]
+    #[serde(deserialize_with = "crate::whole::optional")]
+    pub partitions: Option<u32>,
+    /// Lets the controller add partitions to a busy queue, up to this number. Default: it adds none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, maximum = 32)]
+    #[serde(deserialize_with = "crate::whole::optional")]
+    pub max_partitions: Option<u32>,
     /// Client-defined labels. The broker stores them and does not interpret them.
     #[serde(skip_serializing_if = "Labels::is_empty")]
     #[schema(required = false)]
@@ -189,6 +199,8 @@ impl Default for QueueConfig {
             rewind_seconds: 0,
             transactions: None,
             push: None,
+            partitions: None,
+            max_partitions: None,
             labels: Labels::default(),
         }
     }
@@ -202,160 +214,10 @@ impl QueueConfig {
         self.push.is_some() || self.idle_seconds.is_some()
     }
 
-    /// What is wrong with the configuration.
+    /// The most partitions that the queue may have.
     #[must_use]
-    pub fn problems(&self) -> Vec<Problem> {
-        out_of_range(self.ranges().into_iter().chain(self.flow_ranges()))
-            .chain(self.too_many())
-            .chain(self.conflict())
-            .chain(self.endless())
-            .chain(self.transactions.iter().flat_map(Transactions::problems))
-            .chain(self.push.as_deref().into_iter().flat_map(Push::problems))
-            .chain(self.labels.problems())
-            .collect()
-    }
-
-    /// Numbers with their places, their least and their largest values.
-    fn ranges(&self) -> [(&'static str, u64, u64, u64); 12] {
-        let longest = limit::DURATION_SECONDS_MAX;
-        let retention = self.retention_seconds.unwrap_or(longest);
-        let receives = self
-            .dead_letter
-            .as_ref()
-            .map_or(1, |dead| u64::from(dead.max_receives));
-        [
-            (
-                "/visibility_seconds",
-                u64::from(self.visibility_seconds),
-                0,
-                u64::from(limit::VISIBILITY_SECONDS_MAX),
-            ),
-            (
-                "/retention_seconds",
-                retention,
-                limit::RETENTION_SECONDS_MIN,
-                longest,
-            ),
-            // After a longer delay, no message is left.
-            (
-                "/delay_seconds",
-                self.delay_seconds,
-                0,
-                retention.clamp(1, longest) - 1,
-            ),
-            (
-                "/wait_seconds",
-                u64::from(self.wait_seconds),
-                0,
-                u64::from(limit::WAIT_SECONDS_MAX),
-            ),
-            (
-                "/max_message_bytes",
-                self.max_message_bytes.unwrap_or(1),
-                1,
-                limit::EVENT_BYTES_MAX as u64,
-            ),
-            (
-                "/rewind_seconds",
-                self.rewind_seconds,
-                0,
-                retention.min(longest),
-            ),
-            ("/max_entries", self.max_entries.unwrap_or(1), 1, u64::MAX),
-            ("/max_bytes", self.max_bytes.unwrap_or(1), 1, u64::MAX),
-            ("/ttl_seconds", self.ttl_seconds.unwrap_or(1), 1, longest),
-            (
-                "/deduplication_seconds",
-                self.deduplication_seconds,
-                0,
-                limit::DEDUPLICATION_SECONDS_MAX,
-            ),
-            (
-                "/dead_letter/max_receives",
-                receives,
-                1,
-                u64::from(limit::DEAD_LETTER_RECEIVES_MAX),
-            ),
-            (
-                "/retry_seconds",
-                self.retry_seconds.iter().copied().max().unwrap_or_default(),
-                0,
-                longest,
-            ),
-        ]
-    }
-
-    /// As `ranges`, for the rate limits and the idle time.
-    fn flow_ranges(&self) -> [(&'static str, u64, u64, u64); 3] {
-        let longest = limit::DURATION_SECONDS_MAX;
-        let rate = |own: Option<u32>| u64::from(own.unwrap_or(1));
-        let rate_max = u64::from(limit::EVENTS_PER_SECOND_MAX);
-        [
-            (
-                "/max_sent_per_second",
-                rate(self.max_sent_per_second),
-                1,
-                rate_max,
-            ),
-            (
-                "/max_received_per_second",
-                rate(self.max_received_per_second),
-                1,
-                rate_max,
-            ),
-            (
-                "/idle_seconds",
-                self.idle_seconds.unwrap_or(longest),
-                limit::IDLE_SECONDS_MIN,
-                longest,
-            ),
-        ]
-    }
-
-    /// A setting that a queue with transactions cannot have: each of its messages is a transaction,
-    /// and only their own rules say what becomes of those.
-    fn conflict(&self) -> Option<Problem> {
-        self.transactions?;
-        let settings = [
-            ("/kind", self.kind != QueueKind::Standard),
-            ("/dead_letter", self.dead_letter.is_some()),
-            ("/content_deduplication", self.content_deduplication),
-            ("/overflow", self.overflow != Overflow::Refuse),
-            ("/ttl_seconds", self.ttl_seconds.is_some()),
-        ];
-        let (pointer, _) = settings.into_iter().find(|(_, is_set)| *is_set)?;
-        let detail = "a queue with `transactions` cannot have this setting: use two queues";
-        Some(Problem::new(pointer, "conflicting_settings", detail))
-    }
-
-    /// The problem of a queue with `drop_oldest` and no size limit.
-    fn endless(&self) -> Option<Problem> {
-        let has_limit = self.max_entries.or(self.max_bytes).is_some();
-        let detail = "`drop_oldest` requires a limit: also set `max_entries` or `max_bytes`";
-        let is_endless = self.overflow == Overflow::DropOldest && !has_limit;
-        is_endless.then(|| Problem::new("/overflow", "conflicting_settings", detail))
-    }
-
-    /// Lists that are too long.
-    fn too_many(&self) -> impl Iterator<Item = Problem> {
-        let sources = self.dead_letter_sources.as_ref().map_or(0, Vec::len);
-        let lists = [
-            (
-                "/retry_seconds",
-                self.retry_seconds.len(),
-                limit::RETRIES_MAX,
-            ),
-            (
-                "/dead_letter_sources",
-                sources,
-                limit::DEAD_LETTER_SOURCES_MAX,
-            ),
-        ];
-        let long = lists.into_iter().filter(|(_, count, most)| count > most);
-        long.map(|(pointer, count, most)| {
-            let detail = format!("must have at most {most} items, got {count}");
-            Problem::new(pointer, "out_of_range", detail)
-        })
+    pub fn partitions_max(&self) -> u32 {
+        self.max_partitions.or(self.partitions).unwrap_or(1)
     }
 
     /// Largest event of this queue, in bytes.

@@ -167,6 +167,12 @@ pub enum Refusal {
     /// The request needs rows of a topic that are in another group, or on their way.
     #[error("the topic is moving to another group: try again in a moment")]
     TopicMoving,
+    /// The key of the event belongs to this later partition. The service sends it there.
+    #[error("the key has moved to partition {0}: try again")]
+    OtherPartition(u32),
+    /// Partitions rule out the change.
+    #[error("{0}")]
+    Partitioned(String),
 }
 
 /// How a refusal names a queue.
@@ -265,7 +271,8 @@ impl Refusal {
             Self::ParkedFull => "parked_full",
             Self::CannotRedrive(_) => "cannot_redrive",
             Self::OutboxFull(_) => "overloaded",
-            Self::QueueMoving(_) => "queue_moving",
+            Self::Partitioned(_) => "conflicting_settings",
+            Self::OtherPartition(_) | Self::QueueMoving(_) => "queue_moving",
             Self::MoveInProgress(_) => "move_in_progress",
             Self::KindsDiffer(_) => "kinds_differ",
             Self::MessageNotFound(_) => "message_not_found",

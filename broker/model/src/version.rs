@@ -107,6 +107,8 @@ pub enum Feature {
     Layout,
     /// Topics move between groups.
     TopicMoves,
+    /// A queue can have several partitions.
+    Partitions,
 }
 
 impl Feature {
@@ -142,6 +144,7 @@ impl Feature {
             | Self::EmptyPipelines
             | Self::MixedTrials
             | Self::Layout
+            | Self::Partitions
             | Self::TopicMoves
             | Self::BoundedRewind => FormatVersion(2),
         }

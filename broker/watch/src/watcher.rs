@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use millrace_model::QueueId;
 use millrace_model::Watch;
 use millrace_model::board::{Board, Thing};
+use millrace_model::catalog::SharedMap;
 use millrace_model::watch;
 
 use crate::file;
@@ -23,6 +25,9 @@ const SAVE_EVERY: Duration = Duration::from_secs(300);
 /// How long the sums over all queues and topics are cached.
 const SUMS_MAX: Duration = Duration::from_secs(1);
 
+/// The later partitions of each partitioned queue.
+type Partitions = SharedMap<QueueId, Vec<QueueId>>;
+
 /// What this node remembers of its queues and topics. Every node that has a replica remembers the
 /// same, so a new leader knows the past.
 pub struct Watcher {
@@ -31,6 +36,7 @@ pub struct Watcher {
     /// What nodes tell each other: of other things, and what groups do not know of queues and
     /// topics.
     told: Arc<Board>,
+    partitions: Box<dyn Fn() -> Partitions + Send + Sync>,
     past: Mutex<Past>,
     sums: Mutex<Option<(Instant, Sums)>>,
     /// Held while the file is written, because the save at shutdown may overlap a periodic one.
@@ -61,12 +67,22 @@ impl Watcher {
         };
         Self {
             boards: Box::new(boards),
+            partitions: Box::new(Partitions::new),
             told,
             past: Mutex::new(past),
             sums: Mutex::new(None),
             saving: Mutex::new(()),
             path,
             is_on: bytes_max > 0,
+        }
+    }
+
+    /// Reports the figures of these partitions as part of their queues.
+    #[must_use]
+    pub fn summing(self, partitions: impl Fn() -> Partitions + Send + Sync + 'static) -> Self {
+        Self {
+            partitions: Box::new(partitions),
+            ..self
         }
     }
 
@@ -134,6 +150,12 @@ impl Watcher {
         });
         // Two groups can have a queue or topic while it moves.
         let mut seen = BTreeSet::new();
+        for (id, others) in &(self.partitions)() {
+            seen.extend(others.iter().chain([id]).map(|it| Thing::Queue(*it)));
+            if let Some(figures) = self.now(Thing::Queue(*id)) {
+                look(Thing::Queue(*id), &figures);
+            }
+        }
         for board in (self.boards)() {
             board.each(|thing, figures| {
                 if !seen.insert(thing) {
@@ -149,7 +171,23 @@ impl Watcher {
 
     /// What a group knows of a thing.
     fn known(&self, thing: Thing) -> Option<Vec<u64>> {
-        (self.boards)().iter().find_map(|it| it.get(thing))
+        let boards = (self.boards)();
+        let find = |thing| boards.iter().find_map(|it| it.get(thing));
+        let own = find(thing)?;
+        if let Thing::Queue(id) = thing
+            && let Some(others) = (self.partitions)().get(&id)
+        {
+            let mut sums = Sums::default();
+            for figures in others
+                .iter()
+                .filter_map(|it| find(Thing::Queue(*it)))
+                .chain([own])
+            {
+                sums.add(thing, &figures);
+            }
+            return Some(list(&sums.queues));
+        }
+        Some(own)
     }
 
     /// All queues and all topics together. One count serves all who ask within a second.
@@ -222,12 +260,12 @@ fn until_next(now: SystemTime) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use millrace_model::TopicId;
     use millrace_model::board::BoardWriter;
     use millrace_model::metric::{
         ArrivalFigures, Figures as _, QueueFigures, QueueState, ReceiverFigures, TopicFigures,
         TopicState,
     };
-    use millrace_model::{QueueId, TopicId};
 
     use super::*;
 

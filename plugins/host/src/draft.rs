@@ -305,6 +305,7 @@ mod tests {
             payload,
             delay_ms: None,
             marks: millrace_model::Marks::default(),
+            partition: None,
         }
     }
 

@@ -237,6 +237,7 @@ impl Planner<'_> {
                         payload: traveller.payload,
                         delay_ms: traveller.delay_ms,
                         marks: kind.marks(event, subscription.as_str()),
+                        partition: None,
                     });
                     if let Some(due) = traveller.due {
                         draft.reschedule(due);

@@ -1,30 +1,25 @@
 //! A ledger of one node in memory: the machine itself, over maps, and nothing that is durable.
 
+mod admin;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_machine::{Departure, Machine, MemoryTables};
-use millrace_model::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as _};
+use millrace_model::backtest::LocalBacktests as _;
 use millrace_model::board::Thing;
 use millrace_model::catalog::Moving;
 use millrace_model::command::{CatalogCommand, Delivered, Receive};
-use millrace_model::layout::{ClusterPlan, LayoutChange};
 use millrace_model::metric::Figures;
 use millrace_model::outcome::Taken;
-use millrace_model::plugin_log::{LogQuery, NodeLog};
-use millrace_model::ports::{
-    ByNode, CatalogCopy, ChangeError, GroupStatus, MemberChange, MemberStatus, Message, Pieces,
-    Relay, Status,
-};
-use millrace_model::report::Report;
-use millrace_model::score::{DeploymentId, Score};
+use millrace_model::ports::{CatalogCopy, GroupStatus, MemberStatus, Message, Relay, Status};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{
-    Answer, Batch, BoxFuture, Catalog, ClusterAdmin, Command, Fault, FormatVersion, GroupId,
-    NodeReports, Outcome, PayloadRef, Proposal, Query, Refusal, ReplicatedLog, Revision, Tables,
-    Timestamp, Unavailable, Watch, limit,
+    Answer, Batch, BoxFuture, Catalog, Command, FormatVersion, GroupId, Outcome, PayloadRef,
+    Proposal, Query, QueueId, Refusal, ReplicatedLog, Revision, Tables, Timestamp, Unavailable,
+    Watch, limit,
 };
 use millrace_service::{Backtests, Clock};
 use tokio::sync::Notify;
@@ -374,6 +369,27 @@ impl ReplicatedLog for MemoryLedger {
         })
     }
 
+    fn ready(
+        &self,
+        group: GroupId,
+        queue: QueueId,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<Result<bool, Refusal>, Unavailable>> {
+        Box::pin(async move {
+            let until = Instant::now() + wait;
+            loop {
+                let arrived = self.arrived.notified();
+                let is_ready = self.groups()[group.0 as usize]
+                    .machine
+                    .receivable(queue)
+                    .is_some_and(|it| it.count() > 0);
+                if is_ready || tokio::time::timeout_at(until, arrived).await.is_err() {
+                    return Ok(Ok(is_ready));
+                }
+            }
+        })
+    }
+
     fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
         let answer = self.groups()[group.0 as usize].machine.query(&query);
         Box::pin(async move { Ok(answer.expect("sound tables")) })
@@ -435,61 +451,5 @@ impl ReplicatedLog for MemoryLedger {
             groups: ids.map(group).collect(),
             ..Status::default()
         }
-    }
-}
-
-impl ClusterAdmin for MemoryLedger {
-    fn cluster_status(&self) -> BoxFuture<'_, Status> {
-        Box::pin(async { self.status() })
-    }
-
-    /// What is in memory only has nothing to send.
-    fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
-        struct Nothing;
-        impl Pieces for Nothing {
-            fn next(&mut self) -> BoxFuture<'_, Option<Result<Bytes, Fault>>> {
-                Box::pin(async { None })
-            }
-        }
-        Box::pin(async { Ok(Box::new(Nothing) as _) })
-    }
-
-    fn plan(&self, _: Option<LayoutChange>) -> BoxFuture<'_, Result<ClusterPlan, ChangeError>> {
-        Box::pin(async { Ok(ClusterPlan::default()) })
-    }
-
-    /// A node alone: it can add nobody, and hand over to nobody.
-    fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {
-        let answer = match change {
-            MemberChange::Add { node: 2, .. } => Ok(()),
-            MemberChange::Add { node, .. } => {
-                Err(ChangeError::Unreachable(format!("node {node} is away")))
-            }
-            MemberChange::Remove { node: 1 } => Err(ChangeError::Conflict("the only one".into())),
-            MemberChange::Remove { node } => Err(ChangeError::NotFound(node)),
-            MemberChange::Transfer { node: 1, .. } => Ok(()),
-            MemberChange::Transfer { .. } => Err(ChangeError::Unavailable("no leader".into())),
-        };
-        Box::pin(async { answer })
-    }
-}
-
-impl NodeReports for MemoryLedger {
-    /// No plugin runs here.
-    fn plugin_logs(&self, _: LogQuery) -> BoxFuture<'_, ByNode<NodeLog>> {
-        Box::pin(async { BTreeMap::from([(1, Some(NodeLog::default()))]) })
-    }
-
-    fn scores(&self, _: DeploymentId) -> BoxFuture<'_, ByNode<Score>> {
-        Box::pin(async { BTreeMap::from([(1, Some(Score::default()))]) })
-    }
-
-    fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>> {
-        let own = self.backtests.query(&wanted);
-        Box::pin(async { BTreeMap::from([(1, Some(own))]) })
-    }
-
-    fn reports(&self) -> BoxFuture<'_, ByNode<Report>> {
-        Box::pin(std::future::ready(BTreeMap::new()))
     }
 }

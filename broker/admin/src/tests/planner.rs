@@ -233,6 +233,7 @@ fn deliver(catalog: &Catalog, subscription: &Subscription, plan: &mut Plan, to: 
             payload: 0,
             delay_ms: None,
             marks: millrace_model::Marks::default(),
+            partition: None,
         });
         to.push(name.to_string());
     }

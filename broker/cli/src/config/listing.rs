@@ -20,7 +20,7 @@ pub(super) const RESOURCE_POLICIES: [(&str, &str); 2] =
     [("queue_policies", "queues"), ("topic_policies", "topics")];
 
 /// The read-only fields that the broker adds to a configuration.
-const ADDED: [&str; 10] = [
+const ADDED: [&str; 11] = [
     "name",
     "version",
     "created_at",
@@ -28,6 +28,7 @@ const ADDED: [&str; 10] = [
     "counters",
     "group",
     "moving",
+    "partitioning",
     "fifo",
     "next_at",
     "has_policy",

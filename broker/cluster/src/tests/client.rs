@@ -48,6 +48,7 @@ pub(super) async fn send_once(node: &Cluster, queue: QueueId, payloads: Vec<Byte
         }),
         events: vec![EventOptions::default(); payloads.len()],
         marks: vec![],
+        partitions: None,
     });
     let proposal = Proposal { command, payloads };
     retry(|| node.commit(GroupId::DATA, proposal.clone())).await

@@ -77,6 +77,7 @@ async fn publish(node: &Cluster, world: &World, text: String) -> Result<Outcome,
         payload: 0,
         delay_ms: None,
         marks: millrace_model::Marks::default(),
+        partition: None,
     };
     let event = Routed {
         payloads: 1,

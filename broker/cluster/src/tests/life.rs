@@ -67,6 +67,7 @@ pub(super) async fn send(cluster: &Cluster, queue: QueueId, payloads: Vec<Bytes>
         deduplication: None,
         events: vec![EventOptions::default(); payloads.len()],
         marks: vec![],
+        partitions: None,
     });
     cluster
         .commit(GroupId::DATA, Proposal { command, payloads })
@@ -214,6 +215,7 @@ async fn a_plan_made_against_an_older_catalog_is_refused() {
             payload: 0,
             delay_ms: None,
             marks: millrace_model::Marks::default(),
+            partition: None,
         };
         let routed = Routed {
             payloads: 1,

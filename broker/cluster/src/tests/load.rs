@@ -39,6 +39,7 @@ async fn client(node: Arc<Cluster>, name: String, queue: QueueId, end: Arc<Atomi
             deduplication: None,
             events: vec![EventOptions::default()],
             marks: vec![],
+            partitions: None,
         });
         let payloads = vec![Bytes::from(text.clone())];
         history.sent.insert(text.clone());

@@ -40,6 +40,7 @@ async fn send_all(node: &Cluster, queue: QueueId, texts: Vec<String>) {
             deduplication: None,
             events: vec![EventOptions::default(); payloads.len()],
             marks: vec![],
+            partitions: None,
         });
         let payloads = payloads.clone();
         let sent = node.commit(group_of(node), Proposal { command, payloads });

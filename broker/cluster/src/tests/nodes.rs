@@ -26,6 +26,7 @@ pub(super) async fn try_send(node: &Cluster, queue: QueueId) -> Result<Outcome, 
         deduplication: None,
         events: vec![EventOptions::default()],
         marks: vec![],
+        partitions: None,
     });
     let payloads = vec![Bytes::from_static(b"cut off")];
     finished(node.commit(GroupId::DATA, Proposal { command, payloads })).await

@@ -26,6 +26,7 @@ fn to(queue: QueueId, bytes: usize) -> Proposal {
         deduplication: None,
         events: vec![EventOptions::default()],
         marks: vec![],
+        partitions: None,
     });
     let payloads = vec![vec![b'x'; bytes].into()];
     Proposal { command, payloads }

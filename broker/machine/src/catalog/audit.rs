@@ -60,7 +60,7 @@ fn audit_dead_letters(catalog: &Catalog, violations: &mut Vec<String>) {
 }
 
 fn audit_moves(catalog: &Catalog, violations: &mut Vec<String>) {
-    for queue in catalog.queues.values() {
+    for queue in catalog.queues.values().flat_map(|it| it.partitions()) {
         let name = &queue.name;
         if queue.delivered_to() != catalog.placement.queue(queue.id) {
             violations.push(format!("the placement of {name} is another"));

@@ -11,6 +11,7 @@ mod moving;
 mod named;
 mod news;
 mod open;
+mod partitions;
 mod place;
 mod plugin;
 mod queue;
@@ -166,6 +167,10 @@ impl Changing<'_> {
             C::SetLayout(layout) => self.set_layout(layout),
             C::MoveQueue { name, to } => self.move_queue(&name, to),
             C::Move { resources, to } => self.move_all(&resources, to),
+            C::RaisePartitions { name, count, among } => {
+                self.raise_partitions(&name, count, &among)
+            }
+            C::EndRaise { queue, count } => Ok(self.end_raise(queue, count)),
             C::Leave { revision } => Ok(self.leave(revision)),
             C::EndMove { revision } => Ok(self.end_move(revision)),
             C::PutSchedule {

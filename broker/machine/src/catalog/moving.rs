@@ -10,24 +10,32 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{Movable, Moving, Placement, Queue};
 use millrace_model::command::Change;
-use millrace_model::{Catalog, GroupId, Name, Outcome, QueueConfig, Refusal, Revision, limit};
+use millrace_model::{
+    Catalog, GroupId, Name, Outcome, QueueConfig, QueueKind, Refusal, Revision, limit,
+};
 
 use super::{Changed, Changing};
 
 impl Changing<'_> {
     /// Begins to move a queue and its family; confirms when it is there, or on the way there.
     pub(super) fn move_queue(&mut self, name: &Name, to: GroupId) -> Changed {
-        let queue = self.queue(name)?;
-        match queue.moving {
-            _ if queue.target() == to => {}
-            Some(moving) if !moving.leaves && moving.from == to => self.stay(moving.revision),
-            _ => self.begin(name, to)?,
-        }
+        self.move_partition(name, 0, to)?;
         let queue = self.queue(name)?;
         Ok(Outcome::Queue {
             queue,
             created: false,
         })
+    }
+
+    fn move_partition(&mut self, name: &Name, index: u32, to: GroupId) -> Result<(), Refusal> {
+        let queue = self.queue(name)?;
+        let queue = queue.partition(index);
+        match queue.moving {
+            _ if queue.target() == to => {}
+            Some(moving) if !moving.leaves && moving.from == to => self.stay(moving.revision),
+            _ => self.begin(name, index, to)?,
+        }
+        Ok(())
     }
 
     /// Begins all of these moves, or none.
@@ -41,7 +49,10 @@ impl Changing<'_> {
                     )));
                 }
                 ((group, None), Movable::Queue(name)) if group != to => {
-                    self.movable_family(name)?;
+                    self.movable_family(name, 0)?;
+                }
+                ((group, None), Movable::Partition(name, index)) if group != to => {
+                    self.movable_family(name, *index)?;
                 }
                 _ => {}
             }
@@ -49,13 +60,19 @@ impl Changing<'_> {
         for resource in resources {
             match resource {
                 Movable::Topic(name) => self.move_topic(name, to),
-                Movable::Queue(name) => drop(self.move_queue(name, to)?),
+                Movable::Queue(name) => self.move_partition(name, 0, to)?,
+                Movable::Partition(name, index) => self.move_partition(name, *index, to)?,
             }
         }
         Ok(Outcome::Adopted(self.state.revision))
     }
 
-    fn movable_family(&self, name: &Name) -> Result<Vec<Arc<Queue>>, Refusal> {
+    /// What moves together with a partition. Only the first one stays with the dead-letter queue.
+    fn movable_family(&self, name: &Name, index: u32) -> Result<Vec<Arc<Queue>>, Refusal> {
+        if index > 0 {
+            let partition = Arc::new(self.queue(name)?.partition(index).clone());
+            return may_move(&partition).map(|()| vec![partition]);
+        }
         let family = family(self.catalog, name);
         if family.len() > limit::MOVE_QUEUES_MAX {
             let what = "queues linked by dead letters that move together";
@@ -64,12 +81,12 @@ impl Changing<'_> {
         }
         let queues = family.iter().map(|name| self.queue(name));
         let queues = queues.collect::<Result<Vec<_>, _>>()?;
-        queues.iter().try_for_each(|queue| settled(queue))?;
+        queues.iter().try_for_each(|queue| may_move(queue))?;
         Ok(queues)
     }
 
-    fn begin(&mut self, name: &Name, to: GroupId) -> Result<(), Refusal> {
-        let queues = self.movable_family(name)?;
+    fn begin(&mut self, name: &Name, index: u32, to: GroupId) -> Result<(), Refusal> {
+        let queues = self.movable_family(name, index)?;
         let revision = self.revise();
         for queue in &queues {
             let moving = Moving {
@@ -83,7 +100,7 @@ impl Changing<'_> {
         Ok(())
     }
 
-    fn queue(&self, name: &Name) -> Result<Arc<Queue>, Refusal> {
+    pub(super) fn queue(&self, name: &Name) -> Result<Arc<Queue>, Refusal> {
         let queue = self.catalog.queues.get(name).cloned();
         queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))
     }
@@ -99,6 +116,8 @@ impl Changing<'_> {
             config,
             from: moving.from,
             revision: moving.revision,
+            partition: self
+                .partition_of(&self.catalog.queues[&queue.name], queue.partitioning.index),
         };
         self.tell(moving.to, awaited);
         self.replace(Queue {
@@ -183,7 +202,13 @@ impl Changing<'_> {
         &mut Arc::make_mut(self.catalog).placement
     }
 
-    pub(super) fn replace(&mut self, queue: Queue) {
+    /// Stores a changed queue or partition.
+    pub(super) fn replace(&mut self, mut queue: Queue) {
+        if let Some(at) = queue.partitioning.index.checked_sub(1) {
+            let mut whole = Queue::clone(&self.catalog.queues[&queue.name]);
+            whole.partitioning.others[at as usize] = Arc::new(queue);
+            queue = whole;
+        }
         self.write_queue(&queue);
         let queues = &mut Arc::make_mut(self.catalog).queues;
         queues.insert(queue.name.clone(), Arc::new(queue));
@@ -207,8 +232,19 @@ impl Changing<'_> {
     }
 }
 
+/// A partition that is still arriving could not tell which FIFO keys it has.
+fn may_move(queue: &Queue) -> Result<(), Refusal> {
+    if queue.partitioning.raised_from.is_some() && queue.settings.config.kind == QueueKind::Fifo {
+        return Err(Refusal::MoveInProgress(format!(
+            "the keys of queue {:?} are moving to new partitions: wait until that has ended",
+            queue.name
+        )));
+    }
+    settled(queue)
+}
+
 /// Refuses what a queue that moves cannot have done to it.
-fn settled(queue: &Queue) -> Result<(), Refusal> {
+pub(super) fn settled(queue: &Queue) -> Result<(), Refusal> {
     let Some(moving) = queue.moving else {
         return Ok(());
     };

@@ -32,7 +32,10 @@ impl CatalogState {
         let plugins = json_rows(tables, keys::PLUGIN, "a plugin version", name)?;
         let accounts = named::open(tables)?;
         let number = |record: &Record| record.number;
-        let names = queues.values().map(|queue| (queue.id, queue.name.clone()));
+        let names = queues
+            .values()
+            .flat_map(|it| it.partitions())
+            .map(|queue| (queue.id, queue.name.clone()));
         let catalog = Catalog {
             revision,
             version: version::open(tables)?,
@@ -75,7 +78,13 @@ fn placement(topics: &ByName<TopicRoute>, queues: &ByName<Queue>) -> Placement {
             placement.add_subscription(subscription.id, group);
         }
     }
-    for queue in queues.values() {
+    for queue in queues.values().flat_map(|it| it.partitions()) {
+        if queue.is_partitioned() {
+            placement.partitions.insert(
+                queue.id,
+                queue.partitions().skip(1).map(|it| it.id).collect(),
+            );
+        }
         placement.add_queue(queue.id, queue.delivered_to());
         if let Some(moving) = queue.moving {
             placement.begin_move(queue.id, moving);

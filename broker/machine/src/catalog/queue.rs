@@ -43,21 +43,37 @@ impl Changing<'_> {
         };
         check_kind(&name, &config, before.as_deref())?;
         self.check_sources(&name, &config)?;
-        let dead_letter = self.dead_letter(&name, &config, group)?;
+        self.check_dead_letter(&name, &config, group)?;
+        let count = config.partitions.unwrap_or(1);
+        self.check_partitions(&name, &config, before.as_deref(), count)?;
         self.check_moves(&config, before.as_deref())?;
         let id = self.queue_id(&name, before.as_deref())?;
         let queue = self.versioned(before.as_ref().map(|before| &before.settings), config);
-        let queue = Arc::new(Queue {
+        let queue = Queue {
             id,
             group,
-            name: name.clone(),
+            name,
             settings: queue,
             moving: before.as_ref().and_then(|before| before.moving),
             left: before.as_ref().map_or_else(Vec::new, |it| it.left.clone()),
             policy: before.as_ref().and_then(|before| before.policy.clone()),
-        });
-        self.tell_queue(&queue, dead_letter);
+            partitioning: before
+                .as_ref()
+                .map(|it| it.partitioning.clone())
+                .unwrap_or_default(),
+        };
+        let queue = Arc::new(self.partitioned(queue, count, among, before.is_none()));
+        self.tell_queue(&queue);
         self.write_queue(&queue);
+        self.insert_queue(&queue, before.as_deref());
+        Ok(Outcome::Queue {
+            queue,
+            created: before.is_none(),
+        })
+    }
+
+    fn insert_queue(&mut self, queue: &Arc<Queue>, before: Option<&Queue>) {
+        let (name, id, group) = (queue.name.clone(), queue.id, queue.group);
         let catalog = Arc::make_mut(self.catalog);
         catalog.uses.add_queue(&name, &queue.settings.config);
         match &before {
@@ -72,10 +88,6 @@ impl Changing<'_> {
         if before.is_none() {
             self.tell_visitors(&queue.name);
         }
-        Ok(Outcome::Queue {
-            queue,
-            created: before.is_none(),
-        })
     }
 
     /// A queue of this name, whatever the case of its letters.
@@ -93,15 +105,15 @@ impl Changing<'_> {
         group.or_else(|| place(self.catalog, name, among))
     }
 
-    /// The dead-letter queue that a configuration names.
-    fn dead_letter(
+    /// Checks the dead-letter queue that a configuration names.
+    fn check_dead_letter(
         &self,
         name: &Name,
         config: &QueueConfig,
         group: GroupId,
-    ) -> Result<Option<QueueId>, Refusal> {
+    ) -> Result<(), Refusal> {
         let Some(dead_letter) = &config.dead_letter else {
-            return Ok(None);
+            return Ok(());
         };
         let target = &dead_letter.queue;
         self.check_circle(name, target)?;
@@ -123,7 +135,7 @@ impl Changing<'_> {
             );
             return Err(Refusal::KindsDiffer(reason));
         }
-        Ok(Some(queue.id))
+        Ok(())
     }
 
     /// Refuses to leave out a queue whose dead letters come here.
@@ -177,17 +189,27 @@ impl Changing<'_> {
         self.tables.put(&key, row::encode_json(queue));
     }
 
-    fn tell_queue(&mut self, queue: &Queue, dead_letter: Option<QueueId>) {
-        let change = Change::Queue {
-            id: queue.id,
-            name: queue.name.clone(),
-            config: queue.settings.config.clone(),
-            dead_letter,
-        };
-        let target = Some(queue.target()).filter(|target| *target != queue.group);
-        for group in target.into_iter().chain([queue.group]) {
-            self.tell(group, change.clone());
+    /// Adds the configuration of each partition to the news for its groups.
+    pub(super) fn tell_queue(&mut self, queue: &Queue) {
+        for partition in queue.partitions() {
+            let change = Change::Queue {
+                id: partition.id,
+                name: queue.name.clone(),
+                config: queue.settings.config.clone(),
+                dead_letter: self
+                    .dead_letter_queue(&queue.settings.config)
+                    .map(|it| it.id),
+                partition: self.partition_of(queue, partition.partitioning.index),
+            };
+            let target = Some(partition.target()).filter(|target| *target != partition.group);
+            for group in target.into_iter().chain([partition.group]) {
+                self.tell(group, change.clone());
+            }
         }
+    }
+
+    pub(super) fn dead_letter_queue(&self, config: &QueueConfig) -> Option<&Arc<Queue>> {
+        self.catalog.queues.get(&config.dead_letter.as_ref()?.queue)
     }
 
     pub(super) fn delete_queue(&mut self, name: &Name, expect: Expect) -> Changed {
@@ -196,25 +218,31 @@ impl Changing<'_> {
         check(expect, Some(queue.settings.version))?;
         self.check_unused(name)?;
         self.revise();
+        queue.partitions().for_each(|it| self.delete_partition(it));
+        let key = keys::numbered(keys::CATALOG_QUEUE, queue.id.0);
+        self.tables.remove(&key);
+        let catalog = Arc::make_mut(self.catalog);
+        catalog.queues.remove(name);
+        catalog.placement.partitions.remove(&queue.id);
+        catalog.uses.remove_queue(name, &queue.settings.config);
+        catalog.sizes.change(name, |size| size.queues -= 1);
+        self.tell_visitors(name);
+        Ok(Outcome::Deleted)
+    }
+
+    fn delete_partition(&mut self, queue: &Queue) {
         let mut groups = BTreeSet::from([queue.group, queue.delivered_to(), queue.target()]);
         groups.extend(&queue.left);
         for group in groups {
             self.tell(group, Change::QueueDeleted { id: queue.id });
         }
-        let key = keys::numbered(keys::CATALOG_QUEUE, queue.id.0);
-        self.tables.remove(&key);
         let catalog = Arc::make_mut(self.catalog);
-        catalog.queues.remove(name);
         catalog.queue_names.remove(&queue.id);
-        catalog.uses.remove_queue(name, &queue.settings.config);
-        catalog.sizes.change(name, |size| size.queues -= 1);
         let (placement, group) = (&mut catalog.placement, queue.delivered_to());
         if let Some(moving) = queue.moving {
             placement.end_move(queue.id, moving, group);
         }
         placement.remove_queue(queue.id, group);
-        self.tell_visitors(name);
-        Ok(Outcome::Deleted)
     }
 
     /// The refusal of a deletion that missed its deadline. A retry cannot help if the queue is in

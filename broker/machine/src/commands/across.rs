@@ -63,7 +63,7 @@ impl<'a> Parted<'a> {
     fn part(&mut self, elsewhere: &Elsewhere) {
         let (away, delay_ms) = (&mut self.away, self.delay_ms);
         self.deliveries.to_mut().retain(|delivery| {
-            let group = elsewhere.queue(delivery.queue);
+            let group = elsewhere.queue(delivery.target());
             let to = queue(&delayed(delivery, delay_ms));
             away.extend(group.map(|group| (group, delivery.payload, to)));
             group.is_none()
@@ -87,7 +87,7 @@ fn delayed(delivery: &Delivery, delay_ms: Option<u64>) -> Delivery {
 /// A delivery into another group.
 pub(crate) fn queue(delivery: &Delivery) -> CarriedTo {
     CarriedTo::Queue {
-        queue: delivery.queue,
+        queue: delivery.target(),
         delay_ms: delivery.delay_ms,
         marks: delivery.marks,
     }
@@ -132,7 +132,7 @@ impl Placed {
         }
         let (mut entries, mut parked) = (self.entries.into_iter(), self.parked.into_iter());
         let entry = |delivery: &Delivery| {
-            let is_here = elsewhere.queue(delivery.queue).is_none();
+            let is_here = elsewhere.queue(delivery.target()).is_none();
             let sequence = is_here.then(|| entries.next()).flatten();
             (delivery.queue, sequence.unwrap_or(0))
         };
@@ -162,7 +162,7 @@ impl Machine<dyn Tables> {
         self.parked.room(&plan.parked)?;
         let away = plan.away.iter().map(|(group, ..)| *group);
         let moved = plan.deliveries.iter();
-        let moved = moved.filter_map(|delivery| self.moves.onward(delivery.queue));
+        let moved = moved.filter_map(|delivery| self.moves.onward(delivery.target()));
         self.outboxes
             .room(away.chain(moved).collect::<BTreeSet<_>>())
     }

@@ -30,11 +30,13 @@ impl Machine<dyn Tables> {
                 name,
                 config,
                 dead_letter,
+                partition,
             } => {
                 let settings = Settings {
                     name,
                     config,
                     dead_letter,
+                    partition,
                 };
                 self.set_queue(id, &settings);
             }
@@ -43,6 +45,7 @@ impl Machine<dyn Tables> {
                 name,
                 config,
                 dead_letter,
+                partition,
                 from,
                 revision,
             } => {
@@ -50,6 +53,7 @@ impl Machine<dyn Tables> {
                     name,
                     config,
                     dead_letter,
+                    partition,
                 };
                 self.queue_awaited(id, &settings, from, revision);
             }

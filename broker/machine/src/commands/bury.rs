@@ -4,10 +4,11 @@
 //! record expires and moves like one. Its nonce must match: the right to ack in the source must not
 //! be enough to delete arbitrary dead letters.
 
+use millrace_model::command::CarriedTo;
 use millrace_model::command::Once;
 use millrace_model::outcome::Accepted;
 use millrace_model::{
-    DeduplicationKey, Fault, Feature, KeyScope, Receipt, Refusal, Stamp, Tables, limit,
+    DeduplicationKey, Fault, Feature, GroupId, KeyScope, Receipt, Refusal, Stamp, Tables, limit,
 };
 
 use crate::deduplication::{Deduplications, Marker};
@@ -18,7 +19,16 @@ impl Machine<dyn Tables> {
     /// Moves entries to their dead-letter queues.
     pub(crate) fn bury(&mut self, dead: Vec<Dead>) -> Result<(), Fault> {
         for dead in dead {
-            let scope = KeyScope::Queue(dead.letter.queue);
+            if let Some(group) = self.remote_dead_letter_group(&dead) {
+                let to = CarriedTo::DeadLetter {
+                    queue: dead.to,
+                    marks: dead.marks,
+                    letter: dead.letter,
+                };
+                self.send_on(group, dead.payload, self.state.at, to);
+                continue;
+            }
+            let scope = KeyScope::Queue(dead.from);
             let key = dead.nonce.map(|it| last_lease(dead.letter.sequence, it));
             let sequence = self.queues.bury(&mut self.tables, self.state.at, dead)?;
             if let Some(key) = key.filter(|_| self.format.has(Feature::LateSettlement)) {
@@ -42,6 +52,19 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
+    /// Where a partition sends its dead letters, if their queue is not here.
+    fn remote_dead_letter_group(&self, dead: &Dead) -> Option<GroupId> {
+        let known = self
+            .queues
+            .get(dead.from)?
+            .rules()
+            .partition
+            .as_ref()?
+            .dead_letter_group;
+        let group = self.sent_on_to(dead.to).or(known)?;
+        (group != self.group && self.queues.get(dead.to).is_none()).then_some(group)
+    }
+
     /// Deletes the dead letter that the end of a receipt's lease made, unless it was received
     /// since. Refused while a move hides the letter or its record.
     pub(crate) fn ack_dead_letter(
@@ -50,6 +73,11 @@ impl Machine<dyn Tables> {
     ) -> Result<Result<(), Refusal>, Fault> {
         let source = self.queues.get(receipt.queue).expect("it was settled");
         let rule = source.rules().dead_letter;
+        let whole = source
+            .rules()
+            .partition
+            .as_ref()
+            .map_or(receipt.queue, |it| it.all[0].0);
         let Some(rule) = rule.filter(|_| self.format.has(Feature::LateSettlement)) else {
             return Ok(Ok(()));
         };
@@ -75,7 +103,7 @@ impl Machine<dyn Tables> {
         };
         // The source may have another dead-letter queue by now.
         let origin = entry.and_then(|it| it.letter.map(|it| (it.queue, it.sequence)));
-        if origin != Some((receipt.queue, receipt.sequence)) {
+        if origin != Some((whole, receipt.sequence)) {
             return Ok(Ok(()));
         }
         Ok(queue.cancel(&mut self.tables, sequence, false)?.map(drop))

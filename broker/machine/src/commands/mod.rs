@@ -16,6 +16,7 @@ mod import;
 mod keyed;
 mod migrate;
 mod moves;
+mod partitions;
 mod payloads;
 mod publish;
 mod purged_ids;

@@ -9,7 +9,7 @@ use millrace_model::command::{
 use millrace_model::outcome::Accepted;
 use millrace_model::totals::Entrance;
 use millrace_model::{
-    Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, TopicId,
+    Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, TopicId, partition,
 };
 
 use super::across::{self, Parted};
@@ -133,7 +133,7 @@ impl Machine<dyn Tables> {
         };
         let stale = !revisions.contains(&self.state.revision)
             || elsewhere.groups().contains(&self.group)
-            || deliveries.any(|delivery| !is_known(delivery.queue));
+            || deliveries.any(|delivery| !is_known(delivery.target()));
         stale.then_some(Refusal::StalePlan(self.state.revision))
     }
 
@@ -223,7 +223,7 @@ impl Machine<dyn Tables> {
     pub(crate) fn room(&self, deliveries: &[Delivery]) -> Result<(), Refusal> {
         let all = deliveries.len() as u64;
         let fits = |delivery: &Delivery| {
-            let queue = self.queues.get(delivery.queue);
+            let queue = self.queues.get(delivery.target());
             queue.is_some_and(|queue| queue.room() >= all)
         };
         if deliveries.iter().all(fits) {
@@ -231,12 +231,12 @@ impl Machine<dyn Tables> {
         }
         let mut more = BTreeMap::<QueueId, u64>::new();
         for delivery in deliveries {
-            let more = more.entry(delivery.queue).or_default();
+            let more = more.entry(delivery.target()).or_default();
             *more += 1;
-            match self.queues.get(delivery.queue) {
+            match self.queues.get(delivery.target()) {
                 Some(queue) if queue.room() >= *more => {}
                 Some(queue) => return Err(queue.full()),
-                None if self.moves.onward(delivery.queue).is_some() => {}
+                None if self.moves.onward(delivery.target()).is_some() => {}
                 None => return Err(Refusal::StalePlan(self.state.revision)),
             }
         }
@@ -250,12 +250,10 @@ impl Machine<dyn Tables> {
         delivery: &Delivery,
         payload: PayloadRef,
     ) -> Result<u64, Fault> {
-        let Some(queue) = self.queues.touch(delivery.queue) else {
-            let onward = self.moves.onward(delivery.queue);
-            let to = onward.expect("a plan with an unknown queue was refused");
+        if let Some(to) = self.moves.onward(delivery.target()) {
             self.send_on(to, payload, self.state.at, across::queue(delivery));
             return Ok(0);
-        };
+        }
         let arrival = Arrival {
             payload,
             delay_ms: delivery.delay_ms,
@@ -264,7 +262,7 @@ impl Machine<dyn Tables> {
             marks: delivery.marks,
             how: Entrance::Delivered,
         };
-        queue.append(&mut self.tables, self.state.at, arrival)
+        self.enqueue(delivery.target(), arrival)
     }
 
     /// Accepts events for one queue, a payload each.
@@ -278,6 +276,11 @@ impl Machine<dyn Tables> {
         match self.queues.get(send.queue) {
             None => return Ok(self.refuse_queue(send.queue)),
             Some(queue) if queue.is_closed_to_entries() => return Ok(refuse_closed(send.queue)),
+            Some(queue)
+                if queue.rules().partition.as_ref().map(|it| it.count()) != send.partitions =>
+            {
+                return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
+            }
             Some(_) => {}
         }
         let scope = KeyScope::Queue(send.queue);
@@ -296,7 +299,7 @@ impl Machine<dyn Tables> {
                 how: Entrance::Sent { is_batch },
             };
             accepted.push(self.once(scope, options, |machine| {
-                machine.send_one(send.queue, arrival)
+                machine.send_one(send.queue, arrival, options)
             })?);
         }
         if accepted.iter().any(is_new)
@@ -307,9 +310,19 @@ impl Machine<dyn Tables> {
         self.remembered_whole(scope, send.deduplication.as_ref(), accepted)
     }
 
-    fn send_one(&mut self, id: QueueId, arrival: Arrival) -> Result<EventResult, Fault> {
+    fn send_one(
+        &mut self,
+        id: QueueId,
+        arrival: Arrival,
+        options: &EventOptions,
+    ) -> Result<EventResult, Fault> {
         let queue = self.queues.touch(id);
         let queue = queue.expect("a send to an unknown queue was refused");
+        if let Some(key) = partition::routing_key(queue.rules().kind, arrival.marks, options)
+            && let Some(next) = queue.passes_to(&self.tables, key)?
+        {
+            return Ok(Err(Refusal::OtherPartition(next)));
+        }
         if queue.room() == 0 {
             return Ok(Err(queue.full()));
         }

@@ -212,8 +212,7 @@ impl Machine<dyn Tables> {
             marks: entry.marks().without_expiry(),
             how: Entrance::Redriven,
         };
-        let target = self.queues.touch(to).expect("its room was looked at");
-        target.append(&mut self.tables, self.state.at, arrival)?;
+        self.enqueue(to, arrival)?;
         Ok(true)
     }
 

@@ -47,7 +47,9 @@ impl Machine<dyn Tables> {
     /// known.
     fn must_wait(&self, source: GroupId, to: &CarriedTo) -> bool {
         match to {
-            CarriedTo::Queue { queue, .. } => self.moves.awaited_from(*queue) == Some(source),
+            CarriedTo::Queue { queue, .. } | CarriedTo::DeadLetter { queue, .. } => {
+                self.moves.awaited_from(*queue) == Some(source)
+            }
             CarriedTo::Parked { subscription, .. } => {
                 let phase = self.topic_moves.phase_of(*subscription);
                 phase.is_some_and(|it| it.onward().is_none() && !it.accepts_events())
@@ -57,7 +59,7 @@ impl Machine<dyn Tables> {
 
     /// The group to forward a delivery to: the one that the queue moved to, or the one that is
     /// handing the queue over, which sends the delivery back later.
-    fn sent_on_to(&self, queue: QueueId) -> Option<GroupId> {
+    pub(super) fn sent_on_to(&self, queue: QueueId) -> Option<GroupId> {
         let onward = self.moves.onward(queue);
         onward.or_else(|| self.moves.awaited_from(queue))
     }
@@ -67,37 +69,32 @@ impl Machine<dyn Tables> {
     fn take_in_one(&mut self, carried: Carried, payload: PayloadRef) -> Result<bool, Fault> {
         // The clock of the other leader may be ahead.
         let at = carried.accepted_at.min(self.state.at);
+        let arrival = |delay_ms, marks| Arrival {
+            payload,
+            delay_ms,
+            letter: None,
+            accepted_at: Some(at),
+            marks,
+            how: Entrance::Delivered,
+        };
         let has_place = match carried.to {
             CarriedTo::Queue {
                 queue,
                 delay_ms,
                 marks,
-            } => match self.queues.touch(queue) {
-                Some(queue) => {
-                    let arrival = Arrival {
-                        payload,
-                        delay_ms,
-                        letter: None,
-                        accepted_at: Some(at),
-                        marks,
-                        how: Entrance::Delivered,
-                    };
-                    queue.append(&mut self.tables, self.state.at, arrival)?;
-                    true
-                }
-                None => match self.sent_on_to(queue) {
-                    Some(group) => {
-                        let place = CarriedTo::Queue {
-                            queue,
-                            delay_ms,
-                            marks,
-                        };
-                        self.send_on(group, payload, at, place);
-                        true
-                    }
-                    None => false,
-                },
-            },
+            } => self.take_in_entry(queue, arrival(delay_ms, marks))?,
+            CarriedTo::DeadLetter {
+                queue,
+                marks,
+                letter,
+            } => {
+                let arrival = Arrival {
+                    letter: Some(letter),
+                    how: Entrance::DeadLetter,
+                    ..arrival(Some(0), marks)
+                };
+                self.take_in_entry(queue, arrival)?
+            }
             CarriedTo::Parked {
                 subscription,
                 code,
@@ -120,6 +117,17 @@ impl Machine<dyn Tables> {
             self.tables.retain(payload, 1);
         }
         Ok(has_place)
+    }
+
+    fn take_in_entry(&mut self, queue: QueueId, arrival: Arrival) -> Result<bool, Fault> {
+        if self.queues.touch(queue).is_some() {
+            self.enqueue(queue, arrival)?;
+        } else if let Some(group) = self.sent_on_to(queue) {
+            self.forward(group, queue, arrival);
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
     }
 
     fn park_carried(

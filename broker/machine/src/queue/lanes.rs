@@ -160,6 +160,11 @@ impl Queue {
         Ok(())
     }
 
+    /// Whether a FIFO lane has an entry that is ready, leased or resting.
+    pub(super) fn is_lane_in_use(&self, tables: &dyn Tables, lane: Lane) -> Result<bool, Fault> {
+        Ok(self.lanes.locks.contains_key(&lane) || self.opened(tables, lane)?.is_some())
+    }
+
     /// Whether entries of a lane that were never received must wait, because another one is held.
     fn is_exclusive(&self, lane: Lane) -> bool {
         self.lanes.locks.contains_key(&lane) && self.rules.format.has(Feature::ExclusiveKeys)

@@ -15,6 +15,7 @@ mod lapsed;
 mod late;
 mod leases;
 mod overflow;
+mod partition;
 mod peek;
 mod receive;
 mod redrive;
@@ -113,6 +114,7 @@ pub(crate) struct Queue {
     leases: Leases,
     delays: Delays,
     lanes: Lanes,
+    delayed_keys: Option<Box<partition::DelayedKeys>>,
     /// Entries that came late, by the time at which they were accepted.
     late: Ends,
     /// Entries that expire, by that time; those that are leased are not here.
@@ -132,7 +134,8 @@ pub(crate) struct Queue {
 impl Queue {
     /// A new queue.
     pub(crate) fn new(id: QueueId, rules: Rules) -> Self {
-        Self::with_row(id, rules, QueueRow::default())
+        let row = partition::first_row(&rules);
+        Self::with_row(id, rules, row)
     }
 
     fn with_row(id: QueueId, rules: Rules, row: QueueRow) -> Self {
@@ -145,6 +148,7 @@ impl Queue {
             leases: Leases::default(),
             delays: Delays::default(),
             lanes: Lanes::default(),
+            delayed_keys: None,
             late: Ends::default(),
             expiring: Ends::default(),
             coming: None,
@@ -283,6 +287,9 @@ impl Queue {
 
     /// Takes on another configuration.
     pub(crate) fn configure(&mut self, rules: Rules) {
+        if self.rules.partition != rules.partition {
+            self.delayed_keys = None;
+        }
         self.rules = rules;
     }
 

@@ -1,5 +1,6 @@
 //! What the configuration of a queue means to the machine.
 
+use millrace_model::partition::Partition;
 use millrace_model::queue::Overflow;
 use millrace_model::transaction::Transactions;
 use millrace_model::{Fault, FormatVersion, Name, QueueConfig, QueueId, QueueKind, row};
@@ -11,6 +12,8 @@ pub(crate) struct Settings {
     pub(crate) name: Name,
     pub(crate) config: QueueConfig,
     pub(crate) dead_letter: Option<QueueId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) partition: Option<Box<Partition>>,
 }
 
 impl Settings {
@@ -46,6 +49,7 @@ pub(crate) struct Rules {
     pub(crate) transactions: Option<Transactions>,
     /// How long acked entries are kept, counted from their acceptance.
     pub(crate) rewind_ms: u64,
+    pub(crate) partition: Option<Box<Partition>>,
 }
 
 impl Rules {
@@ -75,6 +79,8 @@ impl Rules {
     pub(crate) fn new(settings: &Settings, format: FormatVersion) -> Self {
         let ms = |seconds: u64| seconds.saturating_mul(1_000);
         let config = &settings.config;
+        let partitions = settings.partition.as_ref().map_or(1, |it| it.count());
+        let share = |limit: u64| limit.div_ceil(partitions.into());
         let dead_letter = config.dead_letter.as_ref().zip(settings.dead_letter);
         Self {
             format,
@@ -85,8 +91,9 @@ impl Rules {
             visibility_ms: ms(u64::from(config.visibility_seconds)),
             delay_ms: ms(config.delay_seconds),
             retention_ms: config.retention_seconds.map(ms),
-            entries_max: config.max_entries,
-            bytes_max: config.max_bytes,
+            partition: settings.partition.clone(),
+            entries_max: config.max_entries.map(share),
+            bytes_max: config.max_bytes.map(share),
             drops_oldest: config.overflow == Overflow::DropOldest,
             ttl_ms: config.ttl_seconds.map(ms),
             is_temporary: config.idle_seconds.is_some(),

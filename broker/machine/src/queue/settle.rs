@@ -30,6 +30,8 @@ pub(crate) struct Dead {
     pub(crate) marks: Marks,
     /// The nonce of the lease whose end made it a dead letter, unless it was rejected.
     pub(crate) nonce: Option<u64>,
+    /// The queue or partition in which it died.
+    pub(crate) from: QueueId,
 }
 
 /// The result of settling the leases of one command.
@@ -261,7 +263,12 @@ impl Queue {
         let to = self.rules.dead_letter?.queue;
         let lease = entry.lease.filter(|_| death != Death::Rejected);
         let letter = Letter {
-            queue: self.id,
+            // Redrives return it to the first partition, in the dead-letter queue's group.
+            queue: self
+                .rules
+                .partition
+                .as_ref()
+                .map_or(self.id, |it| it.all[0].0),
             name: self.rules.name.to_string(),
             sequence,
             receive_count: entry.receive_count,
@@ -271,6 +278,7 @@ impl Queue {
             reason,
         };
         Some(Dead {
+            from: self.id,
             to,
             letter: Box::new(letter),
             payload: entry.payload,

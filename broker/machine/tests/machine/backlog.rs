@@ -31,6 +31,7 @@ fn group(config: &QueueConfig) -> Group {
         name: Name::new(&format!("queue{id}")).unwrap(),
         config: config.clone(),
         dead_letter: None,
+        partition: None,
     };
     let adopt = Adopt {
         revision: Revision(1),
@@ -55,6 +56,7 @@ fn send_marked(
     marks: Vec<Marks>,
 ) {
     let send = Send {
+        partitions: None,
         queue: QUEUE,
         deduplication: None,
         events: vec![
@@ -388,6 +390,7 @@ fn delays_that_are_not_in_memory_end_in_their_order() {
             deduplication: None,
             events: (first..first + 1_000).map(event).collect(),
             marks: vec![],
+            partitions: None,
         };
         let proposal = Proposal {
             command: Command::Send(send),

@@ -73,6 +73,7 @@ impl Run {
                 name: Name::new(&format!("queue{at}")).unwrap(),
                 config: QueueConfig::default(),
                 dead_letter: None,
+                partition: None,
             };
             let adopt = Adopt {
                 revision: Revision(1),
@@ -108,6 +109,7 @@ impl Run {
             payload: 0,
             delay_ms: None,
             marks: millrace_model::Marks::default(),
+            partition: None,
         };
         let event = Routed {
             payloads: 1,

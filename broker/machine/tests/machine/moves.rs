@@ -154,6 +154,7 @@ impl Run {
             name: name(queue),
             config,
             dead_letter: None,
+            partition: None,
         });
         // Others would have a limit that the model does not.
         (1..=GROUPS).for_each(|group| self.all.adopt(group));
@@ -204,6 +205,7 @@ impl Run {
             request: u64::from(key),
         });
         let send = Send {
+            partitions: None,
             queue: QueueId(queue),
             deduplication: key.map(|key| Deduplication {
                 key,

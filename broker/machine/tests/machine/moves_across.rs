@@ -152,6 +152,7 @@ impl Run {
             payload: 0,
             delay_ms: None,
             marks: millrace_model::Marks::default(),
+            partition: None,
         };
         let to = catalog.placement.queue(WORK);
         let away = Some((WORK, to)).filter(|_| to != GroupId(home));

@@ -28,6 +28,7 @@ fn awaited() -> Command {
         dead_letter: None,
         from: SOURCE,
         revision: BEGAN,
+        partition: None,
     };
     Command::Adopt(Adopt {
         revision: BEGAN,
@@ -153,6 +154,7 @@ fn an_entry_from_a_clock_that_is_ahead_stops_nobody() {
         deduplication: None,
         events: vec![EventOptions::default()],
         marks: vec![],
+        partitions: None,
     });
     let payloads = vec![Bytes::from_static(b"x")];
     group.apply(

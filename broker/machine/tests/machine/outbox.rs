@@ -17,6 +17,7 @@ fn publish(group: &mut Group, bytes: usize, deliveries: usize) -> Outcome {
         payload: 0,
         delay_ms: None,
         marks: millrace_model::Marks::default(),
+        partition: None,
     };
     let event = Routed {
         payloads: 1,

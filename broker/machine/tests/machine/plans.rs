@@ -59,6 +59,7 @@ fn plan(
                 payload,
                 delay_ms,
                 marks,
+                partition: None,
             });
         } else {
             parked.push(Park {

@@ -216,6 +216,7 @@ impl Run {
                     deduplication: key.map(deduplication),
                     marks: (0..events.len() as u64).map(|at| self.marks(at)).collect(),
                     events: events.into_iter().map(event_options).collect(),
+                    partitions: None,
                 })
             }
             Do::RedriveParked(subscription, events) => Command::RedriveParked(RedriveParked {
@@ -411,6 +412,7 @@ impl Run {
             name: name(queue),
             config,
             dead_letter: dead.map(|(dead, _)| self.queues[&dead]),
+            partition: None,
         })
     }
 

@@ -234,6 +234,7 @@ pub(crate) fn figures<F: Figures>(figures: Option<F>) -> Vec<String> {
 /// An answer.
 pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
     match answer {
+        Answer::Handover(position) => vec![format!("{position:?}")],
         Answer::Refused(refusal) => vec![format!("refused {}", refused(refusal))],
         Answer::Component(bytes) => vec![format!("bytes {:?}", String::from_utf8_lossy(bytes))],
         Answer::Counters(counters) => {

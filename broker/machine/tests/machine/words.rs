@@ -426,6 +426,7 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
                 deduplication: line.deduplication(),
                 events,
                 marks,
+                partitions: None,
             })
         }
         "commit" | "rollback" => Command::Conclude(conclude(line, revision, &mut payloads)),

@@ -16,22 +16,33 @@ use crate::refusal::Refusal;
 pub enum Movable {
     /// A topic with its subscriptions.
     Topic(Name),
-    /// A queue.
+    /// A queue, or its first partition.
     Queue(Name),
+    /// A later partition of a queue, by its index.
+    Partition(Name, u32),
 }
 
 impl Movable {
+    /// A partition of a queue. An unpartitioned queue has the index 0.
+    #[must_use]
+    pub fn partition(name: Name, index: u32) -> Self {
+        match index {
+            0 => Self::Queue(name),
+            _ => Self::Partition(name, index),
+        }
+    }
+
     /// The name of the topic or queue.
     #[must_use]
     pub fn name(&self) -> &Name {
-        let (Self::Topic(name) | Self::Queue(name)) = self;
+        let (Self::Topic(name) | Self::Queue(name) | Self::Partition(name, _)) = self;
         name
     }
 
     /// The same resource under the full form of the name that it has in `account`.
     #[must_use]
     pub fn full(mut self, account: Account) -> Self {
-        let (Self::Topic(name) | Self::Queue(name)) = &mut self;
+        let (Self::Topic(name) | Self::Queue(name) | Self::Partition(name, _)) = &mut self;
         *name = name.full(account);
         self
     }
@@ -62,6 +73,15 @@ impl Movable {
             .queues
             .get(name)
             .ok_or_else(|| Refusal::QueueNotFound(name.into()))?;
+        let index = if let Self::Partition(_, index) = self {
+            *index
+        } else {
+            0
+        };
+        let queue = queue
+            .partitions()
+            .nth(index as usize)
+            .ok_or_else(|| Refusal::QueueNotFound(format!("{name}, partition {index}").into()))?;
         Ok((queue.group, queue.moving))
     }
 }
@@ -71,6 +91,7 @@ impl fmt::Display for Movable {
         match self {
             Self::Topic(name) => write!(f, "topic {name}"),
             Self::Queue(name) => write!(f, "queue {name}"),
+            Self::Partition(name, index) => write!(f, "partition {index} of queue {name}"),
         }
     }
 }

@@ -21,6 +21,8 @@ pub struct Placement {
     moves: SharedMap<(Revision, QueueId), Moving>,
     /// Topics that move, by the revision that began it.
     topic_moves: SharedMap<Revision, Name>,
+    /// The ids of the later partitions of each partitioned queue.
+    pub partitions: SharedMap<QueueId, Vec<QueueId>>,
 }
 
 impl Placement {

@@ -8,7 +8,9 @@ use super::{ResourcePolicy, Versioned, admits};
 use crate::access::{Action, Deed, Resource};
 use crate::id::{GroupId, QueueId, Revision};
 use crate::name::Name;
+use crate::partition;
 use crate::queue::QueueConfig;
+use crate::receipt::Receipt;
 
 /// A queue of the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +30,27 @@ pub struct Queue {
     /// Its policy, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<Arc<ResourcePolicy>>,
+    /// Its other partitions, or its place among them.
+    #[serde(default, skip_serializing_if = "Partitioning::is_none")]
+    pub partitioning: Partitioning,
+}
+
+/// A partitioned queue is its own first partition. The others have its name and settings, and
+/// their own ids and groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Partitioning {
+    /// Which partition this is.
+    pub index: u32,
+    /// The other partitions. Only the first one has them.
+    pub others: Box<[Arc<Queue>]>,
+    /// The count before a raise, until its keys have been handed over.
+    pub raised_from: Option<u32>,
+}
+
+impl Partitioning {
+    fn is_none(&self) -> bool {
+        self.index == 0 && self.others.is_empty()
+    }
 }
 
 /// The move of a queue or topic to another group.
@@ -45,6 +68,58 @@ pub struct Moving {
 }
 
 impl Queue {
+    /// Whether it has several partitions.
+    #[must_use]
+    pub fn is_partitioned(&self) -> bool {
+        !self.partitioning.others.is_empty()
+    }
+
+    /// The number of its partitions, at least 1.
+    #[must_use]
+    pub fn partition_count(&self) -> u32 {
+        self.partitioning.others.len() as u32 + 1
+    }
+
+    /// The queue itself, and its other partitions.
+    pub fn partitions(&self) -> impl Iterator<Item = &Self> + Clone {
+        std::iter::once(self).chain(self.partitioning.others.iter().map(Arc::as_ref))
+    }
+
+    /// The partition with this index, or the last one.
+    #[must_use]
+    pub fn partition(&self, index: u32) -> &Self {
+        match index.min(self.partition_count() - 1) {
+            0 => self,
+            index => &self.partitioning.others[index as usize - 1],
+        }
+    }
+
+    /// The only partition that can have this sequence.
+    #[must_use]
+    pub fn partition_with(&self, sequence: u64) -> &Self {
+        self.partition(partition::of_sequence(sequence))
+    }
+
+    /// A client's receipt for this queue, as the partition that issued it knows it.
+    #[must_use]
+    pub fn partition_receipt(&self, mut receipt: Receipt) -> Receipt {
+        if receipt.queue == self.id {
+            receipt.queue = self.partition_with(receipt.sequence).id;
+        }
+        receipt
+    }
+
+    /// Where an event with this routing key goes first: during a raise, to the key's old partition.
+    #[must_use]
+    pub fn partition_for(&self, key: u64) -> &Self {
+        self.partition(partition::owner(
+            key,
+            self.partitioning
+                .raised_from
+                .unwrap_or(self.partition_count()),
+        ))
+    }
+
     /// The group that deliveries are sent to. During a move this is the old group, which forwards
     /// them. So they arrive after the entries that it handed over, and never before the new group
     /// knows how many entries there are.

@@ -100,6 +100,15 @@ pub enum CarriedTo {
         /// Instructions that the plugin used for the event.
         fuel: u64,
     },
+    /// From a partition into its dead-letter queue.
+    DeadLetter {
+        /// The dead-letter queue.
+        queue: QueueId,
+        /// What the queue must know of it.
+        marks: Marks,
+        /// Where it died, and why.
+        letter: Box<crate::letter::Letter>,
+    },
 }
 
 /// Confirms how much of its outbox another group has taken in.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::cursor::Start;
 use crate::id::{GroupId, QueueId, Revision, SubscriptionId, TopicId};
 use crate::name::Name;
+use crate::partition::Partition;
 use crate::queue::QueueConfig;
 use crate::topic::Retention;
 use crate::version::FormatVersion;
@@ -36,6 +37,9 @@ pub enum Change {
         config: QueueConfig,
         /// Its dead-letter queue, resolved.
         dead_letter: Option<QueueId>,
+        /// Set if it is a partition.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        partition: Option<Box<Partition>>,
     },
     /// A queue was deleted: its entries go.
     QueueDeleted {
@@ -109,6 +113,9 @@ pub enum Change {
         config: QueueConfig,
         /// Its dead-letter queue, resolved.
         dead_letter: Option<QueueId>,
+        /// Set if it is a partition.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        partition: Option<Box<Partition>>,
         /// Where it comes from.
         from: GroupId,
         /// The revision that began the move.

@@ -383,4 +383,20 @@ pub enum CatalogCommand {
         /// The target group.
         to: GroupId,
     },
+    /// Adds partitions within a queue's `max_partitions`, without changing its configuration.
+    RaisePartitions {
+        /// The full name of the queue.
+        name: Name,
+        /// The new count.
+        count: u32,
+        /// The groups that may get them.
+        among: Vec<GroupId>,
+    },
+    /// Notes that a queue's old partitions have handed over their keys.
+    EndRaise {
+        /// The queue.
+        queue: crate::QueueId,
+        /// The count for which that holds. If the queue has another one by now, nothing changes.
+        count: u32,
+    },
 }

@@ -57,6 +57,8 @@ impl CatalogCommand {
             | C::RaiseVersion { .. }
             | C::StartAtVersion { .. }
             | C::SetLayout(_)
+            | C::RaisePartitions { .. }
+            | C::EndRaise { .. }
             | C::NoteAlarm(_)
             | C::EndTelling { .. }
             | C::Leave { .. }

@@ -91,6 +91,17 @@ pub struct Delivery {
     pub delay_ms: Option<u64>,
     /// What the queue must know of it.
     pub marks: Marks,
+    /// The partition that gets it, if the queue has several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partition: Option<QueueId>,
+}
+
+impl Delivery {
+    /// The queue or partition that gets it.
+    #[must_use]
+    pub fn target(&self) -> QueueId {
+        self.partition.unwrap_or(self.queue)
+    }
 }
 
 /// An event that waits in a subscription's parked list.
@@ -161,4 +172,7 @@ pub struct Send {
     /// What the queue must know of each event. Empty when that is nothing.
     #[serde(with = "encoding::list")]
     pub marks: Vec<Marks>,
+    /// The partition count that the events were routed for; `None` for an unpartitioned queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<u32>,
 }

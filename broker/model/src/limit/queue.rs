@@ -12,3 +12,6 @@ pub const REDRIVE_FULL_QUEUES_MAX: usize = 1_024;
 /// How long a late ack can delete the dead letter of its message, in milliseconds: twelve hours,
 /// like the longest lease.
 pub const LATE_ACK_MS: u64 = 12 * 3_600 * 1_000;
+
+/// Most partitions of a queue.
+pub const PARTITIONS_MAX: u32 = 32;

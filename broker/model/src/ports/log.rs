@@ -11,6 +11,7 @@ use crate::catalog::{Catalog, Queue};
 use crate::command::{CatalogCommand, Receive};
 use crate::fault::Fault;
 use crate::future::BoxFuture;
+use crate::id::QueueId;
 use crate::id::Revision;
 use crate::id::{GroupId, PayloadRef, TopicId};
 use crate::outcome::{Lease, Outcome};
@@ -66,6 +67,17 @@ pub trait ReplicatedLog: Send + Sync + 'static {
         receive: Receive,
         wait: Duration,
     ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>>;
+
+    /// Waits up to `wait` until a queue has entries to lease, and returns whether it has.
+    ///
+    /// # Errors
+    /// As [`ReplicatedLog::receive`].
+    fn ready(
+        &self,
+        group: GroupId,
+        queue: QueueId,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<Result<bool, Refusal>, Unavailable>>;
 
     /// A linearizable read from the group's leader. Only the catalog and audits are read from this
     /// node.

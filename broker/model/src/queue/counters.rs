@@ -22,6 +22,18 @@ pub struct QueueCounters {
 }
 
 impl QueueCounters {
+    /// Adds the counters of another partition.
+    pub fn add(&mut self, other: &Self) {
+        self.ready += other.ready;
+        self.leased += other.leased;
+        self.delayed += other.delayed;
+        self.rewindable += other.rewindable;
+        self.bytes += other.bytes;
+        self.oldest_ready_age_seconds = self
+            .oldest_ready_age_seconds
+            .max(other.oldest_ready_age_seconds);
+    }
+
     /// How many entries there are, in whatever state.
     #[must_use]
     pub fn entries(&self) -> u64 {

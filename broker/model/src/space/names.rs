@@ -257,6 +257,9 @@ impl Names for TopicRoute {
 
 impl Names for Queue {
     fn names(&mut self, change: Change<'_>) {
+        for partition in &mut self.partitioning.others {
+            Arc::make_mut(partition).names(change);
+        }
         change(Role::Own, &mut self.name);
         self.settings.config.names(change);
         if let Some(policy) = &mut self.policy {
@@ -345,6 +348,8 @@ impl Names for CatalogCommand {
             | C::RaiseVersion { .. }
             | C::StartAtVersion { .. }
             | C::SetLayout(_)
+            | C::RaisePartitions { .. }
+            | C::EndRaise { .. }
             | C::Move { .. }
             | C::Leave { .. }
             | C::EndMove { .. }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use millrace_cluster::Cluster;
+use millrace_model::ReplicatedLog;
 use millrace_model::board::Board;
 use millrace_watch::Watcher;
 use prometheus_client::collector::Collector;
@@ -15,10 +16,10 @@ use crate::config::Config;
 
 /// Opens the history of the groups' figures, and of the nodes' reports on the board `told`.
 pub(super) fn open(config: &Config, cluster: &Arc<Cluster>, told: &Arc<Board>) -> Arc<Watcher> {
-    let cluster = Arc::clone(cluster);
+    let (cluster, log) = (Arc::clone(cluster), Arc::clone(cluster));
     let (bytes, boards) = (config.history_bytes_max, move || cluster.boards());
     let watcher = Watcher::open(&config.data, bytes, boards, Arc::clone(told));
-    Arc::new(watcher)
+    Arc::new(watcher.summing(move || log.catalog().placement.partitions.clone()))
 }
 
 /// The metric for the memory that the history takes.

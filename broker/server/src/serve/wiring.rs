@@ -111,6 +111,7 @@ pub(super) async fn run(
 /// Starts the work that the broker does without a request.
 fn run_jobs(supervisor: &Supervisor, service: &Service, nodes: Arc<Board>, senders: Senders) {
     service.jobs().run_cursors(supervisor);
+    service.jobs().run_handovers(supervisor);
     service.jobs().run_schedules(supervisor);
     service.jobs().run_idle_deletion(supervisor);
     service.rollout().run_guards(supervisor);

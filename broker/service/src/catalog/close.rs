@@ -42,15 +42,30 @@ impl CatalogApi<'_> {
         if !catalog.has(Feature::ClosedDeletes) {
             return Ok(Ok(Some(Closed { deadline: None })));
         }
-        if queue.moving.is_some() {
+        if queue.partitions().any(|it| it.moving.is_some()) {
             return Ok(Err(moving(queue.name.as_str())));
         }
-        let close = Close {
-            queue: queue.id,
-            condition,
-        };
-        let closed = self.context.commit_bare(queue.group, close).await?;
-        Ok(closed.map(|deadline| deadline.is_some().then_some(Closed { deadline })))
+        let mut deadline = Timestamp::MAX;
+        for index in 0..queue.partition_count() {
+            let partition = queue.partition(index);
+            match self
+                .context
+                .commit_bare(
+                    partition.group,
+                    Close {
+                        queue: partition.id,
+                        condition,
+                    },
+                )
+                .await?
+            {
+                Ok(Some(own)) => deadline = deadline.min(own),
+                other => return Ok(other.map(|_| None)),
+            }
+        }
+        Ok(Ok(Some(Closed {
+            deadline: Some(deadline),
+        })))
     }
 
     /// Deletes a queue unless it has messages.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::try_join_all;
 use millrace_model::catalog::Queue;
 use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::query::{Peeked, States};
@@ -10,6 +11,7 @@ use millrace_model::{
     Catalog, Feature, GroupId, Name, Push, Query, QueueConfig, Refusal, Versioned,
 };
 
+use super::pipeline::check_feature;
 use crate::auth::access::{Action, Resource};
 use crate::catalog::resource::{Change, NamedResource, Stored};
 use crate::context::commit::GroupResult;
@@ -58,6 +60,9 @@ impl Stored for Queue {
         mut config: QueueConfig,
         expect: Expect,
     ) -> Result<CatalogCommand, ServiceError> {
+        if config.partitions.or(config.max_partitions).is_some() {
+            check_feature(catalog, Feature::Partitions, "`partitions`")?;
+        }
         if let Some(push) = &mut config.push {
             check_push(catalog, change.name, push)?;
         }
@@ -132,9 +137,21 @@ impl CatalogApi<'_> {
         })
     }
 
-    /// Counts the entries of a queue. Its group knows how old the oldest one was at the last batch,
-    /// which may be long ago: the age is told by the clock of this node.
+    /// Counts the entries of all partitions of a queue.
     pub(crate) async fn count(self, queue: &Queue) -> GroupResult<QueueCounters> {
+        let counts =
+            (0..queue.partition_count()).map(|it| self.count_partition(queue.partition(it)));
+        let mut sum = QueueCounters::default();
+        let counted = try_join_all(counts)
+            .await?
+            .into_iter()
+            .try_for_each(|it| it.map(|it| sum.add(&it)));
+        Ok(counted.map(|()| sum))
+    }
+
+    /// Counts one partition. Its group knows how old the oldest one was at the last batch,
+    /// which may be long ago: the age is told by the clock of this node.
+    async fn count_partition(self, queue: &Queue) -> GroupResult<QueueCounters> {
         let query = Query::Counters(queue.id);
         let counted = self.context.read::<QueueCounters>(queue.group, query);
         let mut counted = match counted.await? {

@@ -100,6 +100,7 @@ query_results! {
     Counters => QueueCounters,
     Decisions => Option<Vec<Decisions>>,
     Events => KeptEvents,
+    Handover => millrace_model::partition::Handover,
     LastUse => Timestamp,
     Leased => Vec<Receipt>,
     LeasesOf => Vec<Lease>,

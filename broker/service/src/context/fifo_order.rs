@@ -4,7 +4,7 @@
 //! could overtake it. So a request that delivers to a FIFO queue through an outbox succeeds only
 //! once the queue has the event. Other requests do not wait.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, Topic};
@@ -23,8 +23,13 @@ impl Context {
             if elsewhere.is_empty() && catalog.placement.groups().all(|group| group == home) {
                 return None;
             }
-            let queues = deliveries.flatten().map(|delivery| delivery.queue);
-            let addressed = queues.map(|id| (id, elsewhere.queue(id).unwrap_or(home)));
+            let addressed = deliveries.flatten().map(|it| {
+                (
+                    it.target(),
+                    elsewhere.queue(it.target()).unwrap_or(home),
+                    it.partition.is_some(),
+                )
+            });
             addressed_to(&catalog, home, addressed)
         };
         macro_rules! planned {
@@ -42,8 +47,16 @@ impl Context {
             Command::Advance(it) => planned!(it, event => event),
             Command::Redo(it) => planned!(it, event => event),
             Command::Redrive(it) | Command::RedriveStep(RedriveStep { redrive: it, .. }) => {
-                let addressed = it.to.zip(it.group).into_iter();
-                addressed_to(&self.full_catalog(), home, addressed)
+                let catalog = self.full_catalog();
+                let is_partitioned = it
+                    .to
+                    .is_some_and(|id| catalog.placement.partitions.contains_key(&id));
+                let addressed = it
+                    .to
+                    .zip(it.group.or(is_partitioned.then_some(home)))
+                    .map(|(id, group)| (id, group, false))
+                    .into_iter();
+                addressed_to(&catalog, home, addressed)
             }
             Command::Keyed(it) => self.fifo_relay(home, it.command.as_deref()?),
             _ => None,
@@ -61,7 +74,9 @@ impl Context {
             let relay = {
                 let catalog = self.full_catalog();
                 let queues = reachable(&catalog, &topic.name.full(self.account()));
-                let has_stayed = |queue: &Queue| queue.moving.is_none() && queue.left.is_empty();
+                let has_stayed = |queue: &Queue| {
+                    queue.moving.is_none() && queue.left.is_empty() && !queue.is_partitioned()
+                };
                 relay(home, queues.into_iter().map(|it| (it, has_stayed(it))))
             };
             if let Some(relay) = relay {
@@ -72,16 +87,22 @@ impl Context {
     }
 }
 
-/// The relay for deliveries, given as queues with the groups that they are addressed to.
+/// The relay for deliveries, given as queues with the groups that they are addressed to, and with
+/// whether a partition was chosen.
 fn addressed_to(
     catalog: &Catalog,
     home: GroupId,
-    deliveries: impl Iterator<Item = (QueueId, GroupId)>,
+    deliveries: impl Iterator<Item = (QueueId, GroupId, bool)>,
 ) -> Option<Relay> {
-    let addressed: BTreeMap<_, _> = deliveries.collect();
-    let queues = addressed.into_iter().filter_map(|(id, group)| {
+    let addressed: BTreeSet<_> = deliveries.collect();
+    let queues = addressed.into_iter().filter_map(|(id, group, is_routed)| {
         let queue = catalog.queue(id)?;
-        Some((queue, queue.moving.is_none() && queue.group == group))
+        let may_pass =
+            queue.partitioning.raised_from.is_some() || (queue.is_partitioned() && !is_routed);
+        Some((
+            queue,
+            queue.moving.is_none() && queue.group == group && !may_pass,
+        ))
     });
     relay(home, queues)
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
-use millrace_model::{Catalog, QueueId, Refusal, WhichQueue};
+use millrace_model::{Catalog, QueueId, Refusal, WhichQueue, partition};
 use tokio::time::Instant;
 
 use crate::base::backoff::wait;
@@ -48,6 +48,22 @@ impl Context {
         F: Future<Output = GroupResult<T>>,
     {
         self.locate_as(name, Binding::Name, work)
+    }
+
+    /// Makes this node's catalog know the partition of a sequence, if the queue has it.
+    pub(crate) async fn learn_partition(
+        &self,
+        name: &str,
+        sequence: u64,
+    ) -> Result<(), ServiceError> {
+        let index = partition::of_sequence(sequence);
+        self.catalog_with(|it| {
+            it.queues
+                .get(name)
+                .is_some_and(|it| index < it.partition_count())
+        })
+        .await
+        .map(drop)
     }
 
     /// As [`Self::locate`]. A queue that replaced the bound one counts as not found.

@@ -24,8 +24,8 @@ use millrace_model::subscription::PluginBinding;
 use millrace_model::trial::{TrialRequest, Tried};
 use millrace_model::{
     Account, Answer, BoxFuture, Catalog, Command, GroupId, NodeReports, Outcome, PayloadRef, Plan,
-    PlanRequest, PluginVersion, Proposal, Query, Refusal, ReplicatedLog, Revision, Router, TopicId,
-    Unavailable,
+    PlanRequest, PluginVersion, Proposal, Query, QueueId, Refusal, ReplicatedLog, Revision, Router,
+    TopicId, Unavailable,
 };
 
 /// The ledger and the router as one account has them.
@@ -184,6 +184,15 @@ impl ReplicatedLog for AccountScope {
             }
             Ok(received)
         })
+    }
+
+    fn ready(
+        &self,
+        group: GroupId,
+        queue: QueueId,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<Result<bool, Refusal>, Unavailable>> {
+        self.log.ready(group, queue, wait)
     }
 
     fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {

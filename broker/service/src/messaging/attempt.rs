@@ -37,6 +37,21 @@ impl Messaging<'_> {
         queue: &Queue,
         receive: Receive,
     ) -> GroupResult<Vec<Message>> {
+        let mut found = Ok(Ok(Vec::new()));
+        for index in 0..queue.partition_count() {
+            found = match self.leased_in(queue.partition(index), receive).await {
+                // The leases of an unavailable partition expire, and the others keep serving.
+                Err(_) if queue.is_partitioned() => continue,
+                leased => leased,
+            };
+            if !matches!(&found, Ok(Ok(messages)) if messages.is_empty()) {
+                break;
+            }
+        }
+        found
+    }
+
+    async fn leased_in(self, queue: &Queue, receive: Receive) -> GroupResult<Vec<Message>> {
         let leases = match self.leases_of(queue, receive.nonce).await? {
             Ok(leases) if !leases.is_empty() => leases,
             answer => return Ok(answer.map(|_| Vec::new())),

@@ -14,7 +14,7 @@ pub(crate) fn elsewhere<'a>(
         return found;
     }
     for (deliveries, parked) in plans {
-        let queues = deliveries.iter().map(|delivery| delivery.queue);
+        let queues = deliveries.iter().map(Delivery::target);
         let queues = queues.map(|queue| (queue, placement.queue(queue)));
         let queues = queues.filter(|(_, group)| *group != home);
         found.queues.extend(queues);

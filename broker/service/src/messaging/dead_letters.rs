@@ -121,14 +121,19 @@ impl Messaging<'_> {
         self.auth()
             .authorize_audited(principal, Action::Purge, Resource::Queue(queue))
             .await?;
-        let purged = self.context.locate(queue, |_, queue| async move {
-            let purge = Purge {
-                queue: queue.id,
-                sequence: None,
-            };
-            self.context.commit_once(&queue, key, purge).await
-        });
-        purged.await?.count()
+        let mut total = 0;
+        for index in 0..self.context.queue(queue).await?.partition_count() {
+            let purged = self.context.locate(queue, |_, queue| async move {
+                let queue = queue.partition(index);
+                let purge = Purge {
+                    queue: queue.id,
+                    sequence: None,
+                };
+                self.context.commit_once(queue, key, purge).await
+            });
+            total += purged.await?.count()?;
+        }
+        Ok(total)
     }
 
     /// Deletes one message that no consumer has.
@@ -145,7 +150,9 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Purge, Resource::Queue(queue))
             .await?;
+        self.context.learn_partition(queue, sequence).await?;
         let purged = self.context.locate(queue, |_, queue| async move {
+            let queue = queue.partition_with(sequence);
             let purge = Purge {
                 queue: queue.id,
                 sequence: Some(sequence),
@@ -186,8 +193,15 @@ fn command(
     })
 }
 
-/// Refuses to redrive from one kind of queue to another.
+/// Refuses to redrive from one kind of queue to another, or out of partitions.
 pub(crate) fn to_same_kind(from: &Queue, to: &Queue) -> Result<(), ServiceError> {
+    if from.is_partitioned() {
+        return Err(Refusal::CannotRedrive(format!(
+            "queue {:?} has `partitions`, and cannot be redriven",
+            from.name
+        ))
+        .into());
+    }
     if from.settings.config.kind == to.settings.config.kind {
         return Ok(());
     }

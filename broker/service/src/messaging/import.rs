@@ -173,8 +173,9 @@ impl Messaging<'_> {
         }
         let origin = key_of("import", origin.as_bytes()).key;
         let imported = self.context.locate(queue, |catalog, queue| async move {
-            if queue.settings.config.transactions.is_some() {
-                let detail = "messages cannot be imported into a queue with `transactions`";
+            if queue.settings.config.transactions.is_some() || queue.is_partitioned() {
+                let detail =
+                    "messages cannot be imported into a queue with `transactions` or `partitions`";
                 return Err(ServiceError::problem("", "conflicting_settings", detail));
             }
             let draft = Draft::new(messages, |event, state, payload| {

@@ -7,6 +7,7 @@ pub(crate) mod event;
 pub(crate) mod import;
 pub(crate) mod metrics;
 pub(crate) mod parked;
+mod partitions;
 pub(crate) mod peek;
 pub(crate) mod plugin_lines;
 pub(crate) mod plugin_state;
@@ -44,6 +45,7 @@ pub struct MessagingState {
     watch: Arc<dyn Watch>,
     schemas: Schemas,
     rates: Rates,
+    partitions: partitions::Partitions,
     storage: StorageUsage,
     /// Limits the open message streams.
     streams: Arc<Semaphore>,
@@ -63,6 +65,7 @@ impl MessagingState {
             watch: Arc::clone(watch),
             schemas: Schemas::default(),
             rates: Rates::default(),
+            partitions: partitions::Partitions::default(),
             storage: StorageUsage::default(),
             streams: Arc::new(Semaphore::new(limit::STREAMS_MAX)),
         })

@@ -1,7 +1,7 @@
 //! Reads the entries of a queue without leasing them.
 
 use millrace_model::query::{Peeked, States};
-use millrace_model::{GroupId, PayloadRef, Query};
+use millrace_model::{GroupId, PayloadRef, Query, partition};
 
 use crate::auth::access::{Action, Resource};
 use crate::limits::memory::{Listed, answer_bytes, cut};
@@ -43,12 +43,48 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Queue(queue))
             .await?;
-        let (group, mut entries) = self.entries(queue, request).await?;
+        let first = request.after.map_or(0, |it| it.saturating_add(1));
+        self.context.learn_partition(queue, first).await?;
+        let (count, mut entries) = (
+            self.context.queue(queue).await?.partition_count(),
+            Vec::new(),
+        );
+        let mut groups = Vec::new();
+        for index in partition::of_sequence(first)..count {
+            let limit = request.limit - entries.len() as u32;
+            let (group, more) = self
+                .entries(queue, index, PeekRequest { limit, ..request })
+                .await?;
+            groups.push((index, group));
+            entries.extend(
+                more.into_iter()
+                    .filter(|it| partition::of_sequence(it.sequence) == index),
+            );
+            if entries.len() >= request.limit as usize {
+                break;
+            }
+        }
         let is_full = entries.len() >= request.limit as usize;
         let is_cut = cut(&mut entries, |entry| entry.payload);
         let next = entries.last().filter(|_| is_full || is_cut);
         let next = next.map(|entry| entry.sequence);
-        self.listed(group, entries, |it| it.payload, next).await
+        let bytes = answer_bytes(entries.iter().map(|it| it.payload));
+        let charge = self.context.responses().take(bytes).await?;
+        let mut events = Vec::new();
+        for (index, group) in groups {
+            let places = entries
+                .iter()
+                .filter(|it| partition::of_sequence(it.sequence) == index)
+                .map(|it| it.payload)
+                .collect();
+            events.extend(self.context.log().payloads(group, places).await?);
+        }
+        Ok(Listed {
+            items: entries.into_iter().zip(events).collect(),
+            next,
+            bytes,
+            charge,
+        })
     }
 
     /// Reserves memory for a page of `items`, and then reads the event at each one's `place`.
@@ -77,17 +113,25 @@ impl Messaging<'_> {
         queue: &str,
         sequence: u64,
     ) -> Result<Option<Peeked>, ServiceError> {
-        let (_, mut entries) = self.entries(queue, PeekRequest::at(sequence)).await?;
+        let (_, mut entries) = self
+            .entries(
+                queue,
+                partition::of_sequence(sequence),
+                PeekRequest::at(sequence),
+            )
+            .await?;
         Ok(entries.pop().filter(|entry| entry.sequence == sequence))
     }
 
-    /// Entries of a queue without their events, and the group that has them.
+    /// Entries of one partition without their events, and the group that has them.
     pub(crate) async fn entries(
         self,
         queue: &str,
+        index: u32,
         request: PeekRequest,
     ) -> Result<(GroupId, Vec<Peeked>), ServiceError> {
         let found = self.context.locate(queue, |_, queue| async move {
+            let queue = queue.partition(index);
             let query = Query::Peek {
                 queue: queue.id,
                 states: request.states,

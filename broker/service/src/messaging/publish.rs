@@ -288,6 +288,9 @@ impl Messaging<'_> {
     /// Exactly one plan for each event of `request`.
     pub(super) async fn plan(self, request: PlanRequest) -> Result<Vec<Plan>, ServiceError> {
         let count = request.events.len();
+        let has_partitions = !request.catalog.placement.partitions.is_empty();
+        let routing =
+            has_partitions.then(|| (Arc::clone(&request.catalog), request.route.topic.group));
         let mut plans = self.context.router().plan(request).await?;
         if plans.len() != count {
             return Err(ServiceError::bug(
@@ -296,6 +299,9 @@ impl Messaging<'_> {
         }
         for plan in plans.iter_mut().filter(|it| !it.rescheduled.is_empty()) {
             self.reschedule(plan);
+        }
+        if let Some((catalog, home)) = routing {
+            self.assign_partitions(&catalog, home, &mut plans);
         }
         Ok(plans)
     }

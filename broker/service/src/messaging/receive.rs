@@ -1,6 +1,7 @@
 //! Leases messages, with optional long polling.
 
 mod limited;
+mod partitioned;
 mod pushed;
 
 use std::future::Future;
@@ -191,7 +192,7 @@ impl<'a> Messaging<'a> {
     ) -> impl Future<Output = GroupResult<Leased>> + 'a {
         let is_limited = queue.settings.config.max_received_per_second.is_some();
         let messages = match is_limited {
-            false => self.context.log().receive(queue.group, receive, wait),
+            false => self.receive_from(&queue, receive, wait),
             true => Box::pin(self.receive_rate_limited(Arc::clone(&queue), receive, wait)),
         };
         let waits = !wait.is_zero();
@@ -202,6 +203,9 @@ impl<'a> Messaging<'a> {
                 () = left(), if waits => Ok(Vec::new()),
             };
             if messages.as_ref().is_ok_and(Vec::is_empty) {
+                if self.was_raised(&queue) {
+                    return Ok(Err(Refusal::StalePlan(queue.settings.version)));
+                }
                 Box::pin(self.note_use(&queue)).await;
             } else if waits
                 && let Ok(messages) = &messages
@@ -218,7 +222,9 @@ impl<'a> Messaging<'a> {
     fn leased(self, queue: &Queue, messages: Vec<Message>) -> Leased {
         Leased {
             context: self.context.clone(),
-            group: queue.group,
+            group: queue
+                .partition_with(messages.first().map_or(0, |it| it.lease.receipt.sequence))
+                .group,
             holder: Holder::of(queue),
             messages,
         }
@@ -234,7 +240,11 @@ impl<'a> Messaging<'a> {
     ) -> Result<Received, ServiceError> {
         match self.fill(&mut leased, share).await {
             Ok((charge, bytes)) => {
-                let messages = std::mem::take(&mut leased.messages);
+                let mut messages = std::mem::take(&mut leased.messages);
+                // Clients see one queue, and the sequence identifies the partition.
+                for message in &mut messages {
+                    message.lease.receipt.queue = leased.holder.queue;
+                }
                 self.state.metrics.received.inc_by(messages.len() as u64);
                 spans::link(&messages);
                 Ok(Received {
@@ -328,7 +338,10 @@ pub(crate) fn check_visibility(seconds: u32) -> Result<(), ServiceError> {
 /// Ends leases that nobody saw. When that fails, they end by themselves.
 async fn return_leases(context: &Context, group: GroupId, holder: Holder, messages: &[Message]) {
     let receipts = messages.iter().map(|one| one.lease.receipt);
-    let settle = Settle::all(holder.queue, receipts, Verb::unseen(context.format()));
+    let queue = messages
+        .first()
+        .map_or(holder.queue, |it| it.lease.receipt.queue);
+    let settle = Settle::all(queue, receipts, Verb::unseen(context.format()));
     if let Err(error) = context.commit_bare(group, settle).await {
         tracing::debug!(code = error.code(), "cannot release leases");
     }

@@ -2,7 +2,7 @@
 
 use millrace_model::command::Rewind;
 use millrace_model::outcome::Rewound;
-use millrace_model::{Refusal, Timestamp};
+use millrace_model::{Refusal, Timestamp, partition};
 
 use crate::auth::access::{Action, Resource};
 use crate::context::idempotency::{Execution, numbers};
@@ -35,10 +35,27 @@ impl Messaging<'_> {
         self.auth()
             .authorize_audited(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
-        let (since, mut from) = match to {
+        let (since, from) = match to {
             RewindTo::Time(since) => (since, 0),
             RewindTo::Sequence(from) => (Timestamp(0), from),
         };
+        let (count, mut rewound) = (self.context.queue(queue).await?.partition_count(), 0);
+        for index in partition::of_sequence(from).min(count - 1)..count {
+            let from = from.max(partition::first_sequence(index) - 1);
+            rewound += self
+                .rewind_partition((queue, index), since, from, key)
+                .await?;
+        }
+        Ok(rewound)
+    }
+
+    async fn rewind_partition(
+        self,
+        (queue, index): (&str, u32),
+        since: Timestamp,
+        mut from: u64,
+        key: Option<IdempotencyKey>,
+    ) -> Result<u64, ServiceError> {
         let (mut rewound, mut until) = (0, None);
         loop {
             self.check_storage()?;
@@ -49,13 +66,14 @@ impl Messaging<'_> {
                         "the queue does not retain acked messages: set its `rewind_seconds`";
                     return Err(ServiceError::problem("", "rewind_off", detail));
                 }
+                let queue = queue.partition(index);
                 let rewind = Rewind {
                     queue: queue.id,
                     since,
                     from,
                     until,
                 };
-                self.context.commit_once(&queue, key, rewind).await
+                self.context.commit_once(queue, key, rewind).await
             });
             let step = match step.await? {
                 Execution::First(step) => step,

@@ -1,5 +1,7 @@
 //! Sends events to a queue.
 
+mod partitioned;
+
 use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
@@ -108,6 +110,9 @@ impl Sending<'_> {
     /// Commits the events that passed the checks in the queue's current group. Returns one result
     /// for each event of the request.
     async fn commit(self, queue: Arc<Queue>) -> GroupResult<Vec<EventResult>> {
+        if queue.is_partitioned() {
+            return Box::pin(self.commit_partitioned(queue)).await;
+        }
         let config = &queue.settings.config;
         let window_ms = config.deduplication_seconds * 1_000;
         let key_ms = self.options.window_ms.unwrap_or(window_ms);
@@ -136,6 +141,7 @@ impl Sending<'_> {
             deduplication: key.map(|key| deduplication(key, key_ms, &pending)),
             events,
             marks: marks(passed, config.kind, self.messaging.stamp_seed()),
+            partitions: None,
         };
         let proposal = Proposal { command, payloads };
         let answered = self.messaging.context.commit(queue.group, proposal);

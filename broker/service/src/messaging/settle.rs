@@ -1,8 +1,10 @@
 //! Settles leases: ack, nack, extend and reject.
 
+use futures::future::join_all;
 use millrace_model::command::{Settle, Settlement, Verb};
 use millrace_model::outcome::Settled;
-use millrace_model::{Feature, FormatVersion, Receipt, Refusal, limit};
+use millrace_model::{Feature, FormatVersion, Receipt, Refusal, limit, partition};
+use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
@@ -148,6 +150,11 @@ impl Messaging<'_> {
         if open.is_empty() {
             // The queue must be there all the same.
             self.context.queue(queue).await?;
+        } else if open
+            .iter()
+            .any(|(_, it)| partition::of_sequence(it.sequence) > 0)
+        {
+            Box::pin(self.settle_partitions(queue, open, &settling, &mut settled)).await?;
         } else {
             self.settle_all(queue, open, &settling, &mut settled)
                 .await?;
@@ -180,6 +187,53 @@ impl Messaging<'_> {
     fn keeps_transactions(self, queue: &str) -> bool {
         let queue = self.context.known_queue(queue);
         queue.is_some_and(|queue| queue.settings.config.transactions.is_some())
+    }
+
+    /// Settles the receipts of each partition. If only some partitions fail, so do their receipts.
+    async fn settle_partitions(
+        self,
+        name: &str,
+        open: Vec<(u32, Receipt)>,
+        settling: &SettleAction,
+        all: &mut Settled,
+    ) -> Result<(), ServiceError> {
+        let last = open.iter().map(|(_, it)| it.sequence).max();
+        self.context
+            .learn_partition(name, last.unwrap_or(0))
+            .await?;
+        let (queue, mut batches) = (
+            self.context.queue(name).await?,
+            BTreeMap::<_, Vec<_>>::new(),
+        );
+        for item in open {
+            batches
+                .entry(queue.partition_with(item.1.sequence).id)
+                .or_default()
+                .push(item);
+        }
+        let results = join_all(batches.values().cloned().map(|batch| async move {
+            let mut settled = Settled::default();
+            self.settle_all(name, batch, settling, &mut settled)
+                .await
+                .map(|()| settled)
+        }))
+        .await;
+        let has_failed = results.iter().all(Result::is_err);
+        for (batch, result) in batches.values().zip(results) {
+            match result {
+                Ok(settled) => {
+                    all.done += settled.done;
+                    all.failed.extend(settled.failed);
+                }
+                Err(error) if has_failed => return Err(error),
+                Err(error) => all.failed.extend(
+                    batch
+                        .iter()
+                        .map(|(place, _)| (*place, Refusal::Declined(Box::new(error.told())))),
+                ),
+            }
+        }
+        Ok(())
     }
 
     /// Settles receipts. Those whose entries are still moving to another group are retried for up
@@ -229,7 +283,8 @@ impl Messaging<'_> {
         settling: &SettleAction,
     ) -> Result<Settled, ServiceError> {
         let settled = self.context.locate(queue, |catalog, queue| async move {
-            let receipts = open.iter().map(|(_, receipt)| *receipt);
+            let receipts = open.iter().map(|(_, it)| queue.partition_receipt(*it));
+            let queue = queue.partition_with(open[0].1.sequence);
             let mut settle = Settle::all(queue.id, receipts, settling.verb(catalog.version));
             settle.is_late = settling.is_late();
             settle.reason = settling.reason().cloned();

@@ -207,12 +207,37 @@ impl MessageStream {
     /// have ended.
     async fn forget_settled(&mut self) -> Result<(), ServiceError> {
         let context = self.messaging.part().context;
-        let leased = context.locate_as(&self.queue, Binding::Id(self.id), |_, queue| {
-            let query = Query::Leased {
-                queue: queue.id,
-                receipts: self.in_flight.clone(),
-            };
-            context.read(queue.group, query)
+        let in_flight = &self.in_flight;
+        let leased = context.locate_as(&self.queue, Binding::Id(self.id), |_, queue| async move {
+            let mut all = Vec::new();
+            for index in 0..queue.partition_count() {
+                let partition = queue.partition(index);
+                let receipts: Vec<_> = in_flight
+                    .iter()
+                    .map(|it| queue.partition_receipt(*it))
+                    .filter(|it| it.queue == partition.id)
+                    .collect();
+                if receipts.is_empty() {
+                    continue;
+                }
+                match context
+                    .read::<Vec<Receipt>>(
+                        partition.group,
+                        Query::Leased {
+                            queue: partition.id,
+                            receipts,
+                        },
+                    )
+                    .await?
+                {
+                    Ok(leased) => all.extend(leased.into_iter().map(|it| Receipt {
+                        queue: queue.id,
+                        ..it
+                    })),
+                    Err(refusal) => return Ok(Err(refusal)),
+                }
+            }
+            Ok(Ok(all))
         });
         self.in_flight = leased.await?;
         Ok(())

@@ -320,6 +320,15 @@ pub(crate) fn checked(
     let taken = match to {
         Destination::Queue(name) => {
             let config = &lookup::queue(catalog, name.as_str())?.settings.config;
+            let rules = DeduplicationRules::of_queue(config);
+            if config.partitions_max() > 1
+                && Options::default().of(&incoming.event, rules).once.is_some()
+            {
+                return Err(Refusal::Partitioned(format!(
+                    "a transaction cannot deduplicate events in the partitioned queue {name}"
+                ))
+                .into());
+            }
             let fitting = incoming.fits(config.kind);
             fitting.and_then(|it| it.taken(config.event_bytes_max()))
         }
@@ -343,6 +352,7 @@ fn to_queue(catalog: &Catalog, queue: &Queue, taken: CheckedEvent, stamp: Stamp)
     let (config, event) = (&queue.settings.config, &taken.event);
     let known = DeduplicationRules::of_queue(config);
     let delivery = Delivery {
+        partition: None,
         queue: queue.id,
         payload: 0,
         delay_ms: None,

@@ -13,6 +13,7 @@ use millrace_model::catalog::Queue;
 use millrace_model::cursor::Obstacle;
 use millrace_model::finding::Finding;
 use millrace_model::query::{Peeked, States};
+use millrace_model::queue::QueueCounters;
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{Catalog, Name, Query, TopicId};
 
@@ -55,10 +56,18 @@ impl Observe<'_> {
         let catalog = self.context.log().catalog();
         let now = self.context.clock().now().0 / 1_000;
         let flow = Throughput::read(&*self.state.watch, Thing::Queue(queue.id), now);
-        let counters = self.context.read(queue.group, Query::Counters(queue.id));
-        let Ok(Ok(counters)) = counters.await else {
-            return vec![findings::no_leader(queue)];
-        };
+        let mut counters = QueueCounters::default();
+        for index in 0..queue.partition_count() {
+            let partition = queue.partition(index);
+            let Ok(Ok(own)) = self
+                .context
+                .read(partition.group, Query::Counters(partition.id))
+                .await
+            else {
+                return vec![findings::no_leader(partition)];
+            };
+            counters.add(&own);
+        }
         let sources = detach::sources(&catalog, &queue.name);
         let has_letters = !sources.is_empty();
         let (feeds, letters_of) = match reader {

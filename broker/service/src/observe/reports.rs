@@ -111,7 +111,7 @@ impl Aggregator {
         }
         self.write_groups(&reports, groups, watch);
         self.note_parked(&reports, catalog);
-        self.count(reports, at);
+        self.count(reports, catalog, at);
         if self.revision != Some(catalog.revision) {
             self.revision = Some(catalog.revision);
             self.forget(catalog);
@@ -209,7 +209,7 @@ impl Aggregator {
 
     /// Adds what the nodes have counted since they were heard last. What a node had counted before
     /// this one first heard of it is not known to be new.
-    fn count(&mut self, reports: Vec<(u64, Report)>, at: u64) {
+    fn count(&mut self, reports: Vec<(u64, Report)>, catalog: &Catalog, at: u64) {
         self.receivers.begin_round();
         let mut called = BTreeMap::<String, PluginFigures>::new();
         for (node, report) in reports {
@@ -217,7 +217,8 @@ impl Aggregator {
             let before = (known.started_at == report.started_at).then_some(known);
             for (id, now) in &report.receivers {
                 let before = before.and_then(|it| it.receivers.get(id));
-                self.receivers.add_report(*id, *now, before.copied(), at);
+                let id = catalog.whole_queue(*id).map_or(*id, |it| it.id);
+                self.receivers.add_report(id, *now, before.copied(), at);
             }
             for (id, now) in &report.counts.subscriptions {
                 let before = before.and_then(|it| it.counts.subscriptions.get(id));

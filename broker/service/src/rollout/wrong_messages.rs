@@ -15,7 +15,7 @@ use millrace_model::decision::Made;
 use millrace_model::delivered::{Difference, Message};
 use millrace_model::output::{self, Original, UNTOUCHED};
 use millrace_model::query::{EntryState, KeptEvent, Peeked, States};
-use millrace_model::{Event, Feature, GroupId, Name, QueueId, Timestamp, limit};
+use millrace_model::{Event, Feature, GroupId, Name, QueueId, Timestamp, limit, partition};
 
 use self::index::Indexes;
 use crate::limits::memory::{answer_bytes, cut};
@@ -160,6 +160,13 @@ impl Rollout<'_> {
         for wrong in &mut messages.all {
             by_queue.entry(wrong.message.queue).or_default().push(wrong);
         }
+        // Records name the whole queue, and searches name its partitions.
+        let partitions: Vec<_> = messages
+            .claimed
+            .iter()
+            .filter_map(|(id, at)| Some((catalog.queue(*id)?.partition_with(*at).id, *at)))
+            .collect();
+        messages.claimed.extend(partitions);
         for (id, wrong) in by_queue {
             let Some(queue) = catalog.queue(id) else {
                 continue;
@@ -170,12 +177,18 @@ impl Rollout<'_> {
                 wrong,
                 claimed: &mut messages.claimed,
             };
-            self.find_by_sequence(&mut own).await?;
-            let last_found = search.last_found.entry(id).or_default();
-            self.find_by_time(&mut own, last_found).await?;
-            if catalog.has(Feature::DeliveryRecord) {
-                self.find_requeued(catalog, &mut own, &mut search.indexes)
-                    .await?;
+            for index in 0..queue.partition_count() {
+                own.queue = queue.partition(index);
+                self.find_by_sequence(&mut own).await?;
+            }
+            for index in 0..queue.partition_count() {
+                own.queue = queue.partition(index);
+                let last_found = search.last_found.entry(own.queue.id).or_default();
+                self.find_by_time(&mut own, last_found).await?;
+                if catalog.has(Feature::DeliveryRecord) {
+                    self.find_requeued(catalog, &mut own, &mut search.indexes)
+                        .await?;
+                }
             }
         }
         Ok(())
@@ -183,7 +196,11 @@ impl Rollout<'_> {
 
     async fn find_by_sequence(self, own: &mut InQueue<'_>) -> Result<(), ServiceError> {
         let known = own.wrong.iter().map(|it| it.message.sequence);
-        let known = known.filter(|sequence| *sequence > 0).collect();
+        let known = known
+            .filter(|sequence| {
+                *sequence > 0 && partition::of_sequence(*sequence) == own.queue.partitioning.index
+            })
+            .collect();
         let states = self.entry_states(own.queue, known).await?;
         for wrong in &mut own.wrong {
             match states.get(&wrong.message.sequence) {
@@ -225,7 +242,9 @@ impl Rollout<'_> {
             after: Some(after),
             limit,
         };
-        self.messaging().entries(queue.name.as_str(), request).await
+        self.messaging()
+            .entries(queue.name.as_str(), queue.partitioning.index, request)
+            .await
     }
 
     /// Reads the first few of these entries, and removes them from the list. Returns the sequence

@@ -13,7 +13,7 @@ use millrace_model::ports::{
 };
 use millrace_model::{
     Answer, BoxFuture, Catalog, ClusterAdmin, Command, GroupId, Outcome, PayloadRef, Proposal,
-    Query, Refusal, ReplicatedLog, Unavailable,
+    Query, QueueId, Refusal, ReplicatedLog, Unavailable,
 };
 use prometheus_client::registry::Registry;
 use tokio::sync::OwnedSemaphorePermit;
@@ -97,6 +97,15 @@ impl ReplicatedLog for DryRunLog {
         _: Duration,
     ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
         refuse()
+    }
+
+    fn ready(
+        &self,
+        group: GroupId,
+        queue: QueueId,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<Result<bool, Refusal>, Unavailable>> {
+        self.real.log.ready(group, queue, wait)
     }
 
     fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {

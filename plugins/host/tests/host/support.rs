@@ -223,6 +223,7 @@ impl World {
     pub(crate) fn queue(&mut self, queue: &str) {
         let revision = self.next_revision();
         let queue = Queue {
+            partitioning: Default::default(),
             id: QueueId(u32::try_from(revision.0).unwrap()),
             group: GroupId::DATA,
             name: name(queue),

@@ -24,7 +24,7 @@ use crate::api::reply::Reply;
 
 impl Kind for QueueConfig {
     const NAME: &'static str = "Queue";
-    const OWN_FIELDS: &'static [&'static str] = &["fifo"];
+    const OWN_FIELDS: &'static [&'static str] = &["fifo", "partitioning"];
     const PLACED: bool = true;
     const GUARDED: bool = true;
 

@@ -19,7 +19,7 @@ use utoipa::openapi::{Ref, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
 use crate::api::catalog::usage::Counters;
-use crate::api::cluster::moving::MoveView;
+use crate::api::cluster::moving::{MoveView, PartitioningView};
 use crate::api::reply::Reply;
 
 /// A resource with its configuration.
@@ -49,6 +49,8 @@ pub(crate) struct View<'a, T: Clone> {
     /// Of queues and topics that move.
     #[serde(skip_serializing_if = "Option::is_none")]
     moving: Option<MoveView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partitioning: Option<PartitioningView>,
     /// Of schedules: when the next event is published.
     #[serde(skip_serializing_if = "Option::is_none")]
     next_at: Option<String>,
@@ -72,6 +74,7 @@ impl<'a, T: Kind> View<'a, T> {
             group: None,
             first_fields: None,
             moving: None,
+            partitioning: None,
             next_at: None,
             has_policy: false,
         }
@@ -134,6 +137,7 @@ impl<'a> View<'a, QueueConfig> {
         view.group = Some(queue.group.0);
         view.first_fields = Some(ShownQueueFields::of(&queue.settings.config));
         view.moving = moving;
+        view.partitioning = PartitioningView::of(queue);
         view.has_policy = queue.policy.is_some();
         view
     }
@@ -219,6 +223,9 @@ impl<T: Kind> PartialSchema for View<'_, T> {
             let moving = Ref::from_schema_name(MoveView::name());
             add("group", number(1).into(), false);
             add("moving", moving.into(), false);
+        }
+        if T::OWN_FIELDS.contains(&"partitioning") {
+            add("partitioning", PartitioningView::schema(), false);
         }
         Schema::Object(object).into()
     }

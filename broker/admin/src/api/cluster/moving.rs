@@ -18,6 +18,10 @@ pub(crate) struct MoveBody {
     /// The queue.
     #[schema(nullable = false)]
     queue: Option<Name>,
+    /// The partition of the queue, from 0. Default: 0.
+    #[schema(nullable = false, minimum = 0, maximum = 31)]
+    #[serde(default, deserialize_with = "millrace_model::whole::optional")]
+    partition: Option<u32>,
     /// The topic, instead of a queue.
     #[schema(nullable = false)]
     topic: Option<Name>,
@@ -66,6 +70,26 @@ pub(crate) struct MoveView {
     entries_left: Option<Option<u64>>,
 }
 
+/// The partitions of a queue that has several.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct PartitioningView {
+    /// The data group of each partition.
+    groups: Vec<u32>,
+    /// The count before a raise, while keys still pass through their old partitions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    raised_from: Option<u32>,
+}
+
+impl PartitioningView {
+    pub(crate) fn of(queue: &Queue) -> Option<Self> {
+        queue.is_partitioned().then(|| Self {
+            groups: queue.partitions().map(|it| it.group.0).collect(),
+            raised_from: queue.partitioning.raised_from,
+        })
+    }
+}
+
 impl MoveView {
     /// The move of a queue, if it moves.
     pub(crate) fn of(queue: &Queue) -> Option<Self> {
@@ -91,8 +115,8 @@ impl MoveView {
 pub(crate) async fn start(mut call: Call) -> Reply {
     let body: MoveBody = json::body(&mut call).await?;
     let resource = match (body.queue, body.topic) {
-        (Some(queue), None) => Movable::Queue(queue),
-        (None, Some(topic)) => Movable::Topic(topic),
+        (Some(queue), None) => Movable::partition(queue, body.partition.unwrap_or(0)),
+        (None, Some(topic)) if body.partition.is_none() => Movable::Topic(topic),
         (None, None) => {
             return Err(ServiceError::problem(
                 "/queue",

@@ -63,7 +63,7 @@ impl Correction<'_> {
         let mut freed: Vec<QueueId> = self.waiting().map(|(queue, _)| queue).collect();
         let mut missing = self.missing();
         missing.retain(|delivery| {
-            let place = freed.iter().position(|queue| *queue == delivery.queue);
+            let place = freed.iter().position(|queue| *queue == delivery.target());
             place.map(|at| freed.swap_remove(at)).is_none()
         });
         missing

@@ -102,6 +102,7 @@ impl Naive {
             let payload = places[carried.payload as usize];
             let at = carried.accepted_at.min(self.at);
             match &carried.to {
+                CarriedTo::DeadLetter { .. } => unreachable!("the model has no partitions"),
                 CarriedTo::Queue {
                     queue,
                     delay_ms,

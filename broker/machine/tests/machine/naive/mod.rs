@@ -114,6 +114,7 @@ impl Naive {
                 name,
                 config,
                 dead_letter,
+                ..
             } => {
                 let queue = self.queues.entry(*id).or_insert_with(|| Queue {
                     name: name.to_string(),

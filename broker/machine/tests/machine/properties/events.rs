@@ -74,6 +74,7 @@ impl Run {
                 payload: payloads.len() as u32 - 1 - before,
                 delay_ms: *delay_ms,
                 marks: self.marks(payloads.len() as u64),
+                partition: None,
             }
         };
         let deliveries = deliveries.iter().map(&mut delivery).collect();

@@ -33,6 +33,7 @@ fn catalog(own: PolicyConfig, of_team: PolicyConfig, of_queue: ResourcePolicyCon
     let mut catalog = Catalog::default();
     let (name, queue) = named("a", QueueConfig::default());
     let queue = Queue {
+        partitioning: Default::default(),
         id: QueueId(1),
         group: GroupId::DATA,
         name: name.clone(),

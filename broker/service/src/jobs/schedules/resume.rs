@@ -39,25 +39,32 @@ impl Jobs<'_> {
 
     /// False if the group cannot say: the event is then published again, under its key.
     async fn is_accepted(self, schedule: &Schedule, at: Timestamp) -> bool {
-        let place = {
+        let places: Vec<_> = {
             let catalog = self.context.log().catalog();
             match &schedule.settings.config.to {
-                Destination::Topic(name) => {
-                    let topic = catalog.topics.get(name).map(|route| &route.topic);
-                    topic.map(|topic| (topic.group, KeyScope::Topic(topic.id)))
-                }
-                Destination::Queue(name) => {
-                    let queue = catalog.queues.get(name);
-                    queue.map(|queue| (queue.group, KeyScope::Queue(queue.id)))
-                }
+                Destination::Topic(name) => catalog
+                    .topics
+                    .get(name)
+                    .map(|it| (it.topic.group, KeyScope::Topic(it.topic.id)))
+                    .into_iter()
+                    .collect(),
+                Destination::Queue(name) => catalog
+                    .queues
+                    .get(name)
+                    .iter()
+                    .flat_map(|it| it.partitions())
+                    .map(|it| (it.group, KeyScope::Queue(it.id)))
+                    .collect(),
             }
         };
-        let Some((group, scope)) = place else {
-            return false;
-        };
-        let results =
-            self.messaging()
-                .earlier_results(group, scope, key(&schedule.name, at), false);
-        matches!(results.await, Ok(Ok(Some(_))))
+        for (group, scope) in places {
+            let results =
+                self.messaging()
+                    .earlier_results(group, scope, key(&schedule.name, at), false);
+            if matches!(results.await, Ok(Ok(Some(_)))) {
+                return true;
+            }
+        }
+        false
     }
 }

@@ -27,11 +27,7 @@ impl Messaging<'_> {
         let (max, has_waited) = (reservation.count, reservation.has_waited);
         let left = until.saturating_duration_since(Instant::now());
         let receive = Receive { max, ..receive };
-        let messages = self
-            .context
-            .log()
-            .receive(queue.group, receive, left)
-            .await?;
+        let messages = self.receive_from(&queue, receive, left).await?;
         reservation.spend(messages.as_ref().map_or(0, Vec::len));
         Ok(messages.map_err(|refusal| match refusal {
             // The group reports the same to a receive that waited there.

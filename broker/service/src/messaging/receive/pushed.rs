@@ -5,6 +5,7 @@ use std::time::Duration;
 use millrace_model::Feature;
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Receive, ReceiveAfter};
+use millrace_model::partition;
 use millrace_model::ports::Message;
 use tokio::time::Instant;
 
@@ -96,9 +97,29 @@ impl Messaging<'_> {
         let until = Instant::now() + wait;
         let reservation = self.state.rates.reserve(queue, receive.max, until).await;
         let max = reservation.count;
-        let receive = Receive { max, ..receive };
-        let command = ReceiveAfter { after, receive };
-        let leases = self.context.commit_bare(queue.group, command).await?;
+        let mut leases = Ok(Vec::new());
+        for index in queue.partition_with(after).partitioning.index..queue.partition_count() {
+            let (partition, after) = (
+                queue.partition(index),
+                after.max(partition::first_sequence(index) - 1),
+            );
+            let receive = Receive {
+                queue: partition.id,
+                max,
+                ..receive
+            };
+            leases = match self
+                .context
+                .commit_bare(partition.group, ReceiveAfter { after, receive })
+                .await
+            {
+                Err(_) if index > 0 => continue,
+                leased => leased?,
+            };
+            if !leases.as_ref().is_ok_and(Vec::is_empty) {
+                break;
+            }
+        }
         Ok(leases.map(|leases| {
             reservation.spend(leases.len());
             self.leased(queue, without_events(leases))

@@ -15,6 +15,7 @@ fn name(text: &str) -> Name {
 
 fn queue(config: QueueConfig) -> Queue {
     Queue {
+        partitioning: Default::default(),
         id: QueueId::default(),
         group: GroupId::default(),
         name: name("mails"),

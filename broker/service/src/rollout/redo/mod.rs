@@ -241,6 +241,14 @@ impl Rollout<'_> {
         for stage in task.pipeline.iter_mut() {
             stage.name = stage.name.short(self.context.account());
         }
+        for (id, part) in std::mem::take(&mut task.found.queues) {
+            let whole = task
+                .found
+                .queue(catalog.whole_queue(id).map_or(id, |it| it.id));
+            whole.recalled += part.recalled;
+            whole.consumed += part.consumed;
+            whole.sent += part.sent;
+        }
         let queues = task.found.queues.iter().map(|(id, corrected)| {
             let queue = catalog.queue(*id);
             (queue.map(|queue| queue.name.clone()), *corrected)

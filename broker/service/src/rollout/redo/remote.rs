@@ -82,6 +82,7 @@ impl Rollout<'_> {
     /// Deletes a message if it still waits. Returns 1 if so, else 0.
     async fn recall(self, queue: &str, sequence: u64) -> Result<u64, ServiceError> {
         let purged = self.context.locate(queue, move |_, queue| async move {
+            let queue = queue.partition_with(sequence);
             let purge = Purge {
                 queue: queue.id,
                 sequence: Some(sequence),

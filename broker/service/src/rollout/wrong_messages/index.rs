@@ -48,7 +48,7 @@ impl Rollout<'_> {
         let config = &queue.settings.config;
         let dead = config.dead_letter.as_ref();
         let dead = dead.and_then(|rule| catalog.queues.get(&rule.queue));
-        if let Some(dead) = dead {
+        if let Some(dead) = dead.filter(|_| queue.partitioning.index == 0) {
             self.find_in(dead, own, indexes).await?;
         }
         if dead.is_some() || config.rewind_seconds > 0 {

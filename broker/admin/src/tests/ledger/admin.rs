@@ -1,0 +1,68 @@
+//! The membership and the reports of the node in memory.
+
+use super::MemoryLedger;
+use bytes::Bytes;
+use millrace_model::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as _};
+use millrace_model::layout::{ClusterPlan, LayoutChange};
+use millrace_model::plugin_log::{LogQuery, NodeLog};
+use millrace_model::ports::{ByNode, ChangeError, MemberChange, Pieces, Status};
+use millrace_model::report::Report;
+use millrace_model::score::{DeploymentId, Score};
+use millrace_model::{BoxFuture, ClusterAdmin, Fault, NodeReports, ReplicatedLog, Unavailable};
+use std::collections::BTreeMap;
+
+impl ClusterAdmin for MemoryLedger {
+    fn cluster_status(&self) -> BoxFuture<'_, Status> {
+        Box::pin(async { self.status() })
+    }
+
+    /// What is in memory only has nothing to send.
+    fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
+        struct Nothing;
+        impl Pieces for Nothing {
+            fn next(&mut self) -> BoxFuture<'_, Option<Result<Bytes, Fault>>> {
+                Box::pin(async { None })
+            }
+        }
+        Box::pin(async { Ok(Box::new(Nothing) as _) })
+    }
+
+    fn plan(&self, _: Option<LayoutChange>) -> BoxFuture<'_, Result<ClusterPlan, ChangeError>> {
+        Box::pin(async { Ok(ClusterPlan::default()) })
+    }
+
+    /// A node alone: it can add nobody, and hand over to nobody.
+    fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {
+        let answer = match change {
+            MemberChange::Add { node: 2, .. } => Ok(()),
+            MemberChange::Add { node, .. } => {
+                Err(ChangeError::Unreachable(format!("node {node} is away")))
+            }
+            MemberChange::Remove { node: 1 } => Err(ChangeError::Conflict("the only one".into())),
+            MemberChange::Remove { node } => Err(ChangeError::NotFound(node)),
+            MemberChange::Transfer { node: 1, .. } => Ok(()),
+            MemberChange::Transfer { .. } => Err(ChangeError::Unavailable("no leader".into())),
+        };
+        Box::pin(async { answer })
+    }
+}
+
+impl NodeReports for MemoryLedger {
+    /// No plugin runs here.
+    fn plugin_logs(&self, _: LogQuery) -> BoxFuture<'_, ByNode<NodeLog>> {
+        Box::pin(async { BTreeMap::from([(1, Some(NodeLog::default()))]) })
+    }
+
+    fn scores(&self, _: DeploymentId) -> BoxFuture<'_, ByNode<Score>> {
+        Box::pin(async { BTreeMap::from([(1, Some(Score::default()))]) })
+    }
+
+    fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>> {
+        let own = self.backtests.query(&wanted);
+        Box::pin(async { BTreeMap::from([(1, Some(own))]) })
+    }
+
+    fn reports(&self) -> BoxFuture<'_, ByNode<Report>> {
+        Box::pin(std::future::ready(BTreeMap::new()))
+    }
+}

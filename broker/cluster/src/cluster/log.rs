@@ -1,0 +1,115 @@
+//! The cluster as the replicated log of the service.
+
+use super::Cluster;
+use crate::{arrivals, relayed, request};
+use bytes::Bytes;
+use millrace_machine::Machine;
+use millrace_model::command::Receive;
+use millrace_model::ports::{CatalogCopy, Message, Relay, Status};
+use millrace_model::{
+    Answer, BoxFuture, Catalog, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId, Refusal,
+    ReplicatedLog, Revision, Tables, TopicId, Unavailable,
+};
+use std::sync::Arc;
+use std::time::Duration;
+
+impl ReplicatedLog for Cluster {
+    fn commit(
+        &self,
+        group: GroupId,
+        proposal: Proposal,
+    ) -> BoxFuture<'_, Result<Outcome, Unavailable>> {
+        request::commit(&self.node, group, proposal)
+    }
+
+    fn relayed(&self, home: GroupId, relay: Relay) -> BoxFuture<'_, Result<(), Unavailable>> {
+        Box::pin(relayed::wait(&self.node, home, relay))
+    }
+
+    fn receive(
+        &self,
+        group: GroupId,
+        receive: Receive,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
+        Box::pin(request::receive(&self.node, group, receive, wait))
+    }
+
+    fn ready(
+        &self,
+        group: GroupId,
+        queue: QueueId,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<Result<bool, Refusal>, Unavailable>> {
+        Box::pin(request::ready(&self.node, group, queue, wait))
+    }
+
+    fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
+        Box::pin(request::query(&self.node, group, query))
+    }
+
+    fn look(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
+        Box::pin(async move {
+            match self.node.group(group) {
+                // With balancing on, a follower may be empty or removed.
+                Ok(local) if local.is_leader() || !self.node.is_balanced() => {
+                    local.query(query).await
+                }
+                _ => self.query(group, query).await,
+            }
+        })
+    }
+
+    fn payloads(
+        &self,
+        group: GroupId,
+        places: Vec<PayloadRef>,
+    ) -> BoxFuture<'_, Result<Vec<Bytes>, Unavailable>> {
+        Box::pin(async move { request::payloads(&self.node, group, &places).await })
+    }
+
+    fn next_event(&self, group: GroupId, topic: TopicId, after: u64) -> BoxFuture<'_, ()> {
+        Box::pin(arrivals::next_event(&self.node, group, topic, after))
+    }
+
+    fn adopted(
+        &self,
+        group: GroupId,
+        revision: Revision,
+    ) -> BoxFuture<'_, Result<(), Unavailable>> {
+        Box::pin(request::adopted(&self.node, group, revision))
+    }
+
+    fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>> {
+        Box::pin(request::fresh(&self.node, self.node.meta_route()))
+    }
+
+    fn catalog(&self) -> Arc<Catalog> {
+        self.node.catalog()
+    }
+
+    fn copy_catalog(&self) -> Box<dyn CatalogCopy> {
+        Machine::<dyn Tables>::copy_catalog(self.node.catalog())
+    }
+
+    fn data_groups(&self) -> Vec<GroupId> {
+        self.node
+            .data_routes()
+            .iter()
+            .map(|group| group.id())
+            .collect()
+    }
+
+    fn status(&self) -> Status {
+        let groups = self.node.statuses();
+        Status {
+            node: self.membership.own.node,
+            reasons: self.node.reasons(&groups),
+            is_removed: self.membership.members.is_removed(),
+            storage_full: self.node.is_full(),
+            groups,
+            version: self.catalog().version,
+            nodes: Vec::new(),
+        }
+    }
+}

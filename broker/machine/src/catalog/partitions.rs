@@ -1,0 +1,163 @@
+//! The partitions of queues in the catalog.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::{Partitioning, Queue};
+use millrace_model::partition::Partition;
+use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, QueueKind, Refusal};
+
+use super::moving::settled;
+use super::{Changed, Changing};
+
+impl Changing<'_> {
+    /// Checks that a queue may have this configuration with at least `count` partitions.
+    pub(super) fn check_partitions(
+        &self,
+        name: &Name,
+        config: &QueueConfig,
+        before: Option<&Queue>,
+        count: u32,
+    ) -> Result<(), Refusal> {
+        let refuse = |reason: String| Err(Refusal::Partitioned(reason));
+        let target = self
+            .dead_letter_queue(config)
+            .filter(|it| it.settings.config.partitions_max() > 1);
+        let is_target =
+            config.partitions_max() > 1 && self.catalog.uses.sources_of(name).next().is_some();
+        if let Some(name) = target.map(|it| &it.name).or(is_target.then_some(name)) {
+            return refuse(format!(
+                "queue {name:?} cannot both have `partitions` and take dead letters"
+            ));
+        }
+        let Some(before) = before else { return Ok(()) };
+        let present = before.partition_count();
+        if config.partitions_max() < present {
+            return refuse(format!(
+                "queue {name:?} has {present} partitions, and `partitions` cannot be lowered"
+            ));
+        }
+        let is_growing = count > present || before.partitioning.raised_from.is_some();
+        if is_growing && config.kind == QueueKind::Fifo && config.rewind_seconds > 0 {
+            // A rewind would restore messages in the old partition of their key.
+            return refuse(format!(
+                "FIFO queue {name:?} cannot have `rewind_seconds` while its partitions are raised"
+            ));
+        }
+        if count > present {
+            before.partitions().try_for_each(settled)?;
+        }
+        Ok(())
+    }
+
+    /// The queue with at least `count` partitions, which all have its settings.
+    pub(super) fn partitioned(
+        &mut self,
+        mut queue: Queue,
+        count: u32,
+        among: &[GroupId],
+        is_new: bool,
+    ) -> Queue {
+        let present = queue.partition_count();
+        if count > present && !is_new {
+            queue.partitioning.raised_from.get_or_insert(present);
+        }
+        let mut others = std::mem::take(&mut queue.partitioning.others).into_vec();
+        let catalog = Arc::make_mut(self.catalog);
+        for index in present..count {
+            let siblings = |group| {
+                others
+                    .iter()
+                    .map(|it| it.group)
+                    .chain([queue.group])
+                    .filter(|it| *it == group)
+                    .count()
+            };
+            let emptiest = among
+                .iter()
+                .copied()
+                .min_by_key(|it| (siblings(*it), catalog.placement.load(*it)));
+            self.state.queue += 1;
+            let (id, group) = (QueueId(self.state.queue), emptiest.unwrap_or(queue.group));
+            catalog.placement.add_queue(id, group);
+            catalog
+                .placement
+                .partitions
+                .entry(queue.id)
+                .or_default()
+                .push(id);
+            catalog.queue_names.insert(id, queue.name.clone());
+            others.push(Arc::new(Queue {
+                id,
+                group,
+                left: Vec::new(),
+                policy: None,
+                partitioning: Partitioning {
+                    index,
+                    ..Partitioning::default()
+                },
+                ..queue.clone()
+            }));
+        }
+        for other in others.iter_mut().map(Arc::make_mut) {
+            other.settings = queue.settings.clone();
+            other.partitioning.raised_from = queue.partitioning.raised_from;
+        }
+        queue.partitioning.others = others.into();
+        queue
+    }
+
+    /// What the group of one partition must know of the whole queue.
+    pub(super) fn partition_of(&self, queue: &Queue, index: u32) -> Option<Box<Partition>> {
+        queue.is_partitioned().then(|| {
+            Box::new(Partition {
+                index,
+                all: queue
+                    .partitions()
+                    .map(|it| (it.id, it.delivered_to()))
+                    .collect(),
+                settled: queue
+                    .partitioning
+                    .raised_from
+                    .unwrap_or(queue.partition_count()),
+                dead_letter_group: self
+                    .dead_letter_queue(&queue.settings.config)
+                    .map(|it| it.delivered_to()),
+            })
+        })
+    }
+
+    pub(super) fn raise_partitions(
+        &mut self,
+        name: &Name,
+        count: u32,
+        among: &[GroupId],
+    ) -> Changed {
+        let queue = self.queue(name)?;
+        let count = count.min(queue.settings.config.partitions_max());
+        self.check_partitions(name, &queue.settings.config, Some(&queue), count)?;
+        if count > queue.partition_count() {
+            self.repartition(Queue::clone(&queue), count, among);
+        }
+        Ok(Outcome::Adopted(self.state.revision))
+    }
+
+    pub(super) fn end_raise(&mut self, id: QueueId, count: u32) -> Outcome {
+        let queue = self
+            .catalog
+            .whole_queue(id)
+            .filter(|it| it.partition_count() == count);
+        if let Some(mut queue) = queue.map(|it| Queue::clone(it))
+            && queue.partitioning.raised_from.take().is_some()
+        {
+            self.repartition(queue, count, &[]);
+        }
+        Outcome::Adopted(self.state.revision)
+    }
+
+    fn repartition(&mut self, queue: Queue, count: u32, among: &[GroupId]) {
+        self.revise();
+        let queue = self.partitioned(queue, count, among, false);
+        self.tell_queue(&queue);
+        self.replace(queue);
+    }
+}

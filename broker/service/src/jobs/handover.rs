@@ -1,0 +1,91 @@
+//! Ends the raise of a queue's partitions, once the old ones have nothing left of the keys that
+//! moved. Until then, events of those keys pass through their old partitions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use millrace_model::command::CatalogCommand;
+use millrace_model::partition::Handover;
+use millrace_model::{Command, GroupId, Proposal, Query, QueueId};
+use tokio::time::sleep;
+
+use super::Jobs;
+use crate::context::Context;
+use crate::context::leadership::Leadership;
+use crate::supervisor::{Stop, Supervisor};
+
+const RETRY: Duration = Duration::from_millis(500);
+const PAGE_REST: Duration = Duration::from_millis(20);
+
+impl Jobs<'_> {
+    /// Watches the raised queues, while this node leads the catalog.
+    pub fn run_handovers(self, supervisor: &Supervisor) {
+        let context = self.context.unscoped();
+        supervisor.spawn_each("handovers", Stop::Cancel, raised, move |ids, _| {
+            run(context.clone(), ids)
+        });
+    }
+}
+
+/// The ids of the partitions of each raised queue. Another raise restarts its task.
+fn raised(leadership: &Leadership) -> BTreeMap<(QueueId, u32), Vec<QueueId>> {
+    let catalog = &leadership.catalog;
+    let ids = catalog
+        .placement
+        .partitions
+        .keys()
+        .take_while(|_| leadership.leads_catalog());
+    ids.filter_map(|id| catalog.queue(*id))
+        .filter(|it| it.partitioning.raised_from.is_some())
+        .map(|it| {
+            (
+                (it.id, it.partition_count()),
+                it.partitions().map(|it| it.id).collect(),
+            )
+        })
+        .collect()
+}
+
+async fn run(context: Context, ids: Vec<QueueId>) {
+    let (queue, count) = (ids[0], ids.len() as u32);
+    // The last partition owns all its keys.
+    join_all(
+        ids[..ids.len() - 1]
+            .iter()
+            .map(|id| handed_over(&context, *id, count)),
+    )
+    .await;
+    let end = Proposal::bare(Command::Catalog(CatalogCommand::EndRaise { queue, count }));
+    while context
+        .log()
+        .commit(GroupId::CATALOG, end.clone())
+        .await
+        .is_err()
+    {
+        sleep(RETRY).await;
+    }
+}
+
+async fn handed_over(context: &Context, queue: QueueId, count: u32) {
+    let mut from = Handover::Entries(0);
+    loop {
+        let Some(group) = context.full_catalog().queue(queue).map(|it| it.group) else {
+            return;
+        };
+        match context
+            .read(group, Query::Handover { queue, count, from })
+            .await
+        {
+            // A group's clock can run 2 % slow.
+            Ok(Ok(Handover::EndsIn(ms))) => {
+                return sleep(Duration::from_millis(ms + ms / 32)).await;
+            }
+            Ok(Ok(next)) if next != from => {
+                from = next;
+                sleep(PAGE_REST).await;
+            }
+            _ => sleep(RETRY).await,
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Chooses among the partitions of a queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use millrace_model::catalog::Queue;
+use millrace_model::{Catalog, GroupId, Plan, QueueId, QueueKind};
+use tokio::time::Instant;
+
+use super::Messaging;
+
+/// How long a group that has failed a request is tried last.
+const AVOID: Duration = Duration::from_secs(5);
+
+/// The right to watch the partitions of a queue for this node.
+type Turn = tokio::sync::Mutex<()>;
+
+#[derive(Default)]
+pub(super) struct Partitions {
+    failed: Mutex<BTreeMap<GroupId, Instant>>,
+    turns: Mutex<BTreeMap<(QueueId, u32), Weak<Turn>>>,
+}
+
+impl Partitions {
+    pub(super) fn note_failure(&self, group: GroupId) {
+        self.failed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(group, Instant::now());
+    }
+
+    pub(super) fn turn(&self, queue: &Queue) -> Arc<Turn> {
+        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = (queue.id, queue.partition_count());
+        turns.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+            if !turns.contains_key(&key) {
+                turns.retain(|_, it| it.strong_count() > 0);
+            }
+            let turn = Arc::default();
+            turns.insert(key, Arc::downgrade(&turn));
+            turn
+        })
+    }
+}
+
+impl Messaging<'_> {
+    /// A random partition whose index is not in `tried`, if possible in a group that works.
+    pub(super) fn any_partition<'q>(
+        self,
+        queue: &'q Queue,
+        tried: &BTreeSet<u32>,
+    ) -> Option<&'q Queue> {
+        let count = queue.partition_count();
+        let first = self.context.entropy().number() as u32 % count;
+        let failed = self
+            .state
+            .partitions
+            .failed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let indexes = (first..count)
+            .chain(0..first)
+            .filter(|it| !tried.contains(it));
+        indexes
+            .map(|it| queue.partition(it))
+            .min_by_key(|it| failed.get(&it.group).is_some_and(|at| at.elapsed() < AVOID))
+    }
+
+    /// Names the partition of each delivery. Without a FIFO key, one in the group `home` is
+    /// preferred, which saves the outbox.
+    pub(super) fn assign_partitions(self, catalog: &Catalog, home: GroupId, plans: &mut [Plan]) {
+        // A queue may belong to another account.
+        let catalog = catalog.whole.as_ref().map_or(catalog, |it| &it.catalog);
+        let deliveries = plans.iter_mut().flat_map(|it| &mut it.deliveries);
+        for delivery in deliveries.filter(|it| catalog.placement.partitions.contains_key(&it.queue))
+        {
+            let Some(queue) = catalog.queue(delivery.queue) else {
+                continue;
+            };
+            let partition = if queue.settings.config.kind == QueueKind::Fifo {
+                Some(queue.partition_for(delivery.marks.lane.unwrap_or_default().0))
+            } else {
+                let remote = queue
+                    .partitions()
+                    .filter(|it| it.delivered_to() != home)
+                    .map(|it| it.partitioning.index);
+                self.any_partition(queue, &remote.collect())
+                    .or_else(|| self.any_partition(queue, &BTreeSet::new()))
+            };
+            delivery.partition = partition.map(|it| it.id);
+        }
+    }
+}
