@@ -138,10 +138,15 @@ async fn commit(node: &Node, group: GroupId, commands: Vec<Vec<u32>>, follows: B
 fn proposals(commands: Vec<Vec<u32>>, follows: Bytes) -> io::Result<Vec<Proposal>> {
     let counts: Vec<_> = commands.iter().map(Vec::len).collect();
     let mut parts = cut(follows, commands.into_iter().flatten())?.into_iter();
+    let mut padded = Vec::new();
     let proposal = |count: usize| {
         let command = parts.next().filter(|_| count > 0);
         let command = command.ok_or(io::ErrorKind::InvalidData)?;
-        let command = postcard::from_bytes(&command).map_err(io::Error::other)?;
+        // A command may omit an empty last field, which the log also reads as zero.
+        padded.clear();
+        padded.extend_from_slice(&command);
+        padded.push(0);
+        let command = postcard::from_bytes(&padded).map_err(io::Error::other)?;
         let payloads = parts.by_ref().take(count - 1).collect();
         Ok(Proposal { command, payloads })
     };
