@@ -44,7 +44,9 @@ pub use publish::{Deduplication, Delivery, EventOptions, Once, Park, Publish, Ro
 pub use redo::{Located, Redo, RedoDetails, StartRedo, StopRedo};
 pub use redrives::{Redrive, RedriveStep, StartRedrive, StopRedrive};
 pub use settle::{Receive, ReceiveAfter, Rewind, Settle, Settlement, Verb};
-pub use topic_move::{TakeTopic, TopicStage};
+pub use topic_move::TakeTopic;
+
+pub use crate::outcome::TopicStage;
 
 /// One command. Variants are only ever added at the end: their order is part of the log's format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ use crate::catalog::{
 };
 use crate::cursor::Cursor;
 use crate::encoding::json_text;
+use crate::id::SubscriptionId;
 use crate::id::{PayloadRef, Revision};
 use crate::letter::Letter;
 use crate::plugin::PluginVersion;
@@ -192,7 +193,7 @@ pub enum Outcome {
     /// How far a step of a redrive came.
     RedriveProgress(RedriveProgress),
     /// What the target of a topic's move needs next.
-    TopicTaken(crate::command::TopicStage),
+    TopicTaken(TopicStage),
 }
 
 /// What came of one step of a rewind.
@@ -354,4 +355,23 @@ pub struct Imported {
     pub refused: u32,
     /// Whether the item after `position` did not fit.
     pub is_full: bool,
+}
+
+/// What the target of a topic's move needs next. Variants are only ever added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TopicStage {
+    /// Time to delete what an earlier stay has left of the topic and these subscriptions.
+    Ask(Vec<SubscriptionId>),
+    /// The sequence, the cursors and the bounds of the parked lists. Publishes work after this.
+    Begin,
+    /// The idempotency keys after this one.
+    Keys(Option<[u8; 16]>),
+    /// Plugin state, redos and parked events, from this row key on.
+    Rows(Vec<u8>),
+    /// The retained events before this sequence, newest first.
+    Events(u64),
+    /// The source's word that its deliveries have arrived, so that cursors may continue.
+    Finish,
+    /// Nothing.
+    Done,
 }

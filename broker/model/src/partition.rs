@@ -4,8 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::EventOptions;
-use crate::id::{GroupId, QueueId};
+use crate::id::{DeduplicationKey, GroupId, QueueId};
 use crate::kind::{Marks, QueueKind};
 use crate::limit;
 use crate::time::Timestamp;
@@ -30,17 +29,11 @@ pub fn of_sequence(sequence: u64) -> u32 {
 
 /// The hash that selects an event's partition; `None` if any partition will do.
 #[must_use]
-pub fn routing_key(kind: QueueKind, marks: Marks, options: &EventOptions) -> Option<u64> {
+pub fn routing_key(kind: QueueKind, marks: Marks, once: Option<DeduplicationKey>) -> Option<u64> {
     if kind == QueueKind::Fifo {
         return Some(marks.lane.unwrap_or_default().0);
     }
-    options
-        .once?
-        .key
-        .key
-        .first_chunk()
-        .copied()
-        .map(u64::from_be_bytes)
+    once?.key.first_chunk().copied().map(u64::from_be_bytes)
 }
 
 /// Whether partition `index` takes a key from the earlier ones: true for one key in `index + 1`.

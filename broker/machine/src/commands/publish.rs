@@ -318,8 +318,11 @@ impl Machine<dyn Tables> {
     ) -> Result<EventResult, Fault> {
         let queue = self.queues.touch(id);
         let queue = queue.expect("a send to an unknown queue was refused");
-        if let Some(key) = partition::routing_key(queue.rules().kind, arrival.marks, options)
-            && let Some(next) = queue.passes_to(&self.tables, key)?
+        if let Some(key) = partition::routing_key(
+            queue.rules().kind,
+            arrival.marks,
+            options.once.map(|it| it.key),
+        ) && let Some(next) = queue.passes_to(&self.tables, key)?
         {
             return Ok(Err(Refusal::OtherPartition(next)));
         }

@@ -1,4 +1,4 @@
-//! The catalog changes that move a topic. `docs/internals/moves.md` describes the protocol.
+//! The catalog changes that move a topic. `docs/internals/topic-moves.md` has the protocol.
 
 mod gate;
 mod source;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use millrace_model::command::CatalogCommand;
 use millrace_model::partition::Handover;
+use millrace_model::ports::Relay;
 use millrace_model::{Command, GroupId, Proposal, Query, QueueId};
 use tokio::time::sleep;
 
@@ -56,6 +57,18 @@ async fn run(context: Context, ids: Vec<QueueId>) {
             .map(|id| handed_over(&context, *id, count)),
     )
     .await;
+    // Deliveries that were passed on must arrive before later ones take the direct route.
+    while let Some(raised) = context.full_catalog().queue(queue).cloned() {
+        let home = raised.group;
+        let relay = Relay::To {
+            direct: Vec::new(),
+            forwarded: vec![raised],
+        };
+        if context.log().relayed(home, relay).await.is_ok() {
+            break;
+        }
+        sleep(RETRY).await;
+    }
     let end = Proposal::bare(Command::Catalog(CatalogCommand::EndRaise { queue, count }));
     while context
         .log()

@@ -122,7 +122,7 @@ impl Messaging<'_> {
             .authorize_audited(principal, Action::Purge, Resource::Queue(queue))
             .await?;
         let mut total = 0;
-        for index in 0..self.context.queue(queue).await?.partition_count() {
+        for index in 0..self.partition_count(queue).await? {
             let purged = self.context.locate(queue, |_, queue| async move {
                 let queue = queue.partition(index);
                 let purge = Purge {

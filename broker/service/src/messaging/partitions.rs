@@ -9,9 +9,10 @@ use millrace_model::{Catalog, GroupId, Plan, QueueId, QueueKind};
 use tokio::time::Instant;
 
 use super::Messaging;
+use crate::ServiceError;
 
 /// How long a group that has failed a request is tried last.
-const AVOID: Duration = Duration::from_secs(5);
+const AVOID: Duration = Duration::from_secs(30);
 
 /// The right to watch the partitions of a queue for this node.
 type Turn = tokio::sync::Mutex<()>;
@@ -30,6 +31,18 @@ impl Partitions {
             .insert(group, Instant::now());
     }
 
+    pub(super) fn note_success(&self, group: GroupId) {
+        self.failed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&group);
+    }
+
+    pub(super) fn has_failed(&self, group: GroupId) -> bool {
+        let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        failed.get(&group).is_some_and(|at| at.elapsed() < AVOID)
+    }
+
     pub(super) fn turn(&self, queue: &Queue) -> Arc<Turn> {
         let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (queue.id, queue.partition_count());
@@ -45,6 +58,12 @@ impl Partitions {
 }
 
 impl Messaging<'_> {
+    /// The number of partitions, including a raise that this node has not heard of yet.
+    pub(super) async fn partition_count(self, queue: &str) -> Result<u32, ServiceError> {
+        self.context.fresh().await?;
+        Ok(self.context.queue(queue).await?.partition_count())
+    }
+
     /// A random partition whose index is not in `tried`, if possible in a group that works.
     pub(super) fn any_partition<'q>(
         self,
@@ -53,18 +72,12 @@ impl Messaging<'_> {
     ) -> Option<&'q Queue> {
         let count = queue.partition_count();
         let first = self.context.entropy().number() as u32 % count;
-        let failed = self
-            .state
-            .partitions
-            .failed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
         let indexes = (first..count)
             .chain(0..first)
             .filter(|it| !tried.contains(it));
         indexes
             .map(|it| queue.partition(it))
-            .min_by_key(|it| failed.get(&it.group).is_some_and(|at| at.elapsed() < AVOID))
+            .min_by_key(|it| self.state.partitions.has_failed(it.group))
     }
 
     /// Names the partition of each delivery. Without a FIFO key, one in the group `home` is

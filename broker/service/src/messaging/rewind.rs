@@ -35,12 +35,17 @@ impl Messaging<'_> {
         self.auth()
             .authorize_audited(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
-        let (since, from) = match to {
-            RewindTo::Time(since) => (since, 0),
-            RewindTo::Sequence(from) => (Timestamp(0), from),
+        let count = self.partition_count(queue).await?;
+        let (since, from, indexes) = match to {
+            RewindTo::Time(since) => (since, 0, 0..count),
+            // A sequence number says nothing about the other partitions.
+            RewindTo::Sequence(from) => {
+                let index = partition::of_sequence(from).min(count - 1);
+                (Timestamp(0), from, index..index + 1)
+            }
         };
-        let (count, mut rewound) = (self.context.queue(queue).await?.partition_count(), 0);
-        for index in partition::of_sequence(from).min(count - 1)..count {
+        let mut rewound = 0;
+        for index in indexes {
             let from = from.max(partition::first_sequence(index) - 1);
             rewound += self
                 .rewind_partition((queue, index), since, from, key)

@@ -34,10 +34,8 @@ pub(crate) struct MoveBody {
 /// The progress of a move. Repeat the request to poll it.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct MoveAnswer<'a> {
-    /// The queue.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    queue: Option<&'a Name>,
+    /// The queue. When a topic moves, this repeats `topic`.
+    queue: &'a Name,
     /// The topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -143,7 +141,7 @@ pub(crate) async fn start(mut call: Call) -> Reply {
         matches!(placed.resource, Movable::Topic(_)),
     );
     let answer = MoveAnswer {
-        queue: (!is_topic).then_some(name),
+        queue: name,
         topic: is_topic.then_some(name),
         group: placed.group.0,
         is_moving: placed.moving.is_some(),

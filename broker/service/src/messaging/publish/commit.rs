@@ -46,6 +46,11 @@ impl Publishing<'_> {
         } else {
             self.commit(permit).await?
         };
+        let is_duplicate = |it: &EventResult| it.result.as_ref().is_ok_and(|it| it.is_duplicate);
+        if !self.topic.left.is_empty() && results.iter().any(is_duplicate) {
+            // The first attempt's deliveries may still wait in a group that the topic has left.
+            Box::pin(self.messaging.context.await_repeated_publish(self.topic)).await?;
+        }
         if results.iter().any(|event| event.result.is_ok()) {
             return Ok(results);
         }

@@ -10,7 +10,7 @@ use millrace_model::catalog::Queue;
 use millrace_model::command::Receive;
 use millrace_model::ports::Message;
 use millrace_model::{BoxFuture, Refusal, Unavailable};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::messaging::Messaging;
 
@@ -18,6 +18,8 @@ use crate::messaging::Messaging;
 const RETRY: Duration = Duration::from_millis(250);
 /// How long the other partitions may respond before a moving one makes the receive start over.
 const HEAD_START: Duration = Duration::from_millis(50);
+/// How long a receive waits past its end for a partition that has failed recently.
+const FAILED_GRACE: Duration = Duration::from_millis(500);
 
 type Reply<T> = Result<Result<T, Refusal>, Unavailable>;
 
@@ -102,13 +104,22 @@ impl<'a> Messaging<'a> {
     async fn watch(self, partition: &Queue, until: Instant) -> Reply<Option<&Queue>> {
         loop {
             let left = until.saturating_duration_since(Instant::now());
-            match self
+            let ready = self
                 .context
                 .log()
-                .ready(partition.group, partition.id, left)
-                .await
-            {
-                Ok(Ok(is_ready)) => return Ok(Ok(is_ready.then_some(partition))),
+                .ready(partition.group, partition.id, left);
+            let ready = if self.state.partitions.has_failed(partition.group) {
+                timeout(left + FAILED_GRACE, ready)
+                    .await
+                    .unwrap_or(Err(Unavailable::NoQuorum))
+            } else {
+                ready.await
+            };
+            match ready {
+                Ok(Ok(is_ready)) => {
+                    self.state.partitions.note_success(partition.group);
+                    return Ok(Ok(is_ready.then_some(partition)));
+                }
                 Ok(Err(refusal)) => {
                     sleep(HEAD_START).await;
                     return Ok(Err(refusal));

@@ -121,7 +121,7 @@ impl Sending<'_> {
                 key.key = (u128::from_be_bytes(key.key) ^ position).to_be_bytes();
                 options.once = Some(Once { key, window_ms });
             }
-            let key = partition::routing_key(config.kind, marks, &options);
+            let key = partition::routing_key(config.kind, marks, options.once.map(|it| it.key));
             let first = key.map(|it| queue.partition_for(it)).or(any);
             Some(Item {
                 at,
