@@ -73,7 +73,8 @@ pub(crate) enum ClusterVerb {
     },
     /// Move a queue or topic to another data group without downtime
     ///
-    /// Queues that share a dead-letter queue move together.
+    /// Queues that share a dead-letter queue move together. With balancing on, so do the resources
+    /// that transactions and queue limits tie to it.
     Move(moving::MoveArgs),
 }
 

@@ -10,14 +10,10 @@ use millrace_model::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::board::Board;
 use millrace_model::layout::{ClusterPlan, LayoutChange};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
-use millrace_model::ports::{
-    ByNode, CatalogCopy, ChangeError, MemberChange, NodeFormats, Pieces, Status,
-};
+use millrace_model::ports::{ByNode, ChangeError, MemberChange, NodeFormats, Pieces, Status};
 use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
-use millrace_model::{
-    BoxFuture, ClusterAdmin, Fault, NodeReports, ReplicatedLog, Tables, Unavailable,
-};
+use millrace_model::{BoxFuture, ClusterAdmin, Fault, NodeReports, ReplicatedLog, Unavailable};
 use millrace_transport::Listener;
 use prometheus_client::registry::Registry;
 use tokio::task::JoinSet;
@@ -162,7 +158,6 @@ impl Cluster {
         tasks.spawn(hosting::run(Arc::clone(node), Arc::clone(&self.replicas)));
         tasks.spawn(leaders::run(Arc::clone(node)));
         tasks.spawn(mirror::run(Arc::clone(node)));
-        tasks.spawn(Arc::clone(&self.controller).run());
         tasks.spawn(Arc::clone(&self.exports).run_expiry());
         tasks.spawn(balance::run(Arc::clone(node)));
         let own = Arc::clone(node);
@@ -170,6 +165,7 @@ impl Cluster {
             own.data_routes().to_vec()
         }));
         let is_new = self.membership.own.cluster_now().is_none();
+        tasks.spawn(Arc::clone(&self.controller).run(is_new));
         tasks.spawn(version::run(Arc::clone(node), is_new));
         tasks.spawn(removed::run(Arc::clone(node)));
     }

@@ -3,11 +3,14 @@
 //! It surveys the nodes, lets the pure `policy` choose a step, and commits it as a new layout.
 //! The groups' leaders (`reconcile`) and the nodes (`hosting`) then carry it out.
 
+mod automatic;
 mod edit;
+mod inventory;
 mod leader_spread;
 mod observer;
 mod policy;
 mod report;
+mod spread;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -43,6 +46,7 @@ pub(crate) struct Controller {
     node: Arc<Node>,
     /// Locked from a survey until the commit that rests on it, so changes happen one at a time.
     observer: Mutex<Observer>,
+    inventory: Mutex<inventory::Inventory>,
 }
 
 impl Controller {
@@ -50,6 +54,7 @@ impl Controller {
         Self {
             node: Arc::clone(node),
             observer: Mutex::default(),
+            inventory: Mutex::default(),
         }
     }
 
@@ -107,7 +112,7 @@ impl Controller {
         let (mut layout, state) = self.observe(&mut observer).await?;
         let edited = match control {
             Control::Plan(None) => {
-                return Ok(PlacementReply::Plan(Ok(report::plan(&layout, state))));
+                return Ok(PlacementReply::Plan(Ok(self.report(&layout, state).await)));
             }
             Control::Plan(Some(change)) => edit::change(&mut layout, &state, change),
             Control::Evict(node) => edit::evict(&mut layout, &state, node),
@@ -120,14 +125,47 @@ impl Controller {
         if let Err(error) = edited {
             return Ok(PlacementReply::Plan(Err(error)));
         }
-        let plan = report::plan(&layout, observer.state(&self.node, &layout));
+        observer.size_groups(&mut layout);
+        let plan = self
+            .report(&layout, observer.state(&self.node, &layout))
+            .await;
         self.commit(layout).await?;
         Ok(PlacementReply::Plan(Ok(plan)))
     }
 
+    async fn report(&self, layout: &Layout, state: State) -> ClusterPlan {
+        let mut inventory = self.inventory.lock().await;
+        let next = spread::next_step(&state, inventory.resources(&self.node, &state).await);
+        let mut plan = report::plan(layout, state);
+        plan.steps.extend(next.map(|(step, _)| step));
+        plan.moves = report::moves(&self.node.catalog());
+        plan
+    }
+
+    /// Moves topics and queues, or adds partitions.
+    async fn spread(&self, state: &State) -> Result<Option<PlacementStep>, Unavailable> {
+        let mut inventory = self.inventory.lock().await;
+        let Some((step, command)) =
+            spread::next_step(state, inventory.resources(&self.node, state).await)
+        else {
+            return Ok(None);
+        };
+        let outcome = self
+            .node
+            .meta()
+            .propose(Proposal::bare(Command::Catalog(command.clone())))
+            .await?;
+        let is_refused = matches!(outcome, Outcome::Refused(_));
+        if is_refused {
+            tracing::warn!(?outcome, reason = step.reason, "placement step refused");
+        }
+        inventory.note(command, is_refused);
+        Ok((!is_refused).then_some(step))
+    }
+
     /// Takes steps whenever this node leads group 0. Never ends.
-    pub(crate) async fn run(self: Arc<Self>) {
-        self.node.balanced().await;
+    pub(crate) async fn run(self: Arc<Self>, is_new: bool) {
+        self.await_balancing(is_new).await;
         loop {
             let mut is_busy = false;
             if self.node.meta().is_leader() {
@@ -161,7 +199,10 @@ impl Controller {
         layout
             .forming
             .take_if(|it| state.groups[&it.group].leader.is_some());
-        let step = policy::next_step(&state);
+        let step = match policy::next_step(&state) {
+            None => self.spread(&state).await.map_err(unavailable)?,
+            step => step,
+        };
         if let Some(step) = &step {
             self.start(step, &mut layout, &observer).await?;
             edit::record(&mut layout, step.clone(), self.node.meta().now());

@@ -39,6 +39,9 @@ pub struct ClusterOptions {
     /// How many data groups the cluster is created with; 1 when none is given, and at most
     /// [`millrace_model::limit::DATA_GROUPS_MAX`]. The layout can add more.
     pub data_groups: Option<u32>,
+    /// How many groups this node has the cores to lead. Unless this is 0 or `data_groups` is set, a
+    /// new cluster balances itself, and has as many groups as its nodes can lead.
+    pub groups_led: u32,
     /// Bytes of log bodies after which the tables are made durable and the log is purged up to
     /// there, 128 MiB. That much log stays on the disk in addition to the live data.
     pub snapshot_bytes: u64,
@@ -88,6 +91,7 @@ impl ClusterOptions {
             peer_listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 7441)),
             encryption: Encryption::default(),
             data_groups: None,
+            groups_led: 0,
             snapshot_bytes: 128 << 20,
             format_version_max: FormatVersion::MAX,
             version_steady: Duration::from_secs(3),

@@ -10,7 +10,9 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use millrace_model::catalog::{Moving, TopicRoute};
 use millrace_model::command::{CatalogCommand, TakeTopic, TopicStage};
-use millrace_model::{Command, Fault, Outcome, PayloadRef, Proposal, Revision, Unavailable};
+use millrace_model::{
+    Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Revision, Unavailable,
+};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
@@ -103,7 +105,7 @@ impl Mover {
         while stage != TopicStage::Done {
             if stage == TopicStage::Finish && route.followers().next().is_some() {
                 // Otherwise a cursor's next deliveries could overtake its last ones.
-                let targets: Vec<_> = self.home.view().outboxes.borrow().keys().copied().collect();
+                let targets = self.destinations(route, moving);
                 relayed::flush_as_leader(&self.node, moving.from, &targets).await?;
             }
             let _turn = match stage {
@@ -121,6 +123,20 @@ impl Mover {
         }
         self.advance(moving, CatalogCommand::EndMove { revision })
             .await
+    }
+
+    /// The other groups to which the topic may have sent deliveries.
+    fn destinations(&self, route: &TopicRoute, moving: Moving) -> Vec<GroupId> {
+        let (catalog, mut groups) = (self.node.catalog(), BTreeSet::new());
+        for queue in catalog
+            .reachable(&route.topic.name)
+            .into_iter()
+            .flat_map(|it| it.partitions())
+        {
+            groups.extend([queue.delivered_to(), queue.target()]);
+            groups.extend(&queue.left);
+        }
+        groups.into_iter().filter(|it| *it != moving.from).collect()
     }
 
     /// Commits a part in the target, and returns the next stage.

@@ -5,6 +5,7 @@ mod movable;
 mod placement;
 mod queue;
 mod sizes;
+mod ties;
 mod uses;
 
 pub use movable::Movable;

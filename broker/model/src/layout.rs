@@ -13,7 +13,8 @@ use utoipa::ToSchema;
 use crate::{GroupId, Timestamp};
 
 pub use plan::{
-    ClusterPlan, Disk, NodeHealth, PlacementStep, PlannedGroup, PlannedNode, StepAction,
+    ClusterPlan, Disk, NodeHealth, PlacementStep, PlannedGroup, PlannedNode, ResourceMove,
+    StepAction,
 };
 
 /// The part of the catalog that describes nodes and replicas. It changes without a revision.
@@ -23,7 +24,10 @@ pub struct Layout {
     pub version: u64,
     /// The highest node number that was used or reserved.
     pub last_node: u64,
-    /// `None` until an operator turns balancing on: every node then holds every group.
+    /// Whether the number of groups follows the nodes and their cores. Balancing then turns itself
+    /// on as soon as there is a second node, or a use for a second group.
+    pub is_automatic: bool,
+    /// `None` until balancing is on: every node then holds every group.
     pub balancing: Option<Balancing>,
     /// The members of the cluster.
     pub nodes: BTreeMap<u64, NodeEntry>,
@@ -68,7 +72,7 @@ pub struct Balancing {
 pub struct BalancingUpdate {
     /// See [`Balancing::replicas`].
     pub replicas: Option<u32>,
-    /// See [`Balancing::groups`].
+    /// See [`Balancing::groups`]; 0 lets the controller choose.
     pub groups: Option<u32>,
     /// See [`Balancing::dead_after_seconds`].
     pub dead_after_seconds: Option<u32>,

@@ -122,7 +122,7 @@ pub struct QueueConfig {
     #[schema(minimum = 1, maximum = 32)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub partitions: Option<u32>,
-    /// Lets the controller add partitions to a busy queue, up to this number. Default: it adds none.
+    /// Lets the controller add partitions to a busy queue, up to this number. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 32)]
     #[serde(deserialize_with = "crate::whole::optional")]

@@ -12,6 +12,8 @@ use tempfile::TempDir;
 use crate::binary::millrace;
 use crate::client::Client;
 
+const GROUPS: &str = "MILLRACE_GROUPS";
+
 /// Longest start, replay of the log included, before a test gives up.
 const START_SECONDS_MAX: u64 = 180;
 
@@ -159,7 +161,12 @@ impl Broker {
         words.push(self.data.clone().into());
         words.extend(self.flags.iter().map(OsString::from));
         let mut command = Command::new(&words[0]);
+        // The default depends on the cores of the machine. A test selects it with an empty value.
+        command.env(GROUPS, "1");
         command.args(&words[1..]).envs(&self.environment);
+        if self.environment.get(GROUPS).is_some_and(String::is_empty) {
+            command.env_remove(GROUPS);
+        }
         command.stdin(Stdio::null());
         command
     }

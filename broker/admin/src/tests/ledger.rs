@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_machine::{Departure, Machine, MemoryTables};
-use millrace_model::backtest::LocalBacktests as _;
 use millrace_model::board::Thing;
 use millrace_model::catalog::Moving;
 use millrace_model::command::{CatalogCommand, Delivered, Receive};

@@ -24,10 +24,7 @@ pub(crate) struct BalanceArgs {
     /// Replicas of each data group: 1, 3 or 5 [initially: 3]
     #[arg(long, value_name = "N")]
     replicas: Option<u32>,
-    /// Raise the number of data groups, up to 32
-    ///
-    /// New topics and queues go to the emptiest group. A transaction can only reach topics in the
-    /// group of its queue.
+    /// Raise the number of data groups, up to 32; 0 follows the nodes' cores [initially: 0]
     #[arg(long, value_name = "N")]
     groups: Option<u32>,
     /// Silence after which a node's replicas are rebuilt elsewhere, 10 to 604800 [initially: 900]
@@ -58,6 +55,8 @@ struct Plan {
     balancing: Option<Balancing>,
     nodes: Vec<PlannedNode>,
     groups: Vec<PlannedGroup>,
+    #[serde(default)]
+    moves: Vec<Value>,
     steps: Vec<PlacementStep>,
     warnings: Vec<String>,
     history: Vec<PastStep>,
@@ -265,6 +264,14 @@ fn print(out: Output, response: &Value) -> Result<()> {
             "Moves in progress:",
             &moving,
             &["group", "from", "to"],
+            response,
+        )?;
+    }
+    if !plan.moves.is_empty() {
+        out.headed_rows(
+            "Moving between groups:",
+            &plan.moves,
+            &["resource", "from", "to"],
             response,
         )?;
     }

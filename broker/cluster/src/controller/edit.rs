@@ -35,7 +35,8 @@ fn set_draining(layout: &mut Layout, node: u64, is_draining: bool) -> Result<(),
 
 fn balance(layout: &mut Layout, state: &State, update: BalancingUpdate) -> Result<(), ChangeError> {
     let count = state.data_groups().count();
-    if update.groups.is_some_and(|it| (it as usize) < count) {
+    let fixed = update.groups.filter(|it| *it > 0);
+    if fixed.is_some_and(|it| (it as usize) < count) {
         return conflict(format!(
             "the cluster has {count} data groups, and groups cannot be removed"
         ));
@@ -50,10 +51,13 @@ fn balance(layout: &mut Layout, state: &State, update: BalancingUpdate) -> Resul
             layout.replicas.insert(*id, group.voters.clone());
         }
     }
+    if update.groups.is_some() || layout.balancing.is_none() {
+        layout.is_automatic = fixed.is_none();
+    }
     let old = state.settings;
     layout.balancing = Some(Balancing {
         replicas: update.replicas.unwrap_or(old.replicas),
-        groups: update.groups.unwrap_or(old.groups),
+        groups: fixed.unwrap_or(old.groups),
         dead_after_seconds: update.dead_after_seconds.unwrap_or(old.dead_after_seconds),
         paused: update.paused.unwrap_or(old.paused),
     });

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use millrace_model::board::Thing;
 use millrace_model::layout::{Balancing, Layout, NodeEntry, NodeHealth, PlannedNode, StepAction};
 use millrace_model::metric::{Figures as _, QueueFigures};
-use millrace_model::{Fault, GroupId};
+use millrace_model::{Fault, GroupId, limit};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::Instant;
 
@@ -132,6 +132,7 @@ impl Observer {
             }
         }
         self.update_entries(layout);
+        self.size_groups(layout);
         Ok(())
     }
 
@@ -153,11 +154,33 @@ impl Observer {
         }
     }
 
+    /// Raises an automatic number of groups to what the nodes can lead.
+    pub(super) fn size_groups(&self, layout: &mut Layout) {
+        let groups = self.capacity(layout);
+        if let Some(balancing) = &mut layout.balancing
+            && layout.is_automatic
+        {
+            balancing.groups = balancing.groups.max(groups);
+        }
+    }
+
+    fn capacity(&self, layout: &Layout) -> u32 {
+        let staying = self
+            .nodes
+            .iter()
+            .filter(|(number, it)| it.silent_since.is_none() && !layout.nodes[number].draining);
+        staying
+            .filter_map(|(_, it)| it.last.as_ref())
+            .map(|it| it.groups_led)
+            .sum::<u32>()
+            .min(limit::DATA_GROUPS_MAX)
+    }
+
     pub(super) fn state(&self, node: &Node, layout: &Layout) -> State {
         let open = node.data_routes().len() as u32;
         let settings = layout.balancing.unwrap_or(Balancing {
             replicas: DEFAULT_REPLICAS,
-            groups: open,
+            groups: open.max(self.capacity(layout)),
             dead_after_seconds: DEFAULT_DEAD_AFTER_SECONDS,
             paused: false,
         });
@@ -267,6 +290,7 @@ pub(crate) async fn survey(node: &Node) -> NodeSurvey {
     }
     NodeSurvey {
         zone: node.options().zone.clone(),
+        groups_led: node.options().groups_led,
         disk: node.log().disk().unwrap_or_default(),
         led,
     }

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use millrace_model::Catalog;
 use millrace_model::GroupId;
-use millrace_model::layout::{ClusterPlan, Layout, NodeHealth, PlannedGroup};
+use millrace_model::catalog::Movable;
+use millrace_model::layout::{ClusterPlan, Layout, NodeHealth, PlannedGroup, ResourceMove};
 
 use super::policy;
 use super::state::{GroupState, State};
 
 /// Most steps that a plan lists.
 const STEPS_MAX: usize = 200;
+const MOVES_LISTED_MAX: usize = 100;
 
 pub(super) fn plan(layout: &Layout, mut state: State) -> ClusterPlan {
     let group = |(id, it): (&GroupId, &GroupState)| PlannedGroup {
@@ -39,6 +42,29 @@ pub(super) fn plan(layout: &Layout, mut state: State) -> ClusterPlan {
         plan.steps.push(step);
     }
     plan
+}
+
+pub(super) fn moves(catalog: &Catalog) -> Vec<ResourceMove> {
+    let topics = catalog
+        .placement
+        .topic_moves()
+        .values()
+        .cloned()
+        .map(Movable::Topic);
+    let queues = catalog
+        .placement
+        .queue_moves()
+        .filter_map(|id| catalog.queue(id))
+        .map(|it| Movable::partition(it.name.clone(), it.partitioning.index));
+    let moves = topics.chain(queues).filter_map(|resource| {
+        let moving = resource.place(catalog).ok()?.1?;
+        Some(ResourceMove {
+            resource: resource.to_string(),
+            from: moving.from.0,
+            to: moving.to.0,
+        })
+    });
+    moves.take(MOVES_LISTED_MAX).collect()
 }
 
 /// The problems that remain in a state without steps.

@@ -1,5 +1,7 @@
 //! The policy alone, on generated clusters.
 
+mod spread;
+
 use std::collections::BTreeSet;
 
 use millrace_model::GroupId;

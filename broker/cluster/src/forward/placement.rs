@@ -85,6 +85,8 @@ pub(crate) struct NodeSurvey {
     pub(crate) zone: Option<String>,
     pub(crate) disk: Disk,
     pub(crate) led: BTreeMap<GroupId, GroupSurvey>,
+    /// See [`crate::ClusterOptions::groups_led`].
+    pub(crate) groups_led: u32,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

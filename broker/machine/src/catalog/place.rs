@@ -15,6 +15,14 @@ const SEPARATORS: [char; 3] = ['-', '.', '_'];
 /// The group of `among` for a new topic or queue.
 pub(super) fn place(catalog: &Catalog, name: &Name, among: &[GroupId]) -> Option<GroupId> {
     let family = namesake(catalog, name).or_else(|| follower(catalog, name));
+    if catalog.layout.balancing.is_some() && !among.is_empty() {
+        // Nothing shows yet what it must stay with. The controller moves it once it has load.
+        let transactions = catalog
+            .transaction_queues(name)
+            .next()
+            .map(|it| it.target());
+        return transactions.or(family).or(Some(GroupId::DATA));
+    }
     let least = among
         .iter()
         .copied()

@@ -101,6 +101,11 @@ impl Placement {
         self.moves.range(own).map(|((_, id), _)| *id)
     }
 
+    /// The queues and partitions that move.
+    pub fn queue_moves(&self) -> impl Iterator<Item = QueueId> {
+        self.moves.keys().map(|(_, id)| *id)
+    }
+
     /// Queues that are to move and do not leave yet.
     pub fn bound(&self) -> impl Iterator<Item = (QueueId, Moving)> {
         let moves = self.moves.iter().map(|((_, id), moving)| (*id, *moving));

@@ -21,6 +21,19 @@ pub struct ClusterPlan {
     pub warnings: Vec<String>,
     /// Recent steps with their start times, oldest first.
     pub history: Vec<(Timestamp, PlacementStep)>,
+    /// The first topics and queues that are moving between groups.
+    pub moves: Vec<ResourceMove>,
+}
+
+/// A topic, queue or partition on its way to another group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ResourceMove {
+    /// Its kind and name, such as `topic orders`.
+    pub resource: String,
+    /// The source group.
+    pub from: u32,
+    /// The target group.
+    pub to: u32,
 }
 
 /// A node as the controller sees it.
@@ -116,4 +129,8 @@ pub enum StepAction {
     CreateGroup,
     /// Removes a drained node from the cluster.
     RemoveNode,
+    /// Moves topics and queues into the group.
+    MoveResources,
+    /// Gives a busy queue of the group more partitions.
+    AddPartitions,
 }

@@ -292,10 +292,11 @@ pub(crate) struct ServeArgs {
     #[arg(long, switch(), setting(), help_heading = CLUSTER)]
     pub(crate) allow_plaintext_peers: Option<bool>,
 
-    /// Number of data groups in a new cluster, 1 to 32 [default: 1]
+    /// Fixed number of data groups in a new cluster, 1 to 32 [default: one per two cores]
     ///
-    /// Use the same number on all initial members; one group per two cores of a node works best. It
-    /// is used only at the first start; `millrace cluster balance --groups N` adds more.
+    /// Without it, balancing is on and groups are added as nodes join. With it, every node holds
+    /// every group until `millrace cluster balance`. It is used only at the first start, and must
+    /// be the same on all initial members.
     #[arg(long, value_name = "N", setting(), help_heading = CLUSTER)]
     pub(crate) groups: Option<u32>,
 

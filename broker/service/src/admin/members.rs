@@ -131,7 +131,7 @@ fn check_balancing(update: &BalancingUpdate) -> Result<(), ServiceError> {
         ));
     }
     let ranges = [
-        ("/groups", update.groups, 1..=limit::DATA_GROUPS_MAX),
+        ("/groups", update.groups, 0..=limit::DATA_GROUPS_MAX),
         (
             "/dead_after_seconds",
             update.dead_after_seconds,

@@ -14,6 +14,7 @@ pub(crate) mod queues;
 pub(crate) mod resource;
 pub(crate) mod schedules;
 pub(crate) mod subscriptions;
+mod ties;
 pub(crate) mod topics;
 pub(crate) mod usage;
 mod users;

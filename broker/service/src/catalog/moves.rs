@@ -1,23 +1,18 @@
 //! Moves topics and queues to other data groups.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use millrace_model::catalog::{Movable, Moving, Queue};
 use millrace_model::command::CatalogCommand;
 use millrace_model::queue::QueueCounters;
-use millrace_model::{Catalog, Feature, GroupId, Name, Proposal, Query};
-use tokio::time::Instant;
+use millrace_model::{Catalog, Feature, GroupId, Name, Query};
 
 use super::pipeline::check_feature;
+use super::ties::with_ties;
 use crate::auth::access::{Action, Resource};
-use crate::base::backoff::wait;
 use crate::base::lookup;
 use crate::messaging::transactions::transaction_queue;
 use crate::{CatalogApi, Principal, Put, ServiceError};
-
-/// How long the request that begins to move a queue of transactions waits for its arrival.
-const ARRIVAL_MAX: Duration = Duration::from_secs(20);
 
 /// Where a resource is, or how its move stands.
 #[derive(Debug)]
@@ -71,6 +66,11 @@ impl CatalogApi<'_> {
         resource: &Movable,
         to: GroupId,
     ) -> Result<(), ServiceError> {
+        if catalog.layout.balancing.is_some() {
+            return self
+                .commit_move(principal, with_ties(catalog, resource)?, to)
+                .await;
+        }
         if let Movable::Queue(name) = resource {
             return match transaction_queue(catalog, lookup::queue(catalog, name.as_str())?) {
                 Some(open) => self.move_with(principal, name, to, open).await,
@@ -90,21 +90,6 @@ impl CatalogApi<'_> {
         }
         self.commit_move(principal, vec![resource.clone()], to)
             .await
-    }
-
-    pub(super) async fn commit_move(
-        self,
-        principal: Principal,
-        resources: Vec<Movable>,
-        to: GroupId,
-    ) -> Result<(), ServiceError> {
-        let command = self
-            .auth()
-            .by(principal, CatalogCommand::Move { resources, to });
-        Ok(self
-            .context
-            .commit_any(GroupId::CATALOG, Proposal::bare(command), |_| Some(()))
-            .await??)
     }
 
     async fn move_status(
@@ -160,7 +145,7 @@ impl CatalogApi<'_> {
         self.begin_move(principal, name, to).await?;
         // A prepare may have come between the check and the move. It shows once all entries have
         // arrived, and later prepares see the move. A longer move goes on without this check.
-        if self.has_arrived(name).await
+        if self.await_together(&[Movable::Queue(name.clone())]).await
             && let Err(error) = self.messaging().check_may_leave(transactions, from).await
             && error.code() == "groups_differ"
         {
@@ -168,23 +153,6 @@ impl CatalogApi<'_> {
             return Err(error);
         }
         Ok(())
-    }
-
-    /// Waits for the end of a move, up to [`ARRIVAL_MAX`].
-    async fn has_arrived(self, name: &Name) -> bool {
-        let until = Instant::now() + ARRIVAL_MAX;
-        let mut attempt = 0;
-        while Instant::now() < until {
-            if let Ok(catalog) = self.context.fresh().await {
-                let queue = catalog.queues.get(name);
-                if queue.is_none_or(|queue| queue.moving.is_none()) {
-                    return true;
-                }
-            }
-            attempt += 1;
-            wait(attempt).await;
-        }
-        false
     }
 
     /// Whether queues can move here, and to that group.

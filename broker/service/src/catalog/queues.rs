@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::try_join_all;
-use millrace_model::catalog::Queue;
+use millrace_model::catalog::{Movable, Queue};
 use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::query::{Peeked, States};
 use millrace_model::queue::QueueCounters;
@@ -105,7 +105,24 @@ impl NamedResource for Queue {
             name,
         } = change;
         api.authorize_queue_effects(principal, catalog, name, config)
-            .await
+            .await?;
+        let target = |config: &QueueConfig| config.dead_letter.as_ref().map(|it| it.queue.clone());
+        let before = catalog
+            .queues
+            .get(name)
+            .and_then(|it| target(&it.settings.config));
+        if target(config) != before {
+            api.bring_together([name, target(config).as_ref().unwrap_or(name)])
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn take_effect(change: Change<'_>) {
+        change
+            .api
+            .await_ties(Movable::Queue(change.name.clone()))
+            .await;
     }
 }
 

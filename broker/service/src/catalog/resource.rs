@@ -90,6 +90,11 @@ pub trait NamedResource: Stored {
         ready(())
     }
 
+    /// Waits for what a stored change needs to take effect.
+    fn take_effect(_change: Change<'_>) -> impl Future<Output = ()> + Send {
+        ready(())
+    }
+
     /// Refuses to put or delete a resource of this name.
     ///
     /// # Errors
@@ -214,6 +219,7 @@ impl CatalogApi<'_> {
         if R::GRANTS_RIGHTS && (!is_new || thing.create_revokes()) {
             auth.await_lease_expiry().await;
         }
+        R::take_effect(change).await;
         let thing = thing.shown();
         Ok(Put { thing, is_new })
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_model::catalog::Subscription;
+use millrace_model::catalog::{Movable, Subscription};
 use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::deployment::{Cause, Deployment, Permissions};
 use millrace_model::filter::FilterConfig;
@@ -182,6 +182,7 @@ impl CatalogApi<'_> {
         let ends = present.filter(|it| it.settings.config.canary != config.canary);
         let ends = ends.and_then(|it| Deployment::on_trial(it.id, &it.deployments));
         let score = self.score(ends).await;
+        let changed = Movable::Topic(topic.clone());
         let command = CatalogCommand::PutSubscription {
             topic,
             name,
@@ -192,7 +193,9 @@ impl CatalogApi<'_> {
             },
             expect,
         };
-        self.auth().put(principal, command).await
+        let put = self.auth().put(principal, command).await?;
+        self.await_ties(changed).await;
+        Ok(put)
     }
 
     /// Deletes a subscription with its parked events.

@@ -10,8 +10,7 @@ use std::sync::Arc;
 use millrace_model::catalog::{Queue, Topic};
 use millrace_model::command::{Delivery, Elsewhere, RedriveStep};
 use millrace_model::ports::Relay;
-use millrace_model::subscription::DestinationRef;
-use millrace_model::{Catalog, Command, GroupId, Name, QueueId, QueueKind};
+use millrace_model::{Catalog, Command, GroupId, QueueId, QueueKind};
 
 use crate::{Context, ServiceError};
 
@@ -73,7 +72,7 @@ impl Context {
         for home in topic.left.iter().copied().chain([topic.group]) {
             let relay = {
                 let catalog = self.full_catalog();
-                let queues = reachable(&catalog, &topic.name.full(self.account()));
+                let queues = catalog.reachable(&topic.name.full(self.account()));
                 let has_stayed = |queue: &Queue| {
                     queue.moving.is_none() && queue.left.is_empty() && !queue.is_partitioned()
                 };
@@ -121,23 +120,4 @@ fn relay<'t>(home: GroupId, queues: impl Iterator<Item = (&'t Arc<Queue>, bool)>
         }
     }
     (direct.len() + forwarded.len() > 0).then_some(Relay::To { direct, forwarded })
-}
-
-/// The queues that the subscriptions of a topic lead to, also through other topics.
-pub(crate) fn reachable<'t>(catalog: &'t Catalog, topic: &Name) -> Vec<&'t Arc<Queue>> {
-    let (mut queues, mut seen) = (Vec::new(), BTreeSet::new());
-    let mut next: Vec<_> = catalog.topics.get(topic).into_iter().collect();
-    while let Some(route) = next.pop() {
-        let subscriptions = route.subscriptions.values();
-        for (_, to) in subscriptions.flat_map(|it| it.settings.config.to.iter()) {
-            match to {
-                DestinationRef::Queue(name) => queues.extend(catalog.queues.get(name)),
-                DestinationRef::Topic(name) if seen.insert(name) => {
-                    next.extend(catalog.topics.get(name));
-                }
-                DestinationRef::Topic(_) => {}
-            }
-        }
-    }
-    queues
 }

@@ -49,7 +49,10 @@ impl Jobs<'_> {
         self.auth()
             .audit(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
-        self.context.fresh().await?;
+        let catalog = self.context.fresh().await?;
+        if let Some((from, to)) = catalog.queues.get(queue).zip(order.to.as_ref()) {
+            self.catalog().bring_together([&from.name, to]).await?;
+        }
         let started = self.context.locate(queue, |catalog, queue| async move {
             let to = order.to.as_ref();
             let to = to.map(|name| lookup::queue(&catalog, name.as_str()));

@@ -4,6 +4,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_model::layout::{
     Balancing, BalancingUpdate, LayoutChange, PlacementStep, PlannedGroup, PlannedNode,
+    ResourceMove,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -20,6 +21,8 @@ pub(crate) struct ClusterPlan {
     nodes: Vec<PlannedNode>,
     /// All groups, starting with group 0.
     groups: Vec<PlannedGroup>,
+    /// Up to 100 topics and queues that are moving between groups.
+    moves: Vec<ResourceMove>,
     /// The steps that follow the moves in progress.
     steps: Vec<PlacementStep>,
     /// Problems that no step can fix.
@@ -45,8 +48,9 @@ pub(crate) struct BalancingBody {
     #[schema(minimum = 1, maximum = 5)]
     #[serde(default, deserialize_with = "millrace_model::whole::optional")]
     replicas: Option<u32>,
-    /// The number of data groups. It can only be raised.
-    #[schema(minimum = 1, maximum = 32)]
+    /// The number of data groups. It can only be raised. Initially 0, which lets the controller
+    /// choose one for every two cores.
+    #[schema(minimum = 0, maximum = 32)]
     #[serde(default, deserialize_with = "millrace_model::whole::optional")]
     groups: Option<u32>,
     /// How long a node may be silent before its replicas are rebuilt elsewhere. Initially 900.
@@ -91,6 +95,7 @@ async fn respond(call: &Call, change: Option<LayoutChange>) -> Reply {
         balancing: plan.balancing,
         nodes: plan.nodes,
         groups: plan.groups,
+        moves: plan.moves,
         steps: plan.steps,
         warnings: plan.warnings,
         history: history.collect(),

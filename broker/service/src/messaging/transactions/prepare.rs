@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Catalog, Queue, TopicRoute};
+use millrace_model::catalog::{Catalog, Queue, Topic, TopicRoute};
 use millrace_model::queue::Overflow;
 use millrace_model::subscription::Destination;
 use millrace_model::topic::SchemaMode;
@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 
 use super::{KIND, TransactionData, TransactionEvent, checked, groups_differ};
 use crate::base::lookup;
-use crate::context::fifo_order::reachable;
+
 use crate::messaging::event::outlives;
 use crate::{IdempotencyKey, Incoming, Messaging, Options, Principal, ServiceError};
 
@@ -128,7 +128,7 @@ impl Messaging<'_> {
         }
         let may_be_late = delay_ms.is_some_and(|delay_ms| {
             let whole = self.context.full_catalog();
-            let queues = reachable(&whole, &name.full(self.context.account()));
+            let queues = whole.reachable(&name.full(self.context.account()));
             queues.iter().any(|queue| queue.drops_before(delay_ms))
         });
         if may_be_late {
@@ -187,19 +187,23 @@ impl Messaging<'_> {
 
 /// Refuses topics outside the group in which the queue is, or will be after its move.
 fn check_groups(topics: &[Arc<TopicRoute>], home: &Queue) -> Result<(), ServiceError> {
+    let target = |it: &Topic| it.moving.map_or(it.group, |moving| moving.to);
     let mut topics = topics.iter().map(|route| &route.topic);
     let Some(first) = topics.next() else {
         return Ok(());
     };
-    if let Some(other) = topics.find(|topic| topic.group != first.group) {
+    if let Some(other) = topics.find(|topic| target(topic) != target(first)) {
         let detail = format!(
             "topic {} is in group {}, and topic {} in group {}: all topics of a transaction must \
              be in one group (see `millrace cluster move --topic`)",
-            first.name, first.group, other.name, other.group
+            first.name,
+            target(first),
+            other.name,
+            target(other)
         );
         return Err(ServiceError::problem("", "groups_differ", detail));
     }
-    if first.group != home.target() {
+    if target(first) != home.target() {
         return Err(groups_differ(first, home, home.target()));
     }
     Ok(())

@@ -1,0 +1,166 @@
+//! Chooses which topics and queues change their group: a pure function, like the replica policy.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use millrace_model::catalog::Movable;
+use millrace_model::command::CatalogCommand;
+use millrace_model::layout::{NodeHealth, PlacementStep, StepAction};
+use millrace_model::{GroupId, Name, limit};
+
+use super::state::{State, reserve, step};
+
+/// A group keeps all its resources below this load, in bytes a second.
+pub(super) const BUSY: u64 = 1 << 20;
+/// So many stored bytes weigh as much as one byte a second.
+pub(super) const STORED_PER_LOAD: u64 = 1 << 10;
+/// A queue gets more partitions when one of them has this load.
+const PARTITION_BUSY: u64 = 4 * BUSY;
+/// Most bytes that one step copies for the sake of balance.
+const STEP_BYTES_MAX: u64 = 4 << 30;
+
+/// Resources that move together.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Bundle {
+    pub(super) members: Vec<Movable>,
+    pub(super) group: GroupId,
+    pub(super) bytes: u64,
+    pub(super) bytes_per_second: u64,
+    /// Whether a move would suspend a promise, stall consumers, or undo a recent move.
+    pub(super) is_pinned: bool,
+}
+
+/// A queue that may get more partitions.
+#[derive(Clone, Debug)]
+pub(super) struct Growable {
+    pub(super) name: Name,
+    pub(super) group: GroupId,
+    pub(super) partitions: u32,
+    pub(super) most: u32,
+    /// What is sent to its busiest partition.
+    pub(super) bytes_per_second: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Resources {
+    /// Resources that are apart from those they are tied to, with the group of the latter.
+    pub(super) strays: Vec<Bundle>,
+    /// Empty while no group is busy, or something moves.
+    pub(super) bundles: Vec<Bundle>,
+    pub(super) growable: Vec<Growable>,
+}
+
+type Step = (PlacementStep, CatalogCommand);
+
+pub(super) fn next_step(state: &State, resources: &Resources) -> Option<Step> {
+    if state.is_isolated() {
+        return None;
+    }
+    // Requests depend on this, so a pause does not stop it.
+    if let Some(strays) = resources
+        .strays
+        .iter()
+        .find(|it| has_space(state, it.group, it.bytes))
+    {
+        return Some(move_to(
+            strays.group,
+            strays.members.clone(),
+            "transactions or queue limits require one group",
+        ));
+    }
+    let is_calm = !state.settings.paused
+        && !state.is_forming
+        && state.groups.values().all(|it| {
+            it.is_settled()
+                && it
+                    .nodes
+                    .iter()
+                    .all(|it| state.health(*it) == NodeHealth::Up)
+        });
+    if !is_calm {
+        return None;
+    }
+    add_partitions(state, &resources.growable).or_else(|| even_out(state, &resources.bundles))
+}
+
+fn has_space(state: &State, group: GroupId, bytes: u64) -> bool {
+    state.groups.get(&group).is_some_and(|group| {
+        let mut nodes = group.nodes.iter().filter_map(|it| state.nodes.get(it));
+        group.leader.is_some()
+            && nodes.all(|it| state.free(it) >= bytes + reserve(it.disk).min(bytes * 16))
+    })
+}
+
+fn move_to(to: GroupId, resources: Vec<Movable>, why: &str) -> Step {
+    let reason = match resources.len() - 1 {
+        0 => format!("{}: {why}", resources[0]),
+        more => format!("{} and {more} more: {why}", resources[0]),
+    };
+    (
+        step(StepAction::MoveResources, to, (&[], &[]), reason),
+        CatalogCommand::Move { resources, to },
+    )
+}
+
+fn add_partitions(state: &State, queues: &[Growable]) -> Option<Step> {
+    let among: Vec<_> = state.data_groups().map(|(id, _)| id).collect();
+    let count = |it: &Growable| (it.partitions * 2).min(it.most).min(among.len() as u32);
+    let queue = queues
+        .iter()
+        .find(|it| it.bytes_per_second >= PARTITION_BUSY && count(it) > it.partitions)?;
+    let (name, count) = (queue.name.clone(), count(queue));
+    let reason = format!("queue {name} is busy, and gets {count} partitions");
+    Some((
+        step(StepAction::AddPartitions, queue.group, (&[], &[]), reason),
+        CatalogCommand::RaisePartitions { name, count, among },
+    ))
+}
+
+/// Moves bundles from a busy group to the lightest one. Each leaves the target below four fifths of
+/// what the source had, which lowers the sum of the squared loads.
+fn even_out(state: &State, bundles: &[Bundle]) -> Option<Step> {
+    // If every node has every group, moving stored bytes relieves no disk.
+    let bytes_count = state.nodes.len() > state.settings.replicas as usize;
+    let load =
+        |it: &Bundle| it.bytes_per_second + u64::from(bytes_count) * it.bytes / STORED_PER_LOAD;
+    let mut loads: BTreeMap<_, _> = state.data_groups().map(|(id, _)| (id, 0)).collect();
+    for bundle in bundles {
+        *loads.entry(bundle.group).or_default() += load(bundle);
+    }
+    let mut groups: Vec<_> = loads.into_iter().collect();
+    groups.sort_by_key(|(_, load)| *load);
+    let &(to, lightest) = groups.iter().find(|(id, _)| has_space(state, *id, BUSY))?;
+    groups
+        .iter()
+        .rev()
+        .filter(|(_, load)| *load >= BUSY)
+        .find_map(|&(from, heaviest)| {
+            let helps = |it: &Bundle, moved: u64| {
+                (lightest + moved + load(it)) * 5 < (heaviest - moved) * 4
+            };
+            let mut movable: Vec<_> = bundles
+                .iter()
+                .filter(|it| it.group == from && !it.is_pinned && load(it) > 0 && helps(it, 0))
+                .collect();
+            movable.sort_by_key(|it| Reverse(load(it)));
+            if movable.iter().map(|it| load(it)).sum::<u64>() * 10 < heaviest {
+                return None;
+            }
+            let (mut members, mut moved, mut bytes) = (Vec::new(), 0, 0);
+            for bundle in movable {
+                let fits = members.len() + bundle.members.len() <= limit::MOVE_QUEUES_MAX
+                    && bytes + bundle.bytes <= STEP_BYTES_MAX;
+                if fits && helps(bundle, moved) && has_space(state, to, bytes + bundle.bytes) {
+                    members.extend_from_slice(&bundle.members);
+                    (moved, bytes) = (moved + load(bundle), bytes + bundle.bytes);
+                }
+            }
+            (moved > 0).then(|| {
+                move_to(
+                    to,
+                    members,
+                    &format!("group {from} carries more than group {to}"),
+                )
+            })
+        })
+}
