@@ -48,6 +48,7 @@ fn grow_and_shrink(mut trial: Trial) {
     );
     trial.cluster.wait_until_placed(1);
     run(&trial.cluster, 1, &["move", "crash-a", "2"]);
+    run(&trial.cluster, 1, &["move", "--topic", "crash", "3"]);
     for node in 4..=6 {
         trial.cluster.join(node, node - 1);
     }
@@ -111,7 +112,7 @@ fn a_dead_node_is_replaced_and_a_second_loss_is_survived() {
     run(
         &trial.cluster,
         1,
-        &["balance", "--dead-after-seconds", "10"],
+        &["balance", "--groups", "1", "--dead-after-seconds", "10"],
     );
     let plan = trial.cluster.wait_until_placed(1);
     let holders: Vec<_> = (1..=5).filter(|it| replicas(&plan, *it) == 1).collect();

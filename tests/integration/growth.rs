@@ -1,11 +1,20 @@
 //! Joining, balancing and draining, and features of a cluster in which no node has all the data.
 
+mod automatic;
+mod partitions;
+mod raises;
+mod topics;
+
 use std::process::Command;
+use std::time::Duration;
 
 use millrace_tests::{Broker, Certificates, Client, Cluster, Setting, millrace};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::scene::{eventually, receive_with, settle};
+
+const PATIENCE: Duration = Duration::from_secs(120);
 const BALANCING: &str = "/v1/cluster/balancing";
 const QUEUES: [&str; 3] = ["red", "green", "blue"];
 
@@ -29,8 +38,8 @@ fn run(cluster: &Cluster, node: u64, args: &[&str]) -> String {
 
 fn publish(client: &Client) {
     let id = fastrand::u64(..).to_string();
-    let event =
-        json!({"specversion": "1.0", "id": id, "source": "/", "type": "t", "partitionkey": "k"});
+    let event = json!({"specversion": "1.0", "id": id, "source": "/", "type": "t",
+        "partitionkey": "k"});
     let headers = [("content-type", "application/cloudevents+json")];
     client
         .send(
@@ -40,6 +49,106 @@ fn publish(client: &Client) {
             event.to_string().as_bytes(),
         )
         .expect(200);
+}
+
+/// A node with three data groups.
+fn three_groups() -> Broker {
+    let mut broker = Broker::idle(&[
+        "--listen",
+        "127.0.0.1:0",
+        "--groups",
+        "3",
+        "--push-allow",
+        "127.0.0.0/8",
+    ]);
+    broker.restart();
+    broker
+}
+
+fn get(client: &Client, path: &str) -> Value {
+    client.get(&format!("/v1/{path}")).with(200).json()
+}
+
+fn relocate(client: &Client, request: &Value) {
+    eventually("the move", PATIENCE, || {
+        let response = client.post("/v1/cluster/move", request);
+        assert!(
+            response.status < 300 || response.status > 500,
+            "{}",
+            response.text()
+        );
+        response.status == 200
+    });
+}
+
+/// An event with one of 16 keys.
+fn numbered(number: u64) -> Value {
+    json!({"specversion": "1.0", "id": number.to_string(), "source": "/", "type": "t",
+        "partitionkey": (number % 16).to_string(), "data": number})
+}
+
+/// Posts a batch to `queues/NAME` or `topics/NAME`, and returns the result of each event.
+fn post_all(
+    client: &Client,
+    to: &str,
+    key: Option<&str>,
+    events: impl IntoIterator<Item = Value>,
+) -> Value {
+    let mut headers = vec![("content-type", "application/cloudevents-batch+json")];
+    headers.extend(key.map(|key| ("idempotency-key", key)));
+    let body = Value::from_iter(events).to_string();
+    client
+        .send(
+            "POST",
+            &format!("/v1/{to}/messages"),
+            &headers,
+            body.as_bytes(),
+        )
+        .with(200)
+        .json()["messages"]
+        .take()
+}
+
+/// Receives and acks `count` messages, and checks that no other is left.
+fn consume(client: &Client, queue: &str, count: usize) -> Vec<Value> {
+    let mut all = Vec::new();
+    while all.len() < count {
+        let messages = receive_with(client, queue, &json!({"max": 1000, "wait_seconds": 20}));
+        assert!(!messages.is_empty(), "{} of {count}", all.len());
+        assert_eq!(
+            settle(client, queue, "ack", &messages, json!({})).json()["acked"],
+            messages.len()
+        );
+        all.extend(messages);
+    }
+    assert_eq!((all.len(), ready(client, queue)), (count, json!(0)));
+    all
+}
+
+fn numbers(messages: &[Value]) -> Vec<u64> {
+    messages
+        .iter()
+        .map(|it| it["event"]["data"].as_u64().unwrap())
+        .collect()
+}
+
+/// Checks that these are the numbers from 0 on, each once and in the order of its key.
+fn assert_in_key_order(mut numbers: Vec<u64>) {
+    let mut expected = Vec::from_iter(0..numbers.len() as u64);
+    expected.sort_by_key(|it| it % 16);
+    numbers.sort_by_key(|it| it % 16);
+    assert_eq!(numbers, expected);
+}
+
+/// Stops the broker, and audits its data.
+fn audit(broker: &mut Broker) {
+    assert!(broker.stop().success());
+    let output = Command::new(millrace())
+        .arg("check")
+        .arg(broker.data())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 fn ready(client: &Client, queue: &str) -> Value {
@@ -119,6 +228,14 @@ fn impossible_changes_are_refused_with_their_reasons() {
         .client()
         .post(BALANCING, &json!({}))
         .refused(409, "upgrade_first");
+    let client = broker.client();
+    client.put("/v1/topics/t", &json!({})).expect(201);
+    client
+        .put("/v1/queues/q", &json!({"partitions": 2}))
+        .refused(409, "upgrade_first");
+    client
+        .post("/v1/cluster/move", &json!({"topic": "t", "group": 2}))
+        .refused(409, "upgrade_first");
     broker.kill();
     broker.set("MILLRACE_FORMAT_VERSION_MAX", "2");
     broker.restart();
@@ -138,7 +255,7 @@ fn impossible_changes_are_refused_with_their_reasons() {
     conflict(BALANCING, json!({"groups": 1}), "cannot be removed");
     conflict("/v1/cluster/members/1/drain", json!({}), "balancing is off");
     assert!(client.get("/v1/cluster/plan").with(200).json()["balancing"].is_null());
-    client.post(BALANCING, &json!({})).expect(200);
+    client.post(BALANCING, &json!({"groups": 2})).expect(200);
     conflict("/v1/cluster/members/1/drain", json!({}), "add a node first");
     client
         .delete("/v1/cluster/members/1")

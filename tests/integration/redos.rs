@@ -92,6 +92,40 @@ fn wrong_messages_are_taken_back_and_missing_ones_sent_once() {
 }
 
 #[test]
+fn a_redo_finds_messages_in_partitions_after_its_topic_has_moved() {
+    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--groups", "3"]);
+    broker.restart();
+    let client = broker.client();
+    orders(&client);
+    client
+        .put("/v1/queues/eu", &json!({"partitions": 3}))
+        .expect(200);
+    for group in [2, 3, 1] {
+        eventually("the move", Duration::from_secs(60), || {
+            client
+                .post(
+                    "/v1/cluster/move",
+                    &json!({"topic": "orders", "group": group}),
+                )
+                .status
+                == 200
+        });
+        let headers = [("content-type", "application/cloudevents-batch+json")];
+        client
+            .send(
+                "POST",
+                "/v1/topics/orders/messages",
+                &headers,
+                french(2).as_bytes(),
+            )
+            .expect(200);
+    }
+    assert_eq!(corrected(&redo(&client, &[], false), "eu"), [9, 0, 0]);
+    assert_eq!(counter(&client, "eu", "ready"), 0);
+    assert_eq!(redo(&client, &[], false)["changed"], 0);
+}
+
+#[test]
 fn a_redo_goes_on_after_a_crash_and_does_nothing_twice() {
     const EVENTS: u64 = 3_000;
     let mut broker = Broker::start();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use millrace_tests::{Broker, millrace};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, eventually, queue, queue_with, receive, send};
+use crate::scene::{counter, drain, eventually, queue, queue_with, receive, send, settle};
 
 /// A client that reads a stream.
 struct Reader(BufReader<TcpStream>);
@@ -172,4 +172,22 @@ fn a_command_follows_a_queue() {
     command.kill().expect("it ran");
     command.wait().expect("it ends");
     assert_eq!(drain(&client, "q"), Vec::<Value>::new());
+}
+
+#[test]
+fn a_stream_counts_its_messages_over_all_partitions() {
+    let broker = Broker::start();
+    let client = broker.client();
+    client
+        .put("/v1/queues/q", &json!({"partitions": 3, "max_entries": 6}))
+        .expect(201);
+    for number in 0..6 {
+        send(&client, "q", &json!(number));
+    }
+    let mut stream = Reader::open(&broker, "max_in_flight=1&visibility_seconds=600");
+    for left in (0..6).rev() {
+        let (_, message) = (0..100).find_map(|_| stream.next()).expect("a message");
+        assert_eq!(counter(&client, "q", "ready"), left);
+        settle(&client, "q", "ack", &[message], json!({})).expect(200);
+    }
 }

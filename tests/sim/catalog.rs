@@ -55,9 +55,16 @@ impl Client {
     }
 
     fn put_queue(&self, queue: &str, visibility_seconds: u32) -> CatalogCommand {
+        let mut config = places::config(queue, visibility_seconds);
+        config.partitions = self
+            .cluster
+            .catalog()
+            .queues
+            .get(queue)
+            .and_then(|it| it.settings.config.partitions);
         CatalogCommand::PutQueue {
             name: name(queue),
-            config: places::config(queue, visibility_seconds),
+            config,
             group: places::group(queue, self.scene.groups),
             among: Vec::new(),
             expect: Expect::Any,

@@ -178,7 +178,7 @@ impl Client {
                 }
             }
             Err(
-                ServiceError::Refused(Refusal::StalePlan(_))
+                ServiceError::Refused(Refusal::StalePlan(_) | Refusal::TopicMoving)
                 | ServiceError::Unavailable(
                     Unavailable::NoQuorum
                     | Unavailable::NotReady(_)

@@ -61,6 +61,8 @@ mod schedules;
 #[cfg(simulation)]
 mod service;
 #[cfg(simulation)]
+mod spread;
+#[cfg(simulation)]
 mod transactor;
 #[cfg(simulation)]
 mod watch;

@@ -46,7 +46,7 @@ impl Client {
         self.look_on(queue, moving).await;
     }
 
-    fn any_group(&self) -> GroupId {
+    pub(crate) fn any_group(&self) -> GroupId {
         let groups = self.cluster.data_groups();
         groups[usize::try_from(below(groups.len() as u64)).unwrap()]
     }
@@ -110,7 +110,7 @@ impl Client {
     }
 
     /// Says that a move is over although its queues have not come.
-    async fn end_at_once(&self, moving: Moving) {
+    pub(crate) async fn end_at_once(&self, moving: Moving) {
         let revision = moving.revision;
         for command in [
             CatalogCommand::Leave { revision },

@@ -49,7 +49,10 @@ impl Client {
                 self.scene
                     .tell(format!("node {node}: {left} are parked no more"));
             }
-            Err(ServiceError::Refused(Refusal::StalePlan(_)) | ServiceError::Unavailable(_)) => {}
+            Err(
+                ServiceError::Refused(Refusal::StalePlan(_) | Refusal::TopicMoving)
+                | ServiceError::Unavailable(_),
+            ) => {}
             Err(other) => self
                 .scene
                 .report_wrong(format!("a redrive of parked events got {other:?}")),

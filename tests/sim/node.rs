@@ -120,6 +120,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         tokio::task::spawn_local(client().change_followers()),
         tokio::task::spawn_local(client().correct_events()),
         tokio::task::spawn_local(client().operate()),
+        tokio::task::spawn_local(client().spread()),
     ];
     let (jobs, pushes) = supervise(&service);
     tokio::select! {

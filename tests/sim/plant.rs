@@ -75,6 +75,10 @@ pub(crate) enum Plant {
     Zones,
     /// A node keeps a replica that has moved away.
     Stray,
+    /// A topic's move is said to be over before its rows have come.
+    Topic,
+    /// A raise is said to be over while the old partitions still have their keys.
+    Raise,
 }
 
 impl Plant {
@@ -116,6 +120,8 @@ impl Plant {
             Self::Replicas,
             Self::Zones,
             Self::Stray,
+            Self::Topic,
+            Self::Raise,
         ];
         all.into_iter()
             .find(|plant| format!("{plant:?}").to_lowercase() == name)

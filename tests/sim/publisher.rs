@@ -66,7 +66,14 @@ impl Client {
             let moving = catalog.queues[&name(queue)].moving;
             moving.is_some_and(|moving| moving.leaves)
         };
-        QUEUES.into_iter().filter(leaves).collect()
+        let topics = [(TOPIC, ONE), (PAST, PAST)]
+            .into_iter()
+            .filter(|(topic, _)| catalog.topics[*topic].topic.arriving_from().is_some());
+        QUEUES
+            .into_iter()
+            .filter(leaves)
+            .chain(topics.map(|(_, queue)| queue))
+            .collect()
     }
 
     fn begin(&self, number: u64) -> String {
@@ -208,6 +215,7 @@ impl Client {
         let is_expected = match denied {
             ServiceError::Refused(
                 Refusal::StalePlan(_)
+                | Refusal::TopicMoving
                 | Refusal::QueueFull(_)
                 | Refusal::TransactionClosed(_)
                 | Refusal::TransactionNotFound(_),

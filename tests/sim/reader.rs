@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use millrace_model::query::KeptEvent;
-use millrace_model::{Answer, Query, ReplicatedLog as _};
+use millrace_model::{Answer, Query, Refusal, ReplicatedLog as _};
 use millrace_service::{EventSelection, ServiceError};
 
 use crate::client::{CLIENT, Client, name, pause};
@@ -30,7 +30,8 @@ impl Client {
                     self.check_kept(listed.items);
                     self.check_decisions(events).await;
                 }
-                Err(ServiceError::Unavailable(_)) => {}
+                Err(ServiceError::Unavailable(_) | ServiceError::Refused(Refusal::TopicMoving)) => {
+                }
                 Err(denied) => {
                     let what = format!("the events of {TOPIC} are not shown: {denied}");
                     self.scene.report_wrong(what);
@@ -49,6 +50,9 @@ impl Client {
             let Ok(answer) = self.cluster.query(route.topic.group, query).await else {
                 return;
             };
+            if answer == Answer::Refused(Refusal::TopicMoving) {
+                return;
+            }
             let Answer::Decisions(all) = answer else {
                 return self
                     .scene

@@ -1,7 +1,11 @@
 //! What must hold of each message that comes, and what the history is told of it.
 
+use std::collections::BTreeMap;
+use std::sync::Weak;
+
 use millrace_model::Receipt;
 use millrace_model::ports::Message;
+use millrace_model::{ReplicatedLog, partition};
 use millrace_store::simulation;
 use millrace_tests::{Fact, History};
 
@@ -114,7 +118,7 @@ impl Scene {
         let receipt = message.lease.receipt;
         let mut sequence = receipt.sequence;
         // A lease that nobody saw is not counted, but its entry was handed out before.
-        if receipt.receive_count > 1 || simulation::was_returned(receipt.queue.0, sequence) {
+        if receipt.receive_count > 1 || self.was_returned(receipt) {
             return;
         }
         let published = self.published.borrow();
@@ -122,7 +126,9 @@ impl Scene {
         let is_delayed = event.is_none_or(|event| event.delay_ms.is_some());
         drop(published);
         let mut fronts = self.fronts.borrow_mut();
-        let fronts = fronts.entry(queue.to_owned()).or_default();
+        let fronts = fronts
+            .entry(format!("{queue} {}", partition::of_sequence(sequence)))
+            .or_default();
         let before = fronts.iter().filter(|front| front.answered_at < asked_at);
         let front = before.map(|front| front.sequence).max().unwrap_or(0);
         if front > 0 && !is_delayed && self.is_planted(Plant::Order) {
@@ -137,6 +143,17 @@ impl Scene {
                 "overtaken: entry {sequence} of {queue} is received behind {front}"
             ));
         }
+    }
+
+    fn was_returned(&self, receipt: Receipt) -> bool {
+        let running = self.running.borrow();
+        running.values().filter_map(Weak::upgrade).any(|cluster| {
+            let own = cluster
+                .catalog()
+                .queue(receipt.queue)
+                .map_or(receipt, |it| it.partition_receipt(receipt));
+            simulation::was_returned(own.queue.0, own.sequence)
+        })
     }
 
     /// A number of a queue or topic belongs to one event, wherever the queue goes.
@@ -181,20 +198,24 @@ impl Scene {
     /// first published, whichever way the two took.
     pub(crate) fn out_of_accepted_order(&self) -> Vec<String> {
         let (published, entries) = (self.published.borrow(), self.entries.borrow());
-        let mut latest: Option<(u64, &str)> = None;
+        let mut latest = BTreeMap::<_, Option<(u64, &str)>>::new();
         let mut wrong = Vec::new();
         for (_, id) in entries.iter().filter(|((queue, _), _)| queue == THREE) {
             let Some(event) = published.get(id) else {
                 continue;
             };
-            if let Some((began_at, ahead)) = latest
+            // Partitions keep the order of each key, and no more.
+            let latest = latest
+                .entry(self.spreads.get().then(|| key_of(id)))
+                .or_default();
+            if let Some((began_at, ahead)) = *latest
                 && event.acknowledged_at.is_some_and(|at| at < began_at)
             {
                 wrong.push(format!(
                     "accepted in another order: {ahead} stands before {id} in {THREE}"
                 ));
             }
-            latest = latest.max(Some((event.began_at, id)));
+            *latest = (*latest).max(Some((event.began_at, id)));
         }
         wrong
     }

@@ -67,6 +67,9 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     let latency = Duration::from_millis(1 + below(20));
     let scene = Scene::new(nodes, groups, snapshot_bytes, verbose);
     scene.plant.set(plant);
+    scene
+        .spreads
+        .set(seed.is_multiple_of(2) || matches!(plant, Some(Plant::Topic | Plant::Raise)));
     scene.growth.borrow_mut().risk = grows.then(Risk::random);
     scene.tell(format!(
         "{nodes} nodes, {groups} data groups, a snapshot each {snapshot_bytes} bytes, messages take up to {latency:?}"

@@ -114,6 +114,8 @@ pub(crate) struct Scene {
     /// A change of the members that is to be made, until it is.
     pub(crate) change: RefCell<Option<MemberChange>>,
     pub(crate) growth: RefCell<Growth>,
+    /// Whether topics move, and queues get partitions.
+    pub(crate) spreads: Cell<bool>,
     pub(crate) snapshot_bytes: u64,
     pub(crate) phase: Cell<Phase>,
     pub(crate) history: History,
@@ -190,6 +192,7 @@ impl Scene {
             next_number: Cell::new(nodes + 1),
             change: RefCell::default(),
             growth: RefCell::default(),
+            spreads: Cell::default(),
             snapshot_bytes,
             phase: Cell::new(Phase::Setup),
             history: History::default(),

@@ -134,16 +134,27 @@ impl Client {
     async fn left(&self) -> Option<u64> {
         self.cluster.fresh().await.ok()?;
         let catalog = self.catalog()?;
-        let moving = catalog.queues.values();
+        let moving = catalog.queues.values().flat_map(|it| it.partitions());
         let moving =
             moving.filter_map(|queue| Some(format!("{}: {:?}", queue.name, queue.moving?)));
-        *self.scene.moving.borrow_mut() = moving.collect();
+        *self.scene.moving.borrow_mut() = moving
+            .chain(
+                catalog
+                    .placement
+                    .topic_moves()
+                    .values()
+                    .map(ToString::to_string),
+            )
+            .collect();
         if !self.scene.moving.borrow().is_empty() {
             return None;
         }
         let mut left = catalog.schedules.len() as u64;
-        for queue in QUEUES.into_iter().chain(OTHERS) {
-            let queue = &catalog.queues[&name(queue)];
+        for queue in QUEUES
+            .into_iter()
+            .chain(OTHERS)
+            .flat_map(|it| catalog.queues[&name(it)].partitions())
+        {
             let question = Query::Counters(queue.id);
             match self.cluster.query(queue.group, question).await {
                 Ok(Answer::Counters(counters)) => {

@@ -1,5 +1,4 @@
-//! Large numbers: backlogs past the window, bounded ticks, and the limits that only many entries
-//! reach.
+//! Large numbers: backlogs past the window, bounded ticks, and limits that many entries reach.
 
 mod bounded_steps;
 

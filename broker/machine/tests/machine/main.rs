@@ -24,5 +24,6 @@ mod scripts;
 mod show;
 mod steps;
 mod tombstones;
+mod topic_moves;
 mod words;
 mod world;

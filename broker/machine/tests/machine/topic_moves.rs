@@ -1,0 +1,282 @@
+//! A topic that moves, and is changed at any stage, ends like one that stays.
+
+use millrace_model::catalog::Movable;
+use millrace_model::command::{
+    CatalogCommand, Elsewhere, EventOptions, Expect, Park, Publish, Routed, TakeTopic, TopicStage,
+};
+use millrace_model::deployment::Cause;
+use millrace_model::query::EventsWanted;
+use millrace_model::{
+    Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, Refusal, TopicConfig,
+};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use serde_json::json;
+
+use crate::move_groups::Groups;
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Publish,
+    /// Creates or deletes a subscription. The first one starts at the oldest event.
+    Toggle(u8),
+    Recreate,
+    Move(u32),
+    /// Sends the next part, or the last one again.
+    Copy(bool),
+    Adopt(u32),
+    Reopen(u32),
+}
+
+fn name(text: &str) -> Name {
+    Name::new(text).unwrap()
+}
+
+struct Run {
+    all: Groups,
+    last: Option<(GroupId, Proposal)>,
+}
+
+impl Run {
+    fn new() -> Self {
+        let mut run = Self {
+            all: Groups::new(3),
+            last: None,
+        };
+        run.all.change(CatalogCommand::PutQueue {
+            name: name("q"),
+            config: QueueConfig::default(),
+            group: GroupId(1),
+            among: vec![],
+            expect: Expect::Any,
+        });
+        run.step(Step::Recreate);
+        run
+    }
+
+    fn step(&mut self, step: Step) {
+        let (topic, expect, cause) = (name("t"), Expect::Any, Cause::default());
+        let command = match step {
+            Step::Publish => unreachable!("both runs publish together"),
+            Step::Copy(again) => return self.copy(again),
+            Step::Adopt(group) => return self.all.adopt(group),
+            Step::Reopen(group) => {
+                return self.all.groups.get_mut(&GroupId(group)).unwrap().reopen();
+            }
+            Step::Move(to) => CatalogCommand::Move {
+                resources: vec![Movable::Topic(topic)],
+                to: GroupId(to),
+            },
+            Step::Recreate => {
+                self.all.change(CatalogCommand::DeleteTopic {
+                    name: name("t"),
+                    cascade: true,
+                    expect,
+                });
+                CatalogCommand::PutTopic {
+                    name: topic,
+                    config: TopicConfig::default(),
+                    cause,
+                    among: vec![],
+                    expect,
+                }
+            }
+            Step::Toggle(number) => {
+                let name = name(&number.to_string());
+                let start = (number == 0).then(|| json!({"sequence": 1}));
+                let config = json!({"to": {"queue": "q"}, "run": "from_events", "start": start});
+                if self.all.catalog().topics["t"]
+                    .subscriptions
+                    .contains_key(&name)
+                {
+                    CatalogCommand::DeleteSubscription {
+                        topic,
+                        name,
+                        expect,
+                    }
+                } else {
+                    CatalogCommand::PutSubscription {
+                        topic,
+                        name,
+                        config: serde_json::from_value(config).unwrap(),
+                        cause,
+                        expect,
+                    }
+                }
+            }
+        };
+        self.all.change(command);
+    }
+
+    fn apply(&mut self, group: GroupId, proposal: Proposal) -> Outcome {
+        self.all
+            .groups
+            .get_mut(&group)
+            .unwrap()
+            .apply(self.all.at, &[proposal])
+            .outcomes
+            .remove(0)
+    }
+
+    /// Publishes an event that every subscription parks.
+    fn publish(&mut self, text: &str) -> Outcome {
+        let catalog = self.all.catalog();
+        let route = &catalog.topics["t"];
+        let parked = route
+            .subscriptions
+            .values()
+            .map(|it| Park::new(it.id, 0, "code".into(), text.into(), None))
+            .collect();
+        let event = Routed {
+            payloads: 1,
+            deliveries: vec![],
+            parked,
+            options: EventOptions::default(),
+            id_crc: [0; 4],
+            decisions: vec![],
+        };
+        let publish = Publish {
+            topic: route.topic.id,
+            revision: catalog.revision,
+            since: route.since,
+            elsewhere: Elsewhere::default(),
+            deduplication: None,
+            events: vec![event],
+        };
+        self.apply(
+            route.topic.group,
+            Proposal {
+                command: publish.into(),
+                payloads: vec![text.to_owned().into()],
+            },
+        )
+    }
+
+    fn copy(&mut self, again: bool) {
+        if again && let Some((to, part)) = self.last.clone() {
+            self.apply(to, part);
+            return;
+        }
+        let topic = self.all.catalog().topics["t"].topic.clone();
+        let Some(moving) = topic.moving else { return };
+        let (revision, needs) = (moving.revision, self.all.catalog().revision);
+        if !moving.leaves {
+            self.all.change(CatalogCommand::Leave { revision });
+            return;
+        }
+        let probe = TakeTopic {
+            topic: topic.id,
+            revision,
+            needs,
+            stage: TopicStage::Done,
+            next: TopicStage::Done,
+            rows: vec![],
+        };
+        let Outcome::TopicTaken(stage) =
+            self.apply(moving.to, Proposal::bare(Command::TakeTopic(probe)))
+        else {
+            return;
+        };
+        if stage == TopicStage::Done {
+            self.all.change(CatalogCommand::EndMove { revision });
+        }
+        let source = &self.all.groups[&moving.from];
+        if let Some((part, places)) = source
+            .machine
+            .topic_part(topic.id, revision, stage)
+            .unwrap()
+        {
+            let part = Proposal {
+                command: Command::TakeTopic(part),
+                payloads: places.iter().map(|it| source.text(*it).into()).collect(),
+            };
+            self.last = Some((moving.to, part.clone()));
+            self.apply(moving.to, part);
+            self.all.tick();
+        }
+    }
+
+    /// Finishes the move, and returns all that the topic has.
+    fn end(mut self) -> Vec<String> {
+        for _ in 0..12 {
+            (1..=3).for_each(|it| self.all.adopt(it));
+            self.all.tick();
+            self.copy(false);
+        }
+        let route = self.all.catalog().topics["t"].clone();
+        let home = self.all.groups.remove(&route.topic.group).unwrap();
+        assert!(
+            self.all
+                .groups
+                .values()
+                .all(|it| it.machine.tables().references().is_empty())
+        );
+        let mut queries = vec![Query::Events {
+            topic: route.topic.id,
+            wanted: EventsWanted::From(0),
+            limit: 1_000,
+        }];
+        for it in route.subscriptions.values() {
+            queries.extend([
+                Query::Cursor(it.id),
+                Query::Parked {
+                    subscription: it.id,
+                    after: None,
+                    limit: 1_000,
+                },
+            ]);
+        }
+        let line = |sequence, payload| format!("{sequence} {}", home.text(payload));
+        queries
+            .iter()
+            .flat_map(|query| match home.machine.query(query).unwrap() {
+                Answer::Events(page) => page
+                    .events
+                    .iter()
+                    .map(|it| line(it.sequence, it.payload))
+                    .collect(),
+                Answer::Parked(events) => events
+                    .iter()
+                    .map(|it| line(it.sequence, it.payload))
+                    .collect(),
+                Answer::Cursor(cursor, last) => vec![format!("{cursor:?} {last}")],
+                other => panic!("{other:?}"),
+            })
+            .collect()
+    }
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        20 => Just(Step::Publish),
+        6 => (0..3_u8).prop_map(Step::Toggle),
+        1 => Just(Step::Recreate),
+        10 => (1..=3_u32).prop_map(Step::Move),
+        35 => prop::bool::weighted(0.2).prop_map(Step::Copy),
+        40 => (1..=3_u32).prop_map(Step::Adopt),
+        3 => (1..=3_u32).prop_map(Step::Reopen),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+    #[test]
+    fn a_topic_that_moves_ends_like_one_that_stays(steps in vec(step(), 1..300)) {
+        let (mut moving, mut staying) = (Run::new(), Run::new());
+        for (number, step) in steps.into_iter().enumerate() {
+            match step {
+                Step::Publish => match moving.publish(&number.to_string()) {
+                    Outcome::Refused(Refusal::TopicMoving | Refusal::StalePlan(_)) => {}
+                    accepted => assert_eq!(accepted, staying.publish(&number.to_string())),
+                },
+                Step::Toggle(_) | Step::Recreate => {
+                    moving.step(step);
+                    staying.step(step);
+                    staying.all.adopt(1);
+                }
+                _ => moving.step(step),
+            }
+        }
+        assert_eq!(moving.end(), staying.end());
+    }
+}

@@ -1,0 +1,163 @@
+//! Clusters whose groups and resources the controller places by itself.
+
+use std::thread;
+
+use millrace_tests::{Broker, Client, Cluster, Setting};
+use serde_json::json;
+
+use super::{BALANCING, PATIENCE, consume, get, numbered, post_all, ready, relocate, three_groups};
+use crate::scene::{eventually, queue, queue_with, subscribe, topic};
+
+fn balanced() -> Broker {
+    let broker = three_groups();
+    broker
+        .client()
+        .post(BALANCING, &json!({"groups": 3}))
+        .expect(200);
+    broker
+}
+
+fn group(client: &Client, resource: &str) -> u64 {
+    get(client, resource)["group"].as_u64().unwrap()
+}
+
+#[test]
+fn a_new_cluster_gets_groups_as_nodes_join() {
+    let default = |node| (node, vec![("MILLRACE_GROUPS".to_owned(), String::new())]);
+    let mut cluster = Cluster::start_on(
+        3,
+        Setting {
+            environment: (1..=4).map(default).collect(),
+            ..Setting::default()
+        },
+    );
+    let each = (thread::available_parallelism().unwrap().get() / 2).max(1);
+    for nodes in [3, 4] {
+        if nodes == 4 {
+            cluster.join(4, 2);
+        }
+        let plan = cluster.wait_until_placed(1);
+        let groups = &plan["groups"].as_array().unwrap()[1..];
+        assert_eq!(groups.len(), (nodes * each).min(32), "{plan}");
+        assert!(
+            groups
+                .iter()
+                .all(|it| it["nodes"].as_array().unwrap().len() == 3)
+        );
+    }
+}
+
+#[test]
+fn separated_resources_come_together_when_a_feature_needs_it() {
+    let broker = balanced();
+    let client = broker.client();
+    for (name, to) in [("small", 2), ("dead", 3), ("other", 3)] {
+        queue(&client, name);
+        relocate(&client, &json!({"queue": name, "group": to}));
+    }
+    topic(&client, "t");
+    subscribe(&client, "t", "s", &json!({"to": {"queue": "small"}}));
+    let config = json!({"max_entries": 1, "dead_letter": {"queue": "dead", "max_receives": 1}});
+    client.put("/v1/queues/small", &config).expect(200);
+    post_all(&client, "topics/t", None, [numbered(1)]);
+    client
+        .post("/v1/topics/t/messages", &json!(2))
+        .refused(429, "queue_full");
+
+    for request in [
+        json!({"topic": "t", "group": 2}),
+        json!({"queue": "dead", "group": 2}),
+    ] {
+        relocate(&client, &request);
+    }
+    assert_eq!(
+        ["topics/t", "queues/small", "queues/other"].map(|it| group(&client, it)),
+        [2, 2, 3]
+    );
+    consume(&client, "small", 1);
+
+    queue_with(&client, "tx", &json!({"transactions": {}}));
+    topic(&client, "new");
+    let mut event = numbered(3);
+    event["deduplicationid"] = "once".into();
+    post_all(&client, "queues/other", None, [event.clone()]);
+    let messages = [
+        json!({"topic": "t"}),
+        json!({"topic": "new"}),
+        json!({"queue": "other"}),
+    ]
+    .map(|to| json!({"to": to, "event": event}));
+    client
+        .post("/v1/queues/tx/transactions", &json!({"messages": messages}))
+        .expect(201);
+    client
+        .post("/v1/queues/tx/transactions/1/commit", &json!({}))
+        .expect(200);
+    assert_eq!(["small", "other"].map(|it| ready(&client, it)), [1, 1]);
+}
+
+#[test]
+#[ignore = "needs several MiB/s of load; run by tests/run --long spread"]
+fn load_moves_a_topic_with_its_queue_and_adds_partitions() {
+    let broker = balanced();
+    let client = broker.client();
+    for (name, config) in [
+        ("free", json!({})),
+        ("limited", json!({"max_entries": 9_000})),
+    ] {
+        client
+            .put(
+                &format!("/v1/topics/{name}"),
+                &json!({"retention_bytes": 0}),
+            )
+            .expect(201);
+        queue_with(&client, name, &config);
+        subscribe(&client, name, "s", &json!({"to": {"queue": name}}));
+    }
+    let load = |to: &str, queue: &str| {
+        post_all(
+            &client,
+            to,
+            None,
+            (0..1_000).map(|it| {
+                let mut event = numbered(it);
+                event["data"] = "x".repeat(2_000).into();
+                event
+            }),
+        );
+        client
+            .post(&format!("/v1/queues/{queue}/purge"), &json!({}))
+            .expect(200);
+    };
+    eventually("a move", PATIENCE, || {
+        load("topics/free", "free");
+        load("topics/limited", "limited");
+        group(&client, "topics/free") != 1
+    });
+    eventually("its end", PATIENCE, || {
+        get(&client, "cluster/plan")["moves"] == json!([])
+    });
+    assert_eq!(
+        [
+            "topics/free",
+            "queues/free",
+            "topics/limited",
+            "queues/limited"
+        ]
+        .map(|it| group(&client, it)),
+        [2, 2, 1, 1]
+    );
+    // Keeps the queue in its group, since a queue that has moved rests for ten minutes.
+    queue_with(&client, "tx", &json!({"transactions": {}}));
+    queue_with(&client, "hot", &json!({"max_partitions": 2}));
+    eventually("a partition", PATIENCE, || {
+        load("queues/hot", "hot");
+        get(&client, "queues/hot")["partitioning"].is_object()
+    });
+    client
+        .put(
+            "/v1/queues/hot",
+            &json!({"max_partitions": 2, "wait_seconds": 1}),
+        )
+        .expect(200);
+}
