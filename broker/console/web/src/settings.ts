@@ -32,6 +32,8 @@ export const QUEUE = {
     field('max_bytes', 'bytes'),
     field('overflow', ['refuse', 'drop_oldest']),
     field('max_sent_per_second', 'number'),
+    field('partitions', 'number'),
+    field('max_partitions', 'number'),
   ],
   letters: [
     field('dead_letter.queue', 'text'),
@@ -72,6 +74,7 @@ const ADDED = [
   'counters',
   'group',
   'moving',
+  'partitioning',
   'topic',
   'next_at',
   'has_policy',

@@ -12,11 +12,12 @@
   const deed = new Deed()
   // Group 0 has the catalog, and no queues.
   const targets = $derived(groups.filter((group) => group > 0))
+  let kind = $state<'queue' | 'topic'>('queue')
   let queue = $state('')
   let group = $state(1)
 
   async function move() {
-    const body = { queue, group }
+    const body = { [kind]: queue, group }
     if (!(await deed.run(() => call('post', '/v1/cluster/move', { body })))) return
     told.say(text.moveBegun(queue))
     onclose()
@@ -32,7 +33,13 @@
   onsubmit={move}
 >
   <p class="muted">{text.moveWhy}</p>
-  <Field label={text.queue}>
+  <Field label={text.kind}>
+    <select bind:value={kind}>
+      <option value="queue">{text.queue}</option>
+      <option value="topic">{text.topic}</option>
+    </select>
+  </Field>
+  <Field label={text[kind]}>
     <input bind:value={queue} required autocomplete="off" spellcheck="false" />
   </Field>
   <Field label={text.toGroup}>

@@ -110,9 +110,15 @@
             </tbody>
           </table>
         </div>
-        {#if moves.length > 0}
+        {#if moves.length + plan.moves.length > 0}
           <h3>{text.moves}</h3>
           <ul>
+            {#each plan.moves as one (one.resource)}
+              <li class="row wrap">
+                <span class="tag accent">{one.resource}</span>
+                <span>{cluster.group} {one.from} → {cluster.group} {one.to}</span>
+              </li>
+            {/each}
             {#each moves as one (one.group)}
               <li class="row wrap">
                 <span class="tag accent">{cluster.group} {one.group}</span>

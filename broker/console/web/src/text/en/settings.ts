@@ -30,6 +30,8 @@ export const settings = {
     ttl_seconds: ['Time to live', 'Seconds during which a message can be received.'],
     rewind_seconds: ['Rewind', 'Seconds during which acknowledged messages can be restored.'],
     idle_seconds: ['Delete when idle', 'Seconds without a receive before the queue is deleted.'],
+    partitions: ['Partitions', 'Data groups that share the queue. Cannot be lowered.'],
+    max_partitions: ['Maximum partitions', 'A busy queue gets more partitions, up to this number.'],
     max_entries: ['Messages', 'Maximum number of messages in the queue.'],
     max_bytes: ['Bytes', 'Maximum size of the queue.'],
     overflow: ['When full', 'Reject new events, or drop the oldest messages.'],

@@ -26,6 +26,8 @@ export const settings = {
     ttl_seconds: ['有效期', '消息可被接收的秒数。'],
     rewind_seconds: ['回溯', '已确认的消息可找回的秒数。'],
     idle_seconds: ['闲置删除', '多少秒无人接收后队列自动删除。'],
+    partitions: ['分区数', '分担该队列的数据组数量，只能增加。'],
+    max_partitions: ['最大分区数', '繁忙的队列会自动增加分区，直到此数量。'],
     max_entries: ['消息数', '队列最多保存的消息。'],
     max_bytes: ['字节数', '队列最多保存的字节。'],
     overflow: ['队列满时', '拒绝新事件，或丢弃最旧的消息。'],
