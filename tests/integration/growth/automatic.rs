@@ -36,6 +36,10 @@ fn a_new_cluster_gets_groups_as_nodes_join() {
         if nodes == 4 {
             cluster.join(4, 2);
         }
+        eventually("the groups", PATIENCE, || {
+            cluster.client(1).get("/v1/cluster/plan").json()["balancing"]["groups"]
+                == (nodes * each).min(32)
+        });
         let plan = cluster.wait_until_placed(1);
         let groups = &plan["groups"].as_array().unwrap()[1..];
         assert_eq!(groups.len(), (nodes * each).min(32), "{plan}");
@@ -51,6 +55,11 @@ fn a_new_cluster_gets_groups_as_nodes_join() {
 fn separated_resources_come_together_when_a_feature_needs_it() {
     let broker = balanced();
     let client = broker.client();
+    assert!(
+        !get(&client, "cluster/plan")
+            .to_string()
+            .contains("too few replicas")
+    );
     for (name, to) in [("small", 2), ("dead", 3), ("other", 3)] {
         queue(&client, name);
         relocate(&client, &json!({"queue": name, "group": to}));

@@ -97,7 +97,10 @@ fn warnings(state: &State) -> Vec<String> {
                 .nodes
                 .iter()
                 .filter(|it| state.health(**it) != NodeHealth::Dead);
-            id != GroupId::CATALOG && live.count() < state.settings.replicas as usize
+            // A single node balances only to use its cores.
+            state.nodes.len() > 1
+                && id != GroupId::CATALOG
+                && live.count() < state.settings.replicas as usize
         },
     );
     let zones: BTreeSet<_> = state
